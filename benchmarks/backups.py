@@ -1,4 +1,4 @@
-"""What a backup costs: how much longer 64 writers wait meanwhile, and its time beside a plain copy.
+"""Measures a backup's effect on 64 writers, and its duration relative to a file copy.
 
 Run with the interpreter that has the package (`make bench-backups`). It needs room for the database
 three times. The rounds alternate, and the medians count. The goals: a p99 of at most 1.5 times that
@@ -27,7 +27,7 @@ FILL = """
 
 
 async def fill(node, megabytes):
-    """Give the number of rows, four of which take a page."""
+    """Return the number of rows, at four per page."""
     rows = megabytes * 1024
     await node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v BLOB)")
     for done in range(0, rows, ROWS_AT_ONCE):
@@ -42,11 +42,11 @@ async def timed(work):
 
 
 async def writing(node, rows, writers, work):
-    """Give how long `work` took, and each write that began meanwhile."""
-    times, value, goes_on = [], os.urandom(ROW), True
+    """Return the duration of `work` and of each write started during it."""
+    times, value, running = [], os.urandom(ROW), True
 
     async def write():
-        while goes_on:
+        while running:
             values = [value, random.randint(1, rows)]
             times.append(await timed(node.execute("UPDATE t SET v = ? WHERE id = ?", values)))
 
@@ -54,7 +54,7 @@ async def writing(node, rows, writers, work):
     try:
         took = await timed(work)
     finally:
-        goes_on = False
+        running = False
         await asyncio.gather(*tasks)
     return took, sorted(times)
 
@@ -80,7 +80,7 @@ async def measure(home, options):
             made.unlink()
             calm, without = await writing(node, rows, options.writers, asyncio.sleep(max(busy, 1)))
             alone = await timed(node.backup(made))
-            # Not the node's own file: to close that would take SQLite's locks away.
+            # Avoid the node's own file: closing it would drop SQLite's locks.
             plain = await timed(asyncio.to_thread(copy, made, copied))
             size = made.stat().st_size
             made.unlink()
@@ -102,7 +102,7 @@ def main():
     parser.add_argument("--megabytes", type=int, default=1024)
     parser.add_argument("--writers", type=int, default=64)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--dir", type=Path, help="on the disk that is to be measured")
+    parser.add_argument("--dir", type=Path, help="a directory on the disk to measure")
     options = parser.parse_args()
     if min(options.megabytes, options.writers, options.rounds) < 1:
         parser.error("the numbers must be 1 at least")

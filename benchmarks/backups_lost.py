@@ -1,4 +1,4 @@
-"""How much a restore lacks of what a node had acknowledged when it was killed.
+"""Measures how many seconds of acknowledged writes a restore loses after a kill.
 
 A process writes as fast as it can and says what was acknowledged. It is killed at a random moment,
 and its backups are restored.

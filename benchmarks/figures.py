@@ -1,12 +1,12 @@
-"""The results of a run, and how figures are written."""
+"""Loads benchmark results and formats numbers."""
 
 import json
 import time
 from pathlib import Path
 
-YARDSTICK = "rusqlite-full"
+BASELINE = "rusqlite-full"
 NAMES = {
-    "rusqlite-full": "rusqlite, FULL (the yardstick)",
+    "rusqlite-full": "rusqlite, FULL (the baseline)",
     "rusqlite-normal": "rusqlite, NORMAL ¹",
     "rusqlite-grouped": "rusqlite, FULL, grouped",
     "quorumlite-1": "**Quorumlite, 1 node**",
@@ -38,7 +38,7 @@ COSTS = {
 
 
 def number(value):
-    """Three figures that count, with k for thousands."""
+    """Three significant digits, with k for thousands."""
     if value is None:
         return ""
     if value >= 99_950:
@@ -82,7 +82,7 @@ class Results:
             return name
         return f"{name}, {number(machine['sync_us'] / 1000)} ms a sync"
 
-    def circumstances(self):
+    def environment(self):
         """When, where and how it was measured."""
         run, machine = self.all, self.all["machine"]
         day = time.strftime("%Y-%m-%d %H:%M", time.gmtime(machine["unix_time"]))

@@ -33,7 +33,7 @@ AXES = {
 
 
 def growth(results):
-    yield results.circumstances()
+    yield results.environment()
     for axis, (title, across, columns) in AXES.items():
         yield f"### {title}\n"
         points = results.of(axis)

@@ -17,7 +17,7 @@ from pathlib import Path
 
 BASELINE = Path(__file__).with_name("instructions.json")
 TOLERANCE = 0.05
-# Whatever disturbs a count adds to it, so one that is too high is taken again.
+# Noise only increases a count, so a high count is measured again.
 TRIES = 3
 REWRITE = "make instructions-write"
 CC = os.environ.get("CC", "cc").split()
@@ -40,7 +40,7 @@ def skip(reason):
 
 
 def build(flags):
-    """The program of the core's unit tests, and all that its counts depend on beside our code."""
+    """Returns the unit test executable and the external factors that affect its counts."""
     # Not --lib, which would build tests of the bindings' libraries that nobody else needs.
     said = output("cargo", "test", "--no-run", "--message-format=json-render-diagnostics", *flags)
     (made,) = (
@@ -62,7 +62,7 @@ def build(flags):
 
 
 def count(program):
-    """For each piece of work the instructions of one operation, sample by sample."""
+    """Returns samples of instructions per operation for each workload."""
     with tempfile.TemporaryDirectory() as folder:
         clock = f"{folder}/slow_clock.so"
         output(
@@ -87,7 +87,7 @@ def count(program):
 
 
 def usual(samples):
-    """The lower quartile: threads do not meet in the same order every time."""
+    """The lower quartile, since thread scheduling varies."""
     return round(statistics.quantiles(samples, n=4)[0])
 
 
@@ -113,16 +113,16 @@ def check(program, made_with):
         for name, samples in count(program).items():
             least[name] = min(usual(samples), least.get(name, sys.maxsize))
         if least.keys() != kept.keys():
-            sys.exit(f"other work is counted than {BASELINE.name} has: {REWRITE}")
+            sys.exit(f"the workloads differ from {BASELINE.name}: {REWRITE}")
         changes = {name: least[name] / kept[name] - 1 for name in kept}
         if max(changes.values()) <= TOLERANCE:
             break
     for name, change in changes.items():
         print(f"{name:42}{least[name]:>12,} {change:+7.1%}")
     if max(changes.values()) > TOLERANCE:
-        sys.exit(f"more than {TOLERANCE:.0%} above {BASELINE.name}; where that is meant: {REWRITE}")
+        sys.exit(f"more than {TOLERANCE:.0%} above {BASELINE.name}; if intended: {REWRITE}")
     if min(changes.values()) < -TOLERANCE:
-        print(f"fewer than are kept; so that it stays so: {REWRITE}")
+        print(f"below the baseline; to update it: {REWRITE}")
 
 
 def main():

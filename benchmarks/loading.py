@@ -1,4 +1,4 @@
-"""What loading a large file into a cluster costs: time, memory, disk, and how long writes wait.
+"""Measures a large load into a cluster: time, memory, disk use and write latency.
 
 Run with the interpreter that has the package (`make bench-load`). Three processes on this machine,
 so it needs room for the file about twelve times. A follower loads, while the leader writes.
@@ -17,7 +17,7 @@ from statistics import median
 
 import quorumlite
 
-PATIENCE = 600
+TIMEOUT = 600
 TABLES = "CREATE TABLE t(id INTEGER PRIMARY KEY, v BLOB); CREATE TABLE beat(n);"
 FILL = """
     WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
@@ -32,8 +32,8 @@ def free_address():
 
 
 def member(options, pipe):
-    """Call the methods that are asked for, until that is None."""
-    with quorumlite.open(**options, secret="only for this benchmark", timeout=PATIENCE) as node:
+    """Call the requested methods until None is received."""
+    with quorumlite.open(**options, secret="only for this benchmark", timeout=TIMEOUT) as node:
         pipe.send(None)
         for method, *arguments in iter(pipe.recv, None):
             outcome = getattr(node, method)(*arguments)
@@ -54,7 +54,7 @@ def megabytes_in(folder):
 
 
 def heap(process):
-    """Give its megabytes that are no mapped file; Linux only."""
+    """Return its anonymous memory in megabytes (Linux only)."""
     status = Path(f"/proc/{process.pid}/status").read_text()
     return int(status.split("RssAnon:")[1].split()[0]) >> 10
 
@@ -106,7 +106,7 @@ def measure(home, megabytes, stack):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--megabytes", type=int, default=1024)
-    parser.add_argument("--dir", type=Path, help="on the disk that is to be measured")
+    parser.add_argument("--dir", type=Path, help="a directory on the disk to measure")
     options = parser.parse_args()
     if options.dir:
         options.dir.mkdir(parents=True, exist_ok=True)

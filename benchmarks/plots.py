@@ -40,7 +40,7 @@ def text(x, y, words, anchor="start", color="#333"):
 
 
 def chart(title, curves, marks, caption, unit=""):
-    """Upwards the scale is logarithmic, so that ratios are distances; `marks` go across."""
+    """The y axis is logarithmic; `marks` are the x-axis ticks."""
     values = [value for curve in curves for _, value in curve.points]
     low, high = math.floor(math.log10(min(values))), math.log10(max(values)) + 0.1
     first, last = min(marks), max(marks)
@@ -99,7 +99,7 @@ def over_callers(results):
 
 
 def over_time(results):
-    """Latencies in the course of the long run: of its rounds, the one with the median p99."""
+    """Latency over time, for the long run's round with the median p99."""
     curves, seconds = [], 0
     for system, label, _, _ in LINES:
         rounds = [m for m in results.all["all"] if m["system"] == system and "timeline" in m]

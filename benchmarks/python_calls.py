@@ -1,4 +1,4 @@
-"""Calls from Python: Quorumlite beside the standard library's sqlite3, and beside aiosqlite.
+"""Compares Python calls with sqlite3 and aiosqlite.
 
 Run with the interpreter that has the package (`make bench-python`). All read the same 50,000 rows
 of 200 bytes, picked at random, one caller; the rounds alternate, and the medians count. At the end

@@ -11,7 +11,7 @@ The first results are shown in full; further ones, of another disk, beside the t
 import sys
 from pathlib import Path
 
-from figures import COSTS, NAMES, TIMES, YARDSTICK, Results, number, table
+from figures import COSTS, NAMES, TIMES, BASELINE, Results, number, table
 from growth import growth
 from plots import over_callers, over_time
 from targets import targets
@@ -28,7 +28,7 @@ def cell(found, *names, form="{}"):
 
 
 def grid(results, measure, key, values, form, *names, heading, **what):
-    """Systems down, one property across."""
+    """A table with a row per system and a column per value of one property."""
     rows = []
     for system in results.systems(measure):
         cells = [
@@ -41,15 +41,15 @@ def grid(results, measure, key, values, form, *names, heading, **what):
 
 
 def tables(results, *others):
-    yield results.circumstances()
+    yield results.environment()
     yield "### Wanted and measured\n"
-    yield "Y is the yardstick of the same run.\n"
+    yield "Y is the baseline of the same run.\n"
     yield targets([results, *others])
     yield from one_run(results)
     for other in others:
         if callers := other.values("write", "callers"):
-            yield f"### Another run: writes a second ({TIMES} its yardstick), p50 in µs\n"
-            yield other.circumstances()
+            yield f"### Another run: writes a second ({TIMES} its baseline), p50 in µs\n"
+            yield other.environment()
             names = ("per_second", "per_second_ratio", "p50_us")
             form = "{} ({}" + TIMES + "), {}"
             yield grid(other, "write", "callers", callers, form, *names, heading="callers")
@@ -57,14 +57,14 @@ def tables(results, *others):
 
 
 def one_run(results):
-    yardstick = results.find("write", system=YARDSTICK, callers=1)
-    if yardstick.get("per_second"):
+    baseline = results.find("write", system=BASELINE, callers=1)
+    if baseline.get("per_second"):
         yield (
-            f"The yardstick: {number(yardstick['per_second'])} writes a second, p50"
-            f" {number(yardstick['p50_us'])} µs, p99 {number(yardstick['p99_us'])} µs.\n"
+            f"The baseline: {number(baseline['per_second'])} writes a second, p50"
+            f" {number(baseline['p50_us'])} µs, p99 {number(baseline['p99_us'])} µs.\n"
         )
         callers = results.values("write", "callers")
-        yield "### Writes: throughput, as a multiple of the yardstick's\n"
+        yield "### Writes: throughput, as a multiple of the baseline's\n"
         yield grid(results, "write", "callers", callers, "{}" + TIMES, "per_second_ratio",
                    heading="callers")  # fmt: skip
         yield "### Writes a second\n"
@@ -154,7 +154,7 @@ def counters_of(m):
 
 
 def costs(results, measure, one, words):
-    """Every throughput with what it takes of the machine; long, and so folded."""
+    """A collapsed table of every throughput with its resource use."""
     rows = [
         [f"{NAMES[system]}: {words(m)}", *(number(m.get(name)) for name in COSTS)]
         for system in results.systems(measure)
@@ -254,7 +254,7 @@ def reads(results):
         yield grid(
             results, "read", "level", levels, "{}", "per_second", heading="", callers=callers
         )
-    plain = results.find("read", system=YARDSTICK, level="none", callers=1)
+    plain = results.find("read", system=BASELINE, level="none", callers=1)
     ours = results.find("read", system="quorumlite-1", level="session", callers=1)
     if plain.get("p50_us") and ours.get("p50_us"):
         yield (
@@ -272,7 +272,7 @@ def reads(results):
 
 
 def transactions(results):
-    """Adding to a counter by one statement, and by reading it before it is written."""
+    """Counter increments by one statement and by read-modify-write."""
     rows = []
     for system in results.systems("transaction"):
         for callers, counters, words in (
@@ -302,12 +302,12 @@ def transactions(results):
 
 
 def put(document, name, parts):
-    """Replaces what stands between the marks of this name."""
+    """Replaces the text between the named markers."""
     begin, end = BEGIN.format(name), END.format(name)
     before, found, rest = document.read_text(encoding="utf-8").partition(begin)
     _, ended, after = rest.partition(end)
     if not found or not ended:
-        sys.exit(f"{document}: the marks around the {name} are gone")
+        sys.exit(f"{document}: the markers around the {name} are missing")
     text = "\n".join(parts)
     document.write_text(f"{before}{begin}\n{text}\n{end}{after}", encoding="utf-8")
 

@@ -1,6 +1,5 @@
-// For instructions.py: with LD_PRELOAD, the monotonic clock goes SLOWER times slower. Under callgrind a
-// write takes about that much longer than it does for users. Timers would go off that never do otherwise,
-// and the more of them the busier the machine is.
+// An LD_PRELOAD library for instructions.py that slows the monotonic clock by a factor of SLOWER,
+// about callgrind's slowdown. Otherwise extra timers would fire, depending on machine load.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <linux/futex.h>
@@ -36,7 +35,7 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     return 0;
 }
 
-// Rust's threads wait until a time of this clock, which for the kernel would be long past.
+// Rust's threads use deadlines on the slowed clock, which the kernel would see as past.
 long syscall(long number, ...) {
     begin();
     long a[6];

@@ -1,6 +1,5 @@
-// Makes a slow disk of a fast one: with LD_PRELOAD, every sync that goes through the C library takes
-// SYNC_DELAY_US microseconds longer. Syncs of several threads wait at the same time, as on a disk at
-// the other end of a network.
+// An LD_PRELOAD library that adds SYNC_DELAY_US microseconds to every libc sync. Delays in
+// different threads overlap, as on network storage.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-"""What Quorumlite is to reach, beside what a run has measured."""
+"""Compares the performance targets with measured results."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ class Target:
     comparison: str
     bound: float
     figure: Callable[[Results], float | None]
-    # A run with smaller amounts than the line names decides nothing.
+    # A run smaller than the target specifies is inconclusive.
     is_full: Callable[[Results], bool] = lambda _: True
 
     def cells(self, results):
@@ -33,7 +33,7 @@ class Target:
 
 
 def figure(measure, name, system, **what):
-    """The largest value among the measurements that fit: of three processes, the worst."""
+    """The largest matching value, such as the worst of three processes."""
 
     def of(results):
         wanted = {"system": system, "through": None, **what}

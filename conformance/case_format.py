@@ -32,7 +32,7 @@ class FormatError(Exception):
 
 @dataclass(frozen=True)
 class Outcome:
-    """What one statement must give; None: the case does not say."""
+    """A statement's expected result. Fields that are None are not compared."""
 
     columns: list[str] | None = None
     rows: list[list[Value]] | None = None
@@ -50,7 +50,7 @@ class Call:
 
 @dataclass(frozen=True)
 class Step:
-    """One call of a verb, with what must come of it."""
+    """One call and its expected outcome."""
 
     verb: str
     calls: list[Call]
@@ -58,7 +58,7 @@ class Step:
     error: tuple[str, str] | None
     in_transaction: bool | None = None
     block: Block = field(default_factory=list)
-    """What a transaction does: texts, and such lists for its savepoints."""
+    """A transaction's actions: SQL strings, and nested lists for savepoints."""
 
     def __str__(self) -> str:
         return f"{self.verb}: " + "; ".join(call.sql for call in self.calls)
@@ -155,7 +155,7 @@ def difference(
     rows_affected: int,
     last_insert_rowid: int,
 ) -> str | None:
-    """Says how an outcome differs from the expected one; None where it does not."""
+    """Describes how an outcome differs from the expected one, or returns None."""
     if expected.columns is not None and expected.columns != columns:
         return f"columns {columns!r} instead of {expected.columns!r}"
     if expected.rows is not None:

@@ -1,4 +1,4 @@
-"""Runs the cases against the sqlite3 module of the standard library: an oracle of its own.
+"""Runs the cases against Python's sqlite3 module as an independent oracle.
 
 The cases say what plain SQLite does, except where they name `skip.sqlite3`. A command is a
 savepoint here as it is in Quorumlite, foreign keys are on, and double-quoted strings are off where
@@ -24,7 +24,7 @@ warnings.filterwarnings("ignore", ".*named parameter", DeprecationWarning)
 
 
 class Oracle:
-    """A database in memory that counts as Quorumlite counts."""
+    """An in-memory database with Quorumlite's counter semantics."""
 
     def __init__(self) -> None:
         self.db = self.connect()
@@ -43,19 +43,19 @@ class Oracle:
         return db
 
     def session(self, call: Call) -> tuple[list[str], list[tuple[object, ...]], int, int]:
-        """Runs one statement on the connection that is the session's."""
+        """Runs one statement on the session's connection."""
         cursor = self.connection.execute(call.sql, () if call.params is None else call.params)
         rows = cursor.fetchall()
         return [column[0] for column in cursor.description or []], rows, 0, 0
 
     def script(self, text: str) -> tuple[list[str], list[tuple[object, ...]], int, int]:
-        """Runs many statements; gives the rows that they changed."""
+        """Runs a script and returns the number of changed rows."""
         before = self.db.total_changes
         self.db.executescript(text)
         return [], [], self.db.total_changes - before, 0
 
     def run(self, call: Call) -> tuple[list[str], list[tuple[object, ...]], int, int]:
-        """Runs one statement; gives columns, rows, rows affected and the last rowid."""
+        """Runs one statement; returns columns, rows, rows affected and the last rowid."""
         before = self.db.total_changes
         cursor = self.db.execute(call.sql, () if call.params is None else call.params)
         rows = cursor.fetchall()
@@ -81,7 +81,7 @@ class Oracle:
         return results
 
     def transaction(self, block: Block) -> tuple[list[str], list[tuple[object, ...]], int, int]:
-        """Runs a block as a transaction; gives what came of its last statement."""
+        """Runs a block as a transaction and returns its last result."""
         self.db.execute("BEGIN")
         try:
             result = self.block(block)
@@ -107,13 +107,13 @@ class Oracle:
         return result
 
     def close(self) -> None:
-        """Forgets the database."""
+        """Discards the database."""
         self.connection.close()
         self.db.close()
 
 
 def check_step(oracle: Oracle, step: Step) -> str | None:
-    """Runs a step; says what differs, or None."""
+    """Runs a step and returns the mismatch, or None."""
     try:
         if step.verb == "query":
             results = [oracle.run(step.calls[0])]
@@ -165,7 +165,7 @@ def check_error(step: Step, error: Exception) -> str | None:
 
 
 def check_case(case: Case) -> str | None:
-    """Runs a case; says what differs, or None."""
+    """Runs a case and returns the mismatch, or None."""
     oracle = Oracle()
     try:
         for step in case.steps("s_"):

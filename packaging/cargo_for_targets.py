@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Stands in for cargo, and builds for whichever of our targets `--target` names.
+"""A cargo wrapper that cross-compiles for the given `--target`.
 
 It is a program so that maturin can call it too: all packages of a target are then built with
 the same settings.
@@ -27,7 +27,7 @@ def main():
     target = TARGETS[args[place]]
     flags, env = toolchain.settings(target)
     if verb == "rustc":
-        # What maturin asks for concerns its library alone: the other crates stay as they are.
+        # Apply maturin's flags only to its library, so that other crates are unchanged.
         asked = filter(None, os.environ.get("CARGO_ENCODED_RUSTFLAGS", "").split("\x1f"))
         args += [*([] if "--" in args else ["--"]), *asked, *toolchain.linking(target)]
     command = ["cargo", verb] if target.system == "win32" else ["cargo-zigbuild", BY_ZIG[verb]]

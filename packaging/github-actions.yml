@@ -1,6 +1,6 @@
-# For a maintainer with GitHub's machines: copy it to .github/workflows/packages.yml. It builds what `make packages`
-# builds, and builds and tests on real Macs, Windows, ARM and Alpine what can only be emulated or linked on one Linux
-# machine. It passes actionlint, and has never run. It publishes nothing.
+# To use GitHub's runners, copy this to .github/workflows/packages.yml. It runs the builds of `make
+# packages`, and builds and tests natively on macOS, Windows, ARM and Alpine. It passes actionlint
+# but has never run. It publishes nothing.
 name: packages
 
 on:
@@ -16,7 +16,7 @@ defaults:
     shell: bash
 
 env:
-  # Another compiler gives other bytes.
+  # Reproducible builds need this exact compiler.
   RUST: "1.95.0"
   # All processors must round alike (COMPAT.md, "rounding"). Microsoft's compiler does not contract.
   CFLAGS_aarch64_apple_darwin: -ffp-contract=off

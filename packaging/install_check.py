@@ -25,12 +25,12 @@ from targets import TARGETS
 
 SECONDS = 10
 WINE = ROOT / "packaging/wine.sh"
-# Those of the Python package's tests that need nothing but pytest.
+# The Python tests that need only pytest.
 TESTS = ["conformance", "values", "rows", "transactions", "sessions", "streams", "locks"]
 
 
 def bring_python_tests(machine, tests, *more):
-    """Copies them and pytest into the home, and gives their files."""
+    """Copies the tests and pytest into the home directory and returns the test files."""
     shutil.copytree(ROOT / "conformance", machine.home / "conformance")
     shutil.copytree(ROOT / "bindings-python/tests", machine.home / "python/tests")
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile"]
@@ -65,21 +65,21 @@ def node(dist, root, is_emulated=False):
 
 
 def node_managers(dist):
-    """Each must choose the platform, and give the package the way to it."""
+    """Each package manager must install the right platform package and make it resolvable."""
     with Machine(dist) as machine, npm_registry.serve(dist / "npm") as url:
         managers = {"npm": "npm@11", "pnpm": "pnpm@10", "yarn": "yarn@1"}
         machine.run(f"npm install --prefix tools {' '.join(managers.values())}")
         # Too old for our adapters, which npm would refuse if the package named their versions.
         machine.run("npm install --prefix npm kysely@0.27 drizzle-orm@0.38")
         machine.env |= {"HOME": str(machine.home), "npm_config_registry": url, "YARN_REGISTRY": url}
-        # That of root is not in its home, and may have another build of this version.
+        # Root's cache is outside this home and may hold another build of this version.
         machine.env["YARN_CACHE_FOLDER"] = str(machine.home / "yarn-cache")
         for name in managers:
             enter = f"mkdir -p {name} && cd {name}\n"
             machine.run(f"{enter}npm init -y && ../tools/node_modules/.bin/{name} add quorumlite")
             (machine.home / name / "hello.mjs").write_text(pages.Page("node").take("js node"))
             pages.prints(machine, f"{enter}node hello.mjs", "1 ann\n")
-            # A lock file that lacks the others would fail on a colleague's machine.
+            # The lock file must list all platforms to work on other machines.
             lock = machine.run(f"{enter}cat *lock*")
             if lacking := [target.npm for target in TARGETS.values() if target.npm not in lock]:
                 raise PackagingError(f"the lock file of {name} lacks {', '.join(lacking)}")
@@ -87,7 +87,7 @@ def node_managers(dist):
 
 
 def next_standalone(dist):
-    """The example for Next.js, from nothing but the files that its build has traced."""
+    """Runs the Next.js example with only the files that its build traced."""
     env = {"NEXT_TELEMETRY_DISABLED": "1", "HOSTNAME": "127.0.0.1", "PORT": "7001"}
     with Machine(dist, env=env) as machine, npm_registry.serve(dist / "npm") as url:
         app = machine.home / "app"
@@ -121,18 +121,18 @@ def on_arm(language, dist, name, package):
 
 
 def wine(command):
-    """A script that runs `command` under wine, by way of a file: Node.js takes no pipe there."""
+    """A script that runs `command` under wine via a file, since Node.js cannot use a pipe."""
     ran = f"{WINE} {command} >printed 2>&1"
     return f"{ran} || {{ cat printed; exit 1; }}; tr -d '\\r' <printed"
 
 
 def python_under_wine(dist):
     """The first program of the page, the tool, and the cases of conformance/."""
-    # Later ones ask the system in a way that wine 8 does not know.
+    # Later versions use a system API that wine 8 lacks.
     python = roots.windows("python", "python=3.11") / "python.exe"
     with Machine(dist, env={"PYTHONPATH": "pytest"}) as machine:
         files = bring_python_tests(machine, ["conformance"], "colorama")
-        # Python in its turn takes no file as its output.
+        # Python, however, cannot use a file as its output.
         machine.run(f"{WINE} {python} -m venv v")
         python, page = f"{WINE} v/Scripts/python.exe", pages.Page("python")
         machine.run(f"{python} -m pip install --no-index -f dist/python quorumlite")
@@ -212,7 +212,7 @@ def java(dist, root, command):
         page = pages.Page("kotlin")
         (here.home / "pom.xml").write_text(page.take("xml pom"))
         (here.home / "App.java").write_text(page.take("java app"))
-        # Our jar is this release's, whatever Maven has kept of an earlier one.
+        # Use this release's jar, even if Maven has cached an earlier one.
         others = "-DexcludeGroupIds=io.quorumlite -DoutputDirectory=app"
         kept = WORK / "m2"
         shutil.rmtree(kept / "io/quorumlite", ignore_errors=True)
@@ -240,7 +240,7 @@ def java_under_wine(dist):
 
 
 def swift(dist, suite=None):
-    """With `suite`, by the Swift of that Debian, unless this machine has one of its own."""
+    """With `suite`, uses that Debian release's Swift unless this machine has Swift."""
     [tarball] = (dist / "swift").glob("*.tar.gz")
     name, env = "swift", {}
     if suite:
@@ -258,7 +258,7 @@ def swift(dist, suite=None):
 
 
 def crates(dist):
-    """With the oldest Rust that the library names, and the newest dependencies that it can have."""
+    """Builds with the minimum supported Rust and the newest compatible dependencies."""
     oldest = re.search(r'^rust-version = "(.+)"', (ROOT / "Cargo.toml").read_text(), re.M)[1]
     prefix = WORK / f"rust-{oldest}"
     if not (prefix / "bin/cargo").exists():
@@ -281,7 +281,7 @@ def crates(dist):
             if name != "quorumlite-cli"
         )
         said = machine.run("rustc --version").strip()
-        # The tool names a newer one.
+        # The tool requires a newer Rust.
         machine.env["PATH"] = os.environ["PATH"]
         machine.run(f"cd quorumlite-cli-{version} && cargo check {patch}", seconds=3600)
         return said
@@ -296,7 +296,7 @@ def deb(dist):
     return "installs, runs, and goes"
 
 
-# What two processors, or two C libraries, might compute differently.
+# SQL whose results might differ between processors or C libraries.
 COMPUTED = """\
 CREATE TABLE t AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000)
 SELECT random(), randomblob(9), sin(i), exp(i / 7.0), pow(i, 0.3), printf('%!.20g', 1.0 / i),
@@ -343,7 +343,7 @@ def python_on_musl(dist):
 
 
 def java_on_musl(dist):
-    """No JVM for musl is at hand: musl's loader must find all that the jar's library asks for."""
+    """Without a JVM for musl, checks that musl's loader resolves the library's symbols."""
     with Machine(dist, roots.musl()) as machine:
         with zipfile.ZipFile(next(dist.glob(f"maven/**/*-{project.version()}.jar"))) as jar:
             [name] = [name for name in jar.namelist() if re.search(r"x86.64.*musl.*\.so", name)]
@@ -385,7 +385,7 @@ def main():
     parser.add_argument("--dist", type=Path, default=ROOT / "dist")
     args = parser.parse_args()
     if os.geteuid() != 0:
-        raise PackagingError("only root can enter a bare root: sudo make install-test")
+        raise PackagingError("chroot requires root: sudo make install-test")
     failed = []
     for name in args.cases:
         begun = time.monotonic()

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The linker for macOS: Rust's own lld, which also takes what is meant for a C compiler's driver.
+"""The macOS linker: wraps Rust's lld to accept C compiler driver arguments.
 
 zig's linker would export every symbol, and so keep every one.
 """

@@ -12,7 +12,7 @@ from project import PackagingError
 
 
 class Machine:
-    """An empty home with the files of a release in `dist`. With `root`, inside of that."""
+    """An empty home directory with the release in `dist`, inside the chroot `root` if given."""
 
     def __init__(self, dist, root=None, env=None):
         self.root = root
@@ -32,7 +32,7 @@ class Machine:
         shutil.rmtree(self.home)
 
     def start(self, script):
-        """A shell in the home that runs `script`, in a group of processes of its own."""
+        """Starts `script` in the home directory, in its own process group."""
         command = ["sh", "-ec", f"cd '{self.inside}'\n{script}"]
         if self.root:
             # The mount ends with the command.
@@ -49,12 +49,12 @@ class Machine:
         )
 
     def run(self, script, seconds=600):
-        """What `script` prints, which must succeed."""
+        """Runs `script`, which must succeed, and returns its output."""
         shell = self.start(script)
         try:
             printed, _ = shell.communicate(timeout=seconds)
         except subprocess.TimeoutExpired:
-            raise PackagingError(f"no end after {seconds} s:\n{script}") from None
+            raise PackagingError(f"timed out after {seconds} s:\n{script}") from None
         finally:
             kill(shell)
         if shell.returncode != 0:

@@ -12,14 +12,14 @@ from targets import Target
 
 CARGO = ROOT / "packaging" / "cargo_for_targets.py"
 PROFILE = os.environ.get("DIST_PROFILE", "dist")
-# A folder for each target, with what the packages are made of.
+# Compiled files, in one folder per target.
 NATIVE = WORK / "native"
 # Where maturin looks for licences.
 WHEEL_LICENSES = ROOT / "bindings-python" / "LICENSE-THIRD-PARTY"
 
 
 def folder(target):
-    """Where what was compiled for `target` is kept."""
+    """The output folder for `target`."""
     return NATIVE / target.triple
 
 
@@ -69,7 +69,7 @@ class Compiler:
             shutil.copy(self.built / self.target.triple / PROFILE / file, folder(self.target))
 
 
-def side_by_side(targets, jobs, work):
+def in_parallel(targets, jobs, work):
     """Calls `work` with a compiler for each of `targets`, for `jobs` of them at a time.
 
     Most of a release is linking with LTO, which uses one core. Cargo lets one build at a time into

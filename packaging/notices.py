@@ -1,4 +1,4 @@
-"""What is inside of the packages that others have written: their licences, and an SBOM."""
+"""Generates third-party licence notices and an SBOM."""
 
 import hashlib
 import json
@@ -14,7 +14,7 @@ SHIPPED = {"quorumlite-cli", "quorumlite-node", "quorumlite-python", "quorumlite
 LICENSE_FILE = re.compile(r"(?i)(un)?licen[cs]e|copying|copyright|notice")
 STANDARD_TEXTS = Path(__file__).parent / "licenses"
 
-# What the linkers put in beside the crates, and where zig has its licence.
+# Linked code other than crates, with the paths of its licences in zig.
 RUNTIMES = {
     "musl, in the static tool": "lib/libc/musl/COPYRIGHT",
     "the runtime of zig, on Linux": "LICENSE",
@@ -60,7 +60,7 @@ def purl(package):
 
 
 def expression(package):
-    """Its licence as SPDX says it: old crates have a slash for OR."""
+    """Its SPDX licence expression. Old crates use a slash for OR."""
     if not package["license"]:
         raise project.PackagingError(
             f"{package['name']} names no licence: read it before it is shipped"
@@ -69,7 +69,7 @@ def expression(package):
 
 
 def own_texts(package):
-    """Those in its folders too: they are of code that it has taken from others."""
+    """Includes subfolders, which hold the licences of vendored code."""
     return [
         path.read_text(errors="replace")
         for path in sorted(Path(package["manifest_path"]).parent.rglob("*"))
@@ -96,7 +96,7 @@ def standard_text(package):
 
 
 def licenses(targets):
-    """The text that goes into every package: each licence once, below those who grant it."""
+    """The notice for every package: each licence once, below the packages that use it."""
     names, texts = [], {}
     for package, _ in dependencies(targets):
         if package["source"] is None:
@@ -153,7 +153,7 @@ def sbom(targets):
 
 
 def sqlite(package):
-    """SQLite itself, for those who look for its advisories."""
+    """Lists SQLite itself, so that scanners find its advisories."""
     header = Path(package["manifest_path"]).parent / "sqlite3" / "sqlite3.h"
     version = re.search(r'#define SQLITE_VERSION +"(.+)"', header.read_text())[1]
     return {

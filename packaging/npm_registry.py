@@ -17,7 +17,7 @@ def manifest(tarball):
 
 @contextlib.contextmanager
 def serve(folder):
-    """Gives its URL."""
+    """Starts the registry and returns its URL."""
     answers = {}
 
     class Handler(http.server.BaseHTTPRequestHandler):

@@ -47,21 +47,21 @@ class Page:
 
 def prints(machine, script, expected):
     if (printed := machine.run(script)) != expected:
-        raise PackagingError(f"{script}\nprinted {printed!r} in place of {expected!r}")
+        raise PackagingError(f"{script}\nprinted {printed!r} instead of {expected!r}")
 
 
 def install(machine, before, command):
-    """Runs `command`, and gives the seconds that it took."""
+    """Runs `command` and returns its duration in seconds."""
     begun = time.monotonic()
     machine.run(before + command)
     return time.monotonic() - begun
 
 
 def cluster(machine, command):
-    """Three members write and read; one is killed, the others go on, and it comes back."""
+    """Runs three members, kills one, checks that the others continue, and restarts it."""
     members = {}
 
-    def goes_on(number, times=1):
+    def wait_for_progress(number, times=1):
         timer = threading.Timer(180, kill, [members[number]])
         timer.start()
         lines = []
@@ -73,23 +73,23 @@ def cluster(machine, command):
                     return
         finally:
             timer.cancel()
-        raise PackagingError(f"member {number} does not get on:\n{''.join(lines)}")
+        raise PackagingError(f"member {number} makes no progress:\n{''.join(lines)}")
 
     try:
         members = {number: machine.start(f"{command} {number}") for number in (1, 2, 3)}
         for number in members:
-            goes_on(number)
+            wait_for_progress(number)
         kill(members[1])
-        goes_on(2, times=3)
+        wait_for_progress(2, times=3)
         members[1] = machine.start(f"{command} 1")
-        goes_on(1)
+        wait_for_progress(1)
     finally:
         for member in members.values():
             kill(member)
 
 
 def python(machine):
-    """Gives the seconds of the slowest install."""
+    """Returns the duration of the slowest install, in seconds."""
     page, app = Page("python"), machine.home / "my-app"
     machine.run(page.take("sh project"))
     enter = "cd my-app && . .venv/bin/activate\n"
@@ -124,7 +124,7 @@ console.log(left);
 
 
 def node(machine):
-    """Gives the seconds of the slowest install."""
+    """Returns the duration of the slowest install, in seconds."""
     page, app = Page("node"), machine.home / "my-app"
     machine.env["npm_config_cache"] = f"{machine.inside}/.npm"
     begin, enter = page.take("sh project"), "cd my-app\n"

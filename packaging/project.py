@@ -1,4 +1,4 @@
-"""Where things are, which version this is, and how commands are run."""
+"""Shared paths, the project version and subprocess helpers."""
 
 import functools
 import os
@@ -9,13 +9,13 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
-# What is made on the way to the packages.
+# Intermediate build files.
 WORK = TARGET / "packaging"
 LICENSES = [ROOT / "LICENSE-MIT", ROOT / "LICENSE-APACHE"]
 
 
 class PackagingError(Exception):
-    """Something could not be made or does not hold; the message says what to do."""
+    """A build step or check failed. The message says what to do."""
 
 
 def version(root=ROOT):
@@ -48,7 +48,7 @@ def run(*command, cwd=ROOT, env=None, capture=False):
 
 @functools.cache
 def epoch():
-    """The time of all files in the packages: that of the last commit, in seconds since 1970."""
+    """The timestamp of all packaged files: the Unix time of the last commit."""
     said = os.environ.get("SOURCE_DATE_EPOCH")
     return int(said or run("git", "log", "-1", "--format=%ct", capture=True))
 

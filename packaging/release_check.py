@@ -16,7 +16,7 @@ from targets import TARGETS
 VERSION = r"(\d+\.\d+\.\d+(?:-(?:alpha|beta|rc)\.\d+)?)"
 OURS = "quorumlite(?!-benchmarks)[a-z-]*"
 IN_MAVEN = rf"<artifactId>quorumlite</artifactId>\s*<version>{VERSION}<"
-# Where the version is repeated: files, and what stands around it.
+# The files that repeat the version, and the text around it.
 PLACES = {
     "Cargo.toml": rf'path = "core[a-z/]*", version = "={VERSION}"',
     "Cargo.lock": rf'name = "{OURS}"\nversion = "{VERSION}"',
@@ -60,8 +60,8 @@ def notes(root):
     return f"# Quorumlite {version} ({date})\n{text}"
 
 
-def disagreements(root):
-    """What must hold at every commit, and does not."""
+def inconsistencies(root):
+    """Returns the failures of the checks that apply to every commit."""
     version, problems = project.version(root), []
     for path, pattern, is_needed in mentions(root):
         found = re.findall(pattern, path.read_text())
@@ -81,7 +81,7 @@ def disagreements(root):
 
 
 def unfinished(root, dist):
-    """What must hold of a release besides, and does not."""
+    """Returns the failures of the checks that apply only to a release."""
     version, problems = project.version(root), []
     _, date, text = newest_section(root)
     try:
@@ -114,18 +114,18 @@ def unfinished(root, dist):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--write", action="store_true", help="repeat the version of Cargo.toml")
+    parser.add_argument("--write", action="store_true", help="propagate Cargo.toml's version")
     parser.add_argument("--dist", type=Path, help="check the release in this folder too")
     args = parser.parse_args()
     if args.write:
         write(ROOT)
-    problems = disagreements(ROOT)
+    problems = inconsistencies(ROOT)
     if args.dist:
         problems += unfinished(ROOT, args.dist)
         if run("git", "status", "--porcelain", capture=True):
             problems.append("not everything is committed")
     if problems:
-        raise PackagingError("\n  ".join(["this is no release:", *problems]))
+        raise PackagingError("\n  ".join(["not ready for release:", *problems]))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Bare roots: a shell, one language's runtime, and no compiler. They are kept for the next time."""
+"""Cached minimal chroots: a shell, one language runtime and no compiler."""
 
 import os
 import platform
@@ -15,8 +15,8 @@ COMPILERS = ["cc", "gcc", "clang", "rustc", "cargo", "ld", "make"]
 DEVICES = {"null": 3, "zero": 5, "random": 8, "urandom": 9}
 
 
-def kept(name, make):
-    """The root of that name, which `make` fills the first time."""
+def cached(name, make):
+    """Returns the named chroot, which `make` populates on first use."""
     root = ROOTS / name
     if not root.exists():
         say(f"making the root {name}")
@@ -35,7 +35,7 @@ def kept(name, make):
         partial.rename(root)
     for compiler in COMPILERS:
         if any((root / folder / compiler).exists() for folder in ["usr/bin", "usr/local/bin"]):
-            raise PackagingError(f"{root} has {compiler}: what installs there shows nothing")
+            raise PackagingError(f"{root} has {compiler}, which invalidates the install test")
     return root
 
 
@@ -54,13 +54,13 @@ def debian(name, packages, architecture="amd64"):
 
     def make(root):
         unpack(root, "trixie", SHELL + packages, architecture)
-        # What their scripts would have done. pip does not start without the certificates.
+        # Replaces the packages' install scripts. pip does not start without the certificates.
         (root / "usr/bin/awk").symlink_to("mawk")
         if trusted := sorted(root.glob("usr/share/ca-certificates/mozilla/*")):
             bundle = b"".join(path.read_bytes() for path in trusted)
             (root / "etc/ssl/certs/ca-certificates.crt").write_bytes(bundle)
 
-    return kept(f"debian-{name}-{architecture}", make)
+    return cached(f"debian-{name}-{architecture}", make)
 
 
 def busybox(root, packages=()):
@@ -71,7 +71,7 @@ def busybox(root, packages=()):
 
 
 def old_glibc(name, package):
-    """glibc 2.17, of 2012, which no Debian with a Python of ours has: both are conda-forge's."""
+    """glibc 2.17 and Python from conda-forge: no Debian that old has a supported Python."""
 
     def make(root):
         busybox(root)
@@ -83,12 +83,12 @@ def old_glibc(name, package):
         (root / "lib64").unlink()
         (root / "usr/local/x86_64-conda-linux-gnu/sysroot/lib64").rename(root / "lib64")
 
-    return kept(f"glibc-2.17-{name}", make)
+    return cached(f"glibc-2.17-{name}", make)
 
 
 def musl():
     """musl and BusyBox, as in Alpine."""
-    return kept("musl", lambda root: busybox(root, ["musl"]))
+    return cached("musl", lambda root: busybox(root, ["musl"]))
 
 
 def musl_python(prefix):
@@ -98,7 +98,7 @@ def musl_python(prefix):
         busybox(root, ["musl"])
         shutil.copytree(prefix, root / "usr/local", symlinks=True, dirs_exist_ok=True)
 
-    return kept("musl-python", make)
+    return cached("musl-python", make)
 
 
 def musl_node():
@@ -115,11 +115,11 @@ def musl_node():
             (root / script).chmod(0o755)
             (root / "usr/bin" / command).symlink_to(f"/{script}")
 
-    return kept("musl-node", make)
+    return cached("musl-node", make)
 
 
 def windows(name, package):
-    """No root, but a folder with conda-forge's build of `package` for Windows."""
+    """A plain folder with conda-forge's Windows build of `package`."""
     folder = ROOTS / f"windows-{name}"
     if not (folder / "ready").exists():
         shutil.rmtree(folder, ignore_errors=True)
@@ -130,7 +130,7 @@ def windows(name, package):
 
 
 def check_emulation():
-    """That programs for ARM run here, in a root too."""
+    """Checks that ARM programs run here, including in a chroot."""
     entry = Path("/proc/sys/fs/binfmt_misc/qemu-aarch64")
     if platform.machine() != "aarch64" and not entry.exists():
         raise PackagingError(

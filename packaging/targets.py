@@ -7,7 +7,7 @@ from dataclasses import dataclass
 class Target:
     triple: str
     npm: str
-    # What maturin is to check a wheel against.
+    # The platform policy that maturin checks a wheel against.
     policy: str | None = None
 
     @property
@@ -16,7 +16,7 @@ class Target:
 
     @property
     def system(self):
-        """As Node.js says it: linux, darwin or win32."""
+        """The Node.js platform name: linux, darwin or win32."""
         return self.npm.split("-")[0]
 
     @property

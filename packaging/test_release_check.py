@@ -20,21 +20,21 @@ def root(tmp_path):
     return tmp_path
 
 
-def test_this_commit_agrees_with_itself():
-    assert release_check.disagreements(ROOT) == []
+def test_this_commit_is_consistent():
+    assert release_check.inconsistencies(ROOT) == []
 
 
 @pytest.mark.parametrize("version", ["98.7.6", "98.7.6-rc.1"])
-def test_a_new_version_is_said_once_and_written_everywhere(root, version):
+def test_a_new_version_is_copied_to_every_file(root, version):
     old, manifest = project.version(root), root / "Cargo.toml"
     manifest.write_text(
         manifest.read_text().replace(f'\nversion = "{old}', f'\nversion = "{version}')
     )
-    named = {problem.split()[0] for problem in release_check.disagreements(root)}
+    named = {problem.split()[0] for problem in release_check.inconsistencies(root)}
     assert {"Cargo.lock", "bindings-node/package.json", "docs/getting-started-rust.md"} < named
 
     release_check.write(root)
-    [problem] = release_check.disagreements(root)
+    [problem] = release_check.inconsistencies(root)
     assert problem.startswith("CHANGELOG.md")
     for page in root.glob("docs/getting-started-*.md"):
         assert old not in page.read_text()

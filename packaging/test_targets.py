@@ -1,4 +1,4 @@
-"""What has to name each target by itself."""
+"""Checks the files that keep their own list of targets."""
 
 import re
 

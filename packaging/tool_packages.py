@@ -56,7 +56,7 @@ def write(path, content):
     path.write_bytes(content)
 
 
-def packed(content):
+def gzipped(content):
     return gzip.compress(content, mtime=0)
 
 
@@ -65,7 +65,7 @@ def describe(program, share):
     with tempfile.TemporaryDirectory() as pages:
         run(program, "man", pages, capture=True)
         for page in Path(pages).iterdir():
-            write(share / "man/man1" / f"{page.name}.gz", packed(page.read_bytes()))
+            write(share / "man/man1" / f"{page.name}.gz", gzipped(page.read_bytes()))
     for shell, place in COMPLETIONS.items():
         write(share / place, run(program, "completions", shell, capture=True).encode())
 
@@ -90,7 +90,7 @@ def pack(target, program, runnable, third_party, out):
         texts = [path.read_text() for path in LICENSES]
         either = "Quorumlite is licensed under either of these two, at your option.\n"
         write(documents / "copyright", "\n".join([either, *texts, third_party]).encode())
-        write(documents / "NEWS.gz", packed((ROOT / "CHANGELOG.md").read_bytes()))
+        write(documents / "NEWS.gz", gzipped((ROOT / "CHANGELOG.md").read_bytes()))
 
         name = f"quorumlite-{version}-{target.triple}"
         with (
@@ -109,7 +109,7 @@ def pack_deb(tree, architecture, out):
         "maintainer": os.environ.get("DEB_MAINTAINER", "Quorumlite <team@quorumlite.example>"),
     }
     changelog = CHANGELOG.format(**facts, date=email.utils.formatdate(project.epoch()))
-    write(usr / "share/doc/quorumlite/changelog.gz", packed(changelog.encode()))
+    write(usr / "share/doc/quorumlite/changelog.gz", gzipped(changelog.encode()))
     write(usr / "share/lintian/overrides/quorumlite", LINTIAN.encode())
     files = sorted(path for path in usr.rglob("*") if path.is_file())
     kilobytes = sum(path.stat().st_size for path in files) // 1024

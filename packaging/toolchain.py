@@ -1,4 +1,4 @@
-"""What cargo needs to build for a target on this machine, and to give the same bytes on any.
+"""Cargo settings for reproducible cross-compilation.
 
 The C compiler and linker are zig, but mingw for Windows, and lld links for macOS. Rust's standard
 library is the one that is installed for the target, or else is built from its sources.
@@ -32,9 +32,9 @@ def zig_folder():
 def settings(target):
     """The options and the environment of cargo for `target`."""
     flags, env = [], {}
-    # With the time of the commit, each commit would compile all C anew, and all that uses it.
+    # Using the commit time would rebuild all C code and its dependents on every commit.
     env["SOURCE_DATE_EPOCH"] = "0"
-    # The last one that fits counts.
+    # The last match wins.
     folders = {ROOT: "quorumlite", TARGET: "target", CARGO_HOME: "cargo"}
     rustflags = []
     if not (sysroot() / "lib/rustlib" / target.triple / "lib").is_dir():
@@ -44,7 +44,7 @@ def settings(target):
         folders[sources] = "std"
     rustflags += [f"--remap-path-prefix={folder}=/{name}" for folder, name in folders.items()]
     if target.is_musl:
-        # A static program is no library's business: the tool says so for itself.
+        # Libraries must not link statically; the tool enables that itself.
         rustflags += ["-Ctarget-feature=-crt-static"]
     if target.system == "darwin":
         env["MACOSX_DEPLOYMENT_TARGET"] = "11.0"
@@ -72,7 +72,7 @@ def linking(target):
     flags = [f"-Clinker={ROOT / 'packaging/ld64.py'}", "-Clinker-flavor=ld64.lld"]
     # Otherwise the library would name the folder in which it was built.
     flags.append("-Clink-arg=-Wl,-install_name,@rpath/libquorumlite.dylib")
-    # Who bundles a library gives it another name, which needs room.
+    # Leave space for bundlers to change the install name.
     flags.append("-Clink-arg=-Wl,-headerpad_max_install_names")
     # lld strips. rustc's objcopy may misalign the table of names, which a newer dyld refuses
     # (rust-lang/rust#157750).
@@ -103,7 +103,7 @@ def std_sources():
 
 @functools.cache
 def metadata(triple):
-    """What cargo knows of the workspace and of all that it depends on, for a target."""
+    """Cargo's metadata for the workspace and its dependencies on one target."""
     command = ["cargo", "metadata", "--locked", "--format-version=1", "--filter-platform", triple]
     return json.loads(run(*command, capture=True))
 

@@ -1,8 +1,8 @@
-// What calls from Node.js cost beside better-sqlite3, on a standalone node: `make bench-node`.
+// Compares Node.js calls on a standalone node with better-sqlite3: `make bench-node`.
 //
 //   node calls.mjs [SHARE]      0.01 makes a hundredth of the calls, to see that it runs
 //
-// Both sides take turns, and of each the best round counts. Both sync every commit.
+// The two alternate, and the best round of each counts. Both sync every commit.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -87,10 +87,10 @@ try {
     return (await node.query(ONE, [id(i)]))[0];
   });
   await compare(
-    "one row by node.queryNow",
+    "one row by node.querySync",
     100_000,
     one,
-    () => (i) => node.queryNow(ONE, [id(i)])[0],
+    () => (i) => node.querySync(ONE, [id(i)])[0],
   );
   await compare(
     "10,000 rows",

@@ -1,4 +1,4 @@
-//! [`Process`]: a database under test in a process of its own, and what can be seen from outside.
+//! [`Process`]: runs a database in a child process and measures it externally.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -15,9 +15,9 @@ pub struct Process {
     /// None once it is killed.
     input: Option<ChildStdin>,
     replies: Receiver<Value>,
-    /// From its start until it was ready.
+    /// The startup time.
     pub started: Duration,
-    /// What it said when it was ready.
+    /// Its readiness message.
     pub ready: Value,
 }
 
@@ -25,8 +25,8 @@ impl Process {
     /// Starts it and waits until it is ready.
     ///
     /// # Errors
-    /// Where it cannot be started, ends, or is not ready after `patience`.
-    pub fn start(mut command: Command, patience: Duration) -> Result<Process> {
+    /// The process fails to start, exits, or is not ready within `timeout`.
+    pub fn start(mut command: Command, timeout: Duration) -> Result<Process> {
         let begin = Instant::now();
         let mut child = command
             .stdin(Stdio::piped())
@@ -50,44 +50,44 @@ impl Process {
         let errors = child.stderr.take();
         let mut process =
             Process { child, input, replies, started: Duration::ZERO, ready: Value::Null };
-        let last_words = errors.map(|errors| {
+        let stderr_reader = errors.map(|errors| {
             std::thread::spawn(move || {
-                // Read to the end, or the process would wait; the beginning says what went wrong.
+                // Drain the pipe so the process never blocks. The first lines describe the error.
                 let lines = BufReader::new(errors).lines().map_while(std::result::Result::ok);
                 let lines = lines.filter(|line| !line.trim().is_empty());
-                lines.enumerate().fold(String::new(), |said, (number, line)| match number {
+                lines.enumerate().fold(String::new(), |printed, (number, line)| match number {
                     0 => line,
-                    1..5 => format!("{said} {line}"),
-                    _ => said,
+                    1..5 => format!("{printed} {line}"),
+                    _ => printed,
                 })
             })
         });
-        match process.reply(patience) {
+        match process.reply(timeout) {
             Ok(ready) => process.ready = ready,
             Err(e) => {
                 process.kill();
-                let said = last_words.and_then(|thread| thread.join().ok());
-                return Err(format!("{e}; it said: {}", said.unwrap_or_default()).into());
+                let printed = stderr_reader.and_then(|thread| thread.join().ok());
+                return Err(format!("{e}; stderr: {}", printed.unwrap_or_default()).into());
             }
         }
         process.started = begin.elapsed();
         Ok(process)
     }
 
-    /// Gives a command and waits for what comes of it.
+    /// Sends a command and waits for the response.
     ///
     /// # Errors
-    /// What the database reports, or that it ended or took too long.
-    pub fn ask(&mut self, command: &Value, patience: Duration) -> Result<Value> {
+    /// The database reports an error, exits or times out.
+    pub fn ask(&mut self, command: &Value, timeout: Duration) -> Result<Value> {
         let input = self.input.as_mut().ok_or("its input is closed")?;
         writeln!(input, "{command}")?;
         input.flush()?;
-        self.reply(patience)
+        self.reply(timeout)
     }
 
-    fn reply(&self, patience: Duration) -> Result<Value> {
-        let reply = self.replies.recv_timeout(patience).map_err(|e| match e {
-            RecvTimeoutError::Timeout => format!("no answer after {patience:?}"),
+    fn reply(&self, timeout: Duration) -> Result<Value> {
+        let reply = self.replies.recv_timeout(timeout).map_err(|e| match e {
+            RecvTimeoutError::Timeout => format!("no answer after {timeout:?}"),
             RecvTimeoutError::Disconnected => "the process ended".into(),
         })?;
         match reply["error"].as_str() {
@@ -96,13 +96,14 @@ impl Process {
         }
     }
 
-    /// SIGKILL, for its servers too. Gives back what it had said and nobody had read yet.
+    /// Kills the process and its servers. Returns the unread output.
     pub fn kill(&mut self) -> Vec<Value> {
         if let Some(_open_until_it_is_dead) = self.input.take() {
-            // One that has ended by itself has taken its servers with it.
+            // A process that exited on its own has already stopped its servers.
             if matches!(self.child.try_wait(), Ok(None)) {
                 for holder in self.holders() {
-                    // SAFETY: only a signal. Nobody has waited for them, so the ids are still theirs.
+                    // SAFETY: only sends a signal. They have not been reaped, so the PIDs are
+                    // valid.
                     unsafe { libc::kill(holder as libc::pid_t, libc::SIGKILL) };
                 }
             }
@@ -135,7 +136,7 @@ impl Drop for Process {
     }
 }
 
-/// The threads of a process and its memory in MiB: all that is resident, and what of it is not a file's.
+/// A process's thread count, and its resident and anonymous memory in MiB.
 pub fn memory_of(id: u32) -> Value {
     let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
     let mib = |name| status_field(&status, name).map(|kib| kib / 1024.0);
@@ -159,13 +160,13 @@ pub fn disk_bytes(dir: &Path) -> u64 {
         .sum()
 }
 
-/// Reads the files below `dir`, so that the system has them in its page cache where there is room. Some virtual machines
-/// empty that by themselves, and a read would then show the disk.
+/// Reads the files under `dir` into the page cache. Some virtual machines evict it on their own,
+/// and reads would then measure the disk.
 pub fn warm(dir: &Path) {
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         match entry.file_type() {
             Ok(kind) if kind.is_dir() => warm(&entry.path()),
-            // One that has gone meanwhile is not read by anybody.
+            // Ignore files that were deleted meanwhile.
             Ok(kind) if kind.is_file() => {
                 let read = |file| {
                     let mut file = std::io::BufReader::with_capacity(1 << 20, file);
@@ -178,11 +179,11 @@ pub fn warm(dir: &Path) {
     }
 }
 
-/// Waits until a directory keeps its size, and gives it.
-pub fn settled_disk_bytes(dir: &Path, patience: Duration) -> u64 {
+/// Waits until a directory's size is stable and returns it.
+pub fn settled_disk_bytes(dir: &Path, timeout: Duration) -> u64 {
     let begin = Instant::now();
     let (mut size, mut since) = (disk_bytes(dir), Instant::now());
-    while since.elapsed() < Duration::from_secs(2) && begin.elapsed() < patience {
+    while since.elapsed() < Duration::from_secs(2) && begin.elapsed() < timeout {
         std::thread::sleep(Duration::from_millis(200));
         let now = disk_bytes(dir);
         if now != size {

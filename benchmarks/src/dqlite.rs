@@ -23,7 +23,7 @@ const QUERY: u8 = 6;
 const EXEC_SQL: u8 = 8;
 const QUERY_SQL: u8 = 9;
 const CLUSTER: u8 = 16;
-/// The type of the answer that is an error.
+/// The error response type.
 const FAILURE: u8 = 0;
 // Types of values.
 const INTEGER: u8 = 1;
@@ -31,7 +31,7 @@ const BLOB: u8 = 4;
 /// A member's role.
 const VOTER: u64 = 0;
 /// Rows of one INSERT in a batch: the number of a statement's parameters is one byte.
-const MOST_ROWS: usize = 250;
+const MAX_ROWS: usize = 250;
 
 /// One node or three.
 pub struct Dqlite {
@@ -115,11 +115,11 @@ impl Caller for One {
     /// With many rows a statement, since each statement is a round trip.
     async fn batch(&mut self, rows: Vec<Vec<u8>>) -> Result<()> {
         let mut writer = self.writer.lock().await;
-        if rows.len() <= MOST_ROWS {
+        if rows.len() <= MAX_ROWS {
             return writer.insert(&rows).await;
         }
         writer.execute("BEGIN").await?;
-        for some in rows.chunks(MOST_ROWS) {
+        for some in rows.chunks(MAX_ROWS) {
             writer.insert(some).await?;
         }
         writer.execute("COMMIT").await
@@ -158,11 +158,11 @@ impl Connection {
         Ok(connection)
     }
 
-    async fn ask(&mut self, kind: u8, body: Body) -> Result<Answer> {
+    async fn ask(&mut self, kind: u8, body: Body) -> Result<Response> {
         let header = (body.0.len() as u64 / 8) | (u64::from(kind) << 32);
         self.stream.write_all(&[&header.to_le_bytes(), &body.0[..]].concat()).await?;
         let header = self.stream.read_u64_le().await?;
-        let mut answer = Answer { bytes: vec![0; header as u32 as usize * 8], at: 0 };
+        let mut answer = Response { bytes: vec![0; header as u32 as usize * 8], at: 0 };
         self.stream.read_exact(&mut answer.bytes).await?;
         if (header >> 32) as u8 == FAILURE {
             return Err(format!("dqlite: {}: {}", answer.word()?, answer.text()?).into());
@@ -207,7 +207,7 @@ impl Connection {
     }
 }
 
-/// What a request says: words of 8 bytes.
+/// A request body, made of 8-byte words.
 #[derive(Default)]
 struct Body(Vec<u8>);
 
@@ -226,18 +226,18 @@ impl Body {
         self.padded(&[text.as_bytes(), &[0]].concat())
     }
 
-    /// Announces so many parameters of one type.
+    /// Writes the header for parameters that all have one type.
     fn types(self, kind: u8, count: u8) -> Body {
         self.padded(&[vec![count], vec![kind; count.into()]].concat())
     }
 }
 
-struct Answer {
+struct Response {
     bytes: Vec<u8>,
     at: usize,
 }
 
-impl Answer {
+impl Response {
     fn word(&mut self) -> Result<u64> {
         let word = self.bytes[self.at..].first_chunk().ok_or("the answer ends too early")?;
         self.at += 8;
@@ -250,8 +250,8 @@ impl Answer {
         Ok(text.to_string_lossy().into_owned())
     }
 
-    /// Goes to the value of a result with one column, which has to be of this type.
-    fn first_value(mut self, kind: u8) -> Result<Answer> {
+    /// Seeks to the value of a one-column result, which must have this type.
+    fn first_value(mut self, kind: u8) -> Result<Response> {
         let (_columns, _name, types) = (self.word()?, self.text()?, self.word()?);
         if types == u64::from(kind) { Ok(self) } else { Err("a row is missing".into()) }
     }

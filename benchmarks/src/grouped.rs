@@ -1,5 +1,5 @@
-//! rusqlite on a thread of its own, which commits together whatever waits. It has no log, no Raft, no identities and no
-//! rules for statements, so it shows what is the most that callers on an asynchronous runtime can get of this machine.
+//! rusqlite with group commit on a dedicated thread. With no log, Raft, request IDs or SQL checks,
+//! it gives an upper bound for async callers on this machine.
 
 use std::path::Path;
 use std::sync::mpsc;
@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::plain::Plain;
 
 /// As in one entry of Quorumlite's log.
-const MOST_ROWS: usize = 512;
+const MAX_ROWS: usize = 512;
 
 type Write = (Vec<u8>, oneshot::Sender<()>);
 
@@ -21,7 +21,7 @@ pub struct Grouped {
     queue: Queue,
 }
 
-/// The way to the thread that writes.
+/// The queue to the writer thread.
 #[derive(Clone)]
 pub struct Queue(mpsc::Sender<Write>);
 
@@ -40,7 +40,7 @@ fn write(mut writer: Connection, writes: &mpsc::Receiver<Write>) -> Result<()> {
         let transaction = writer.transaction()?;
         let mut insert = transaction.prepare_cached(INSERT)?;
         let mut callers = Vec::new();
-        for (row, caller) in std::iter::once(first).chain(writes.try_iter()).take(MOST_ROWS) {
+        for (row, caller) in std::iter::once(first).chain(writes.try_iter()).take(MAX_ROWS) {
             insert.execute([row])?;
             callers.push(caller);
         }
@@ -75,10 +75,10 @@ impl Caller for Queue {
     }
 
     async fn batch(&mut self, _rows: Vec<Vec<u8>>) -> Result<()> {
-        Err("its batches would be the yardstick's".into())
+        Err("its batches would be the baseline's".into())
     }
 
     async fn read(&mut self, _level: &str, _id: i64) -> Result<()> {
-        Err("its reads would be the yardstick's".into())
+        Err("its reads would be the baseline's".into())
     }
 }

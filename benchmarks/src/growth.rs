@@ -1,4 +1,4 @@
-//! How Quorumlite's cost grows: one amount is varied at a time, and each point has a new database.
+//! Scaling benchmarks. Varies one parameter at a time, with a new database for each point.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -7,11 +7,11 @@ use load::{Arguments, Result};
 use serde_json::{Value, json};
 
 use crate::child::{memory_of, settled_disk_bytes, warm};
-use crate::instance::{Instance, LONG_PATIENCE, PATIENCE};
+use crate::instance::{Instance, LONG_TIMEOUT, TIMEOUT};
 use crate::machine;
 use crate::results::{self, Results};
 use crate::run::failure;
-use crate::systems::{Place, Programs, System};
+use crate::systems::{Location, Programs, System};
 
 /// What `growth --help` prints.
 pub const HELP: &str = "\
@@ -48,7 +48,7 @@ const AXES: [(&str, &[u64]); 10] = [
     ("open", &[0, 1, 10, 100, 1000]),
 ];
 const CALLERS: u64 = 64;
-/// A database of so many MB is filled once for all rounds: they hardly make it grow.
+/// Databases of at least this many MB are reused across rounds, which barely grow them.
 const KEPT_FROM: u64 = 1000;
 
 struct Growth {
@@ -59,7 +59,7 @@ struct Growth {
 /// Measures the axes that the command line names.
 ///
 /// # Errors
-/// For an option that does not fit, and where the results cannot be written.
+/// An option is invalid, or the results cannot be written.
 pub fn run(words: impl Iterator<Item = String>) -> Result<()> {
     let mut known = vec!["points", "rounds", "seconds", "dir", "json"];
     known.extend(AXES.map(|(name, _)| name));
@@ -79,14 +79,14 @@ pub fn run(words: impl Iterator<Item = String>) -> Result<()> {
         let points = if given.is_empty() { usual } else { &given };
         let points = points.iter().take(arguments.get("points", usize::MAX)?);
         let mut points: Vec<_> = points.map(|at| (*at, None)).collect();
-        // Each round goes along the whole axis, so that a drift of the machine bends no curve.
+        // Each round covers the whole axis, so that drift in machine speed does not skew the curve.
         for round in 0..rounds {
             for (at, kept) in &mut points {
                 let values = growth.point(axis, *at, kept).unwrap_or_else(failure);
                 results.add(round, json!({"measure": axis, "at": at}), values);
             }
         }
-        // After each axis: the next one may take longer than somebody wants to wait.
+        // Save after each axis, in case the run is interrupted.
         let json = [
             ("machine", machine.clone()),
             ("rounds", json!(rounds)),
@@ -102,7 +102,7 @@ pub fn run(words: impl Iterator<Item = String>) -> Result<()> {
 
 impl Growth {
     fn start(&self, system: &System, name: &str) -> Result<Instance> {
-        Instance::start(system, Place::new(system, &self.root, name)?, &Programs::default())
+        Instance::start(system, Location::new(system, &self.root, name)?, &Programs::default())
     }
 
     fn point(&self, axis: &str, at: u64, kept: &mut Option<Instance>) -> Result<Value> {
@@ -121,7 +121,7 @@ impl Growth {
         };
         let mut instance = self.start(&system, axis)?;
         if system.apart {
-            let found = instance.ask(&json!({"do": "members"}), PATIENCE)?;
+            let found = instance.ask(&json!({"do": "members"}), TIMEOUT)?;
             let voters = system.nodes - system.learners;
             if found != json!({"voters": voters, "learners": system.learners}) {
                 return Err(format!("the cluster has {found}").into());
@@ -145,13 +145,13 @@ impl Growth {
                 let mut instance = self.start(&System::standalone(1), &megabytes.to_string())?;
                 let bytes = megabytes * 1_000_000;
                 let fill = json!({"do": "fill-keyed", "bytes": bytes, "random": random});
-                instance.ask(&fill, LONG_PATIENCE)?;
-                settled_disk_bytes(&instance.place.dir, PATIENCE);
+                instance.ask(&fill, LONG_TIMEOUT)?;
+                settled_disk_bytes(&instance.location.dir, TIMEOUT);
                 instance
             }
         };
-        let size = instance.ask(&json!({"do": "size"}), PATIENCE)?;
-        warm(&instance.place.dir);
+        let size = instance.ask(&json!({"do": "size"}), TIMEOUT)?;
+        warm(&instance.location.dir);
         let read = self.timed(&mut instance, json!({"do": "read-keyed", "random": random}))?;
         let write = json!({"do": "write-keyed", "callers": CALLERS, "random": random});
         let mut values = self.timed(&mut instance, write)?;
@@ -163,8 +163,8 @@ impl Growth {
 
     fn timed(&self, instance: &mut Instance, mut command: Value) -> Result<Value> {
         command["seconds"] = json!(self.seconds);
-        let patience = PATIENCE + Duration::from_secs_f64(self.seconds);
-        let mut values = instance.ask(&command, patience)?;
+        let timeout = TIMEOUT + Duration::from_secs_f64(self.seconds);
+        let mut values = instance.ask(&command, timeout)?;
         values["anonymous_mib"] = memory_of(instance.ids()[0])["anonymous_mib"].take();
         Ok(values)
     }

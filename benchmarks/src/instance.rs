@@ -6,19 +6,19 @@ use load::{Meter, Result, Usage};
 use serde_json::{Value, json};
 
 use crate::child::{Process, memory_of};
-use crate::systems::{Place, Programs, System};
+use crate::systems::{Location, Programs, System};
 
-/// How long a command may take beyond the time that it was given.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// The time allowed for a command beyond its measurement window.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long filling may take.
-pub const LONG_PATIENCE: Duration = Duration::from_secs(3600);
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// A running system and its directory, which goes with it.
+/// A running system. Dropping it removes its directory.
 pub struct Instance {
-    /// What it is.
+    /// Its configuration.
     pub system: System,
-    /// Where it lives.
-    pub place: Place,
+    /// Its directory and ports.
+    pub location: Location,
     /// One for all nodes, or one for each.
     pub processes: Vec<Process>,
 }
@@ -27,30 +27,30 @@ impl Instance {
     /// Starts it with an empty database.
     ///
     /// # Errors
-    /// Where a process does not get ready.
-    pub fn start(system: &System, place: Place, programs: &Programs) -> Result<Instance> {
-        let mut instance = Instance { system: system.clone(), place, processes: Vec::new() };
+    /// A process does not become ready.
+    pub fn start(system: &System, location: Location, programs: &Programs) -> Result<Instance> {
+        let mut instance = Instance { system: system.clone(), location, processes: Vec::new() };
         for number in 0..if system.apart { system.nodes } else { 1 } {
-            let mut command = system.command(&instance.place, programs, None)?;
+            let mut command = system.command(&instance.location, programs, None)?;
             if system.apart {
                 command.args(["--only", &number.to_string()]);
             }
-            instance.processes.push(Process::start(command, PATIENCE * 3)?);
+            instance.processes.push(Process::start(command, TIMEOUT * 3)?);
         }
         Ok(instance)
     }
 
-    /// Gives a command to the process that has the command's `node`. Where the answer says what an
-    /// operation took, the share of the other processes is added.
+    /// Sends a command to the process that hosts its `node`. Adds the other processes' resource use
+    /// to any usage in the response.
     ///
     /// # Errors
-    /// What the database reports, or that it ended or took too long.
-    pub fn ask(&mut self, command: &Value, patience: Duration) -> Result<Value> {
+    /// The database reports an error, exits or times out.
+    pub fn ask(&mut self, command: &Value, timeout: Duration) -> Result<Value> {
         let node = command["node"].as_u64().unwrap_or(0) as usize;
         let asked = if self.system.apart { node } else { 0 };
         let before = self.usage_beside(asked)?;
         let process = self.processes.get_mut(asked).ok_or("there is no such node")?;
-        let mut reply = process.ask(command, patience)?;
+        let mut reply = process.ask(command, timeout)?;
         if let Some(counted) = reply["counted"].as_f64() {
             for (now, before) in self.usage_beside(asked)?.into_iter().zip(&before) {
                 let shares = now.since(before).each(counted);
@@ -66,7 +66,7 @@ impl Instance {
     fn usage_beside(&mut self, asked: usize) -> Result<Vec<Usage>> {
         let others = self.processes.iter_mut().enumerate().filter(|(n, _)| *n != asked);
         others
-            .map(|(_, other)| Ok(Usage::from_json(&other.ask(&json!({"do": "usage"}), PATIENCE)?)))
+            .map(|(_, other)| Ok(Usage::from_json(&other.ask(&json!({"do": "usage"}), TIMEOUT)?)))
             .collect()
     }
 
@@ -75,9 +75,9 @@ impl Instance {
         self.processes.iter().flat_map(Process::holders).collect()
     }
 
-    /// Leaves it alone, and says of each of [`Instance::ids`] its memory and what it does in a second.
+    /// Measures the idle memory and per-second usage of each of [`Instance::ids`].
     pub fn idle(&self, window: Duration) -> Vec<Value> {
-        // What a start leaves to be done is not idleness.
+        // Let startup work finish first.
         std::thread::sleep(window / 2);
         let meters: Vec<_> = self.ids().into_iter().map(|id| (id, Meter::start(&[id]))).collect();
         std::thread::sleep(window);
@@ -94,6 +94,6 @@ impl Instance {
 impl Drop for Instance {
     fn drop(&mut self) {
         self.processes.clear();
-        let _ = std::fs::remove_dir_all(&self.place.dir);
+        let _ = std::fs::remove_dir_all(&self.location.dir);
     }
 }

@@ -1,4 +1,4 @@
-//! The parts that take long: one long run, memory after many writes, and the largest database.
+//! The slow benchmarks: sustained writes, memory after many writes, and the largest database.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use load::{ROW_BYTES, Result};
 use serde_json::{Value, json};
 
 use crate::child::{memory_of, settled_disk_bytes, warm};
-use crate::instance::{Instance, LONG_PATIENCE, PATIENCE};
+use crate::instance::{Instance, LONG_TIMEOUT, TIMEOUT};
 use crate::run::{Run, failure};
 use crate::systems::{Kind, System};
 
@@ -19,7 +19,7 @@ const SMALL: u64 = 10_000_000;
 type Part = fn(&mut Run, &System) -> Result<()>;
 
 impl Run {
-    /// Measures those that are wanted, of Quorumlite alone: standalone, and three processes.
+    /// Runs the selected benchmarks for Quorumlite only: standalone and in three processes.
     pub fn lasting(&mut self) {
         let parts: [(&str, Part); 3] =
             [("long", Run::long), ("million", Run::million), ("size", Run::size)];
@@ -43,9 +43,9 @@ impl Run {
             "do": "write", "callers": CALLERS, "seconds": self.long_seconds, "slices": SLICES,
             "leads": true,
         });
-        let patience = PATIENCE + Duration::from_secs_f64(self.long_seconds);
+        let timeout = TIMEOUT + Duration::from_secs_f64(self.long_seconds);
         for round in 0..self.rounds {
-            let mut values = self.start(system, "long")?.ask(&command, patience)?;
+            let mut values = self.start(system, "long")?.ask(&command, timeout)?;
             values["seconds"] = json!(self.long_seconds);
             self.results.add(round, json!({"measure": "long", "system": system.name}), values);
         }
@@ -58,14 +58,15 @@ impl Run {
         let what = json!({"measure": "million", "system": system.name, "writes": self.writes});
         for round in 0..self.rounds {
             let mut instance = self.start(system, "million")?;
-            instance.ask(&command, LONG_PATIENCE)?;
+            instance.ask(&command, LONG_TIMEOUT)?;
             let values = instance.ids().into_iter().map(memory_of).collect();
             self.results.add_for_each_process(round, &what, values);
         }
         Ok(())
     }
 
-    /// A small database and the largest, in turns. The small one is new each time: writes make it grow.
+    /// Alternates between a small database and the largest. Writes grow the small one, so it is
+    /// recreated each time.
     fn size(&mut self, system: &System) -> Result<()> {
         let mut largest = self.of_size(system, "largest", self.largest_bytes)?;
         for round in 0..self.rounds {
@@ -88,17 +89,17 @@ impl Run {
     fn of_size(&self, system: &System, name: &str, bytes: u64) -> Result<Instance> {
         let mut instance = self.start(system, name)?;
         let fill = json!({"do": "fill", "bytes": bytes, "row_bytes": ROW_BYTES});
-        instance.ask(&fill, LONG_PATIENCE)?;
-        settled_disk_bytes(&instance.place.dir, PATIENCE);
+        instance.ask(&fill, LONG_TIMEOUT)?;
+        settled_disk_bytes(&instance.location.dir, TIMEOUT);
         Ok(instance)
     }
 
     fn read_and_write(&self, instance: &mut Instance) -> Result<Value> {
-        warm(&instance.place.dir);
+        warm(&instance.location.dir);
         let read = json!({"do": "read", "level": "session", "seconds": self.seconds});
-        let read = instance.ask(&read, PATIENCE)?;
+        let read = instance.ask(&read, TIMEOUT)?;
         let write = json!({"do": "write", "callers": CALLERS, "seconds": self.seconds});
-        let mut values = instance.ask(&write, PATIENCE)?;
+        let mut values = instance.ask(&write, TIMEOUT)?;
         values["read_p50_us"] = read["p50_us"].clone();
         Ok(values)
     }

@@ -1,4 +1,4 @@
-//! What a reader of the figures has to know of the machine and its disk.
+//! Describes the benchmark machine and its disk.
 
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -15,7 +15,7 @@ pub fn sync_delay_us() -> u64 {
 /// Describes the machine, with the disk that `dir` is on.
 ///
 /// # Errors
-/// Where `dir` cannot be written, or the disk is to be slow and is not.
+/// `dir` is not writable, or the requested sync delay has no effect.
 pub fn describe(dir: &Path) -> Result<Value> {
     let sync_us = sync_us(dir)?;
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Quorumlite beside plain SQLite, hiqlite, rqlite and dqlite: prints a table and writes JSON.
+//! Compares Quorumlite with SQLite, hiqlite, rqlite and dqlite. Prints a table and writes JSON.
 //!
 //! Every database runs in a process of its own ([`child`]); the nodes of a cluster talk over
 //! loopback. `--help` lists the options.
@@ -43,15 +43,15 @@ quorumlite-benchmarks [options]
   --seconds S      the window of one measurement (1.0)
   --parts LIST     of writes,batches,reads,transactions,memory,catch-up,long,million,size,snapshot,
                    restart (all)
-  --systems LIST   of those that the first line of a run names (all that are there)
+  --systems LIST   names from the first line of a run's output (all available)
   --callers LIST   callers that write at the same time (1,16,64,256)
   --sizes LIST     sizes in MB of a database that is killed (10,500)
   --largest MB     the database that `size` compares with one of 10 MB (5000)
-  --large          kills one of that size too, for Quorumlite alone
-  --snapshot MB    the database that is sent whole (500)
+  --large          also kill and restart a database of that size (Quorumlite only)
+  --snapshot MB    the database size for the snapshot transfer (500)
   --long S         the window of the long run (30)
   --idle S         for how long an idle process is watched (4)
-  --writes N       after how many writes `million` looks at the memory (1000000)
+  --writes N       writes before `million` measures memory (1000000)
   --hiqlite FILE   the program made in benchmarks/hiqlite; hiqlite is left out without it
   --dir DIR        where the databases are made (the system's directory for temporary files, which
                    must be on a disk)
@@ -97,7 +97,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Compares: the parent of all databases.
+/// Runs the comparison in the parent process.
 fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     let known = [
         "rounds", "seconds", "parts", "systems", "callers", "sizes", "large", "hiqlite", "dir",
@@ -115,7 +115,7 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     {
         match programs.of(system.kind) {
             Ok(_) => systems.push(system.clone()),
-            Err(why) => missing.push((system.name, why)),
+            Err(reason) => missing.push((system.name, reason)),
         }
     }
     let mut parts: BTreeSet<String> = arguments.list("parts")?.into_iter().collect();
@@ -151,14 +151,14 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     };
     let names: Vec<_> = run.systems.iter().map(|s| s.name).collect();
     eprintln!("compared with rusqlite-full: {}", names.join(", "));
-    for (name, why) in &missing {
-        eprintln!("{name}: {why}");
+    for (name, reason) in &missing {
+        eprintln!("{name}: {reason}");
     }
     let machine = machine::describe(root.path())?;
     let begin = Instant::now();
     run.all();
     let before: Vec<_> = SYSTEMS.iter().filter(|s| !s.durable).map(|s| s.name).collect();
-    let not_found: Vec<_> = missing.iter().map(|(name, why)| format!("{name}: {why}")).collect();
+    let not_found: Vec<_> = missing.iter().map(|(name, reason)| format!("{name}: {reason}")).collect();
     let json = [
         ("machine", machine),
         ("rounds", json!(run.rounds)),
@@ -172,8 +172,8 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     let file = arguments.get("json", String::from("results.json"))?;
     std::fs::write(&file, results::lines(&json))?;
     println!("{}", run.results.table());
-    for (name, why) in &missing {
-        println!("{name}: {why}");
+    for (name, reason) in &missing {
+        println!("{name}: {reason}");
     }
     println!("{} rounds in {:.0} s; written to {file}", run.rounds, begin.elapsed().as_secs_f64());
     Ok(())
@@ -211,7 +211,7 @@ fn subject(words: impl Iterator<Item = String>) -> Result<()> {
             other => Err(format!("--kind: {other:?} is none").into()),
         }
     });
-    // Whatever still runs is not worth waiting for.
+    // Do not wait for remaining tasks.
     runtime.shutdown_timeout(Duration::from_secs(1));
     served
 }

@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 
 /// The deadline of a call; nothing here should come near it.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a node that catches up is looked at.
+/// The polling interval while a node catches up.
 const POLL: Duration = Duration::from_millis(2);
 
 /// The nodes that this process has, by their numbers.
@@ -122,9 +122,9 @@ impl Subject for Members {
         Ok(())
     }
 
-    async fn obey(&self, command: &serde_json::Value) -> Result<serde_json::Value> {
+    async fn handle_command(&self, command: &serde_json::Value) -> Result<serde_json::Value> {
         let nodes: Vec<_> = self.nodes.lock().await.values().cloned().collect();
-        crate::shapes::obey(&nodes, command).await
+        crate::shapes::handle_command(&nodes, command).await
     }
 
     async fn replace(&self, node: usize) -> Result<()> {
@@ -180,7 +180,7 @@ impl Caller for One {
     }
 
     async fn read_and_add(&mut self, counter: i64) -> Result<()> {
-        // A caller that is unlucky for long is the measurement's to see, not an error.
+        // Repeated conflicts should show as latency instead of errors.
         let options = TransactionOptions { retries: u32::MAX, ..TransactionOptions::default() };
         let add = |transaction: Transaction| async move {
             let rows = transaction.query(SELECT_COUNTER, params![counter]).await?;

@@ -1,4 +1,4 @@
-//! The yardstick: rusqlite by itself, one connection for writes and one for reads.
+//! The baseline: plain rusqlite with one write and one read connection.
 
 use std::path::{Path, PathBuf};
 
@@ -27,7 +27,7 @@ impl Plain {
         Ok(writer)
     }
 
-    /// As fast as it gets: Quorumlite's readers map nothing.
+    /// The fastest configuration. Quorumlite's readers do not use mmap.
     fn reader(&self) -> Result<Connection> {
         let reader = Connection::open_with_flags(
             &self.path,

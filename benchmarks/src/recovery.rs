@@ -1,4 +1,4 @@
-//! The parts in which something is lost: a follower that was away, a member's disk, a process.
+//! Recovery benchmarks: follower catch-up, disk replacement and crash restart.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,7 +8,7 @@ use load::Result;
 use serde_json::{Value, json};
 
 use crate::child::{Process, disk_bytes, memory_of, settled_disk_bytes};
-use crate::instance::{Instance, LONG_PATIENCE, PATIENCE};
+use crate::instance::{Instance, LONG_TIMEOUT, TIMEOUT};
 use crate::run::{Run, failure};
 use crate::systems::{Kind, System};
 
@@ -33,19 +33,19 @@ impl Run {
     fn try_snapshot(&mut self, system: &System) -> Result<()> {
         let mut instance = self.start(system, "snapshot")?;
         let process = &mut instance.processes[0];
-        process.ask(&json!({"do": "fill", "bytes": self.snapshot_bytes}), LONG_PATIENCE)?;
-        let sender = instance.place.dir.join("n0");
+        process.ask(&json!({"do": "fill", "bytes": self.snapshot_bytes}), LONG_TIMEOUT)?;
+        let sender = instance.location.dir.join("n0");
         for round in 0..self.rounds {
-            let settled = settled_disk_bytes(&sender, PATIENCE);
+            let settled = settled_disk_bytes(&sender, TIMEOUT);
             let mut command = json!({
                 "do": "write", "callers": STORM.0, "seconds": SNAPSHOT_SECONDS,
             });
-            let alone = process.ask(&command, PATIENCE)?;
+            let alone = process.ask(&command, TIMEOUT)?;
             command["replace"] = json!(2);
-            let before = process.ask(&json!({"do": "size"}), PATIENCE)?;
-            let (during, peak) = peak_of(&sender, || process.ask(&command, LONG_PATIENCE));
+            let before = process.ask(&json!({"do": "size"}), TIMEOUT)?;
+            let (during, peak) = peak_of(&sender, || process.ask(&command, LONG_TIMEOUT));
             let mut values = during?;
-            let after = process.ask(&json!({"do": "size"}), PATIENCE)?;
+            let after = process.ask(&json!({"do": "size"}), TIMEOUT)?;
             let bytes = |of: &Value| of["database_bytes"].as_f64().unwrap_or(f64::NAN);
             values["alone_p50_us"] = alone["p50_us"].clone();
             values["alone_p99_us"] = alone["p99_us"].clone();
@@ -54,7 +54,7 @@ impl Run {
                 let of = |from: &Value| from[format!("{share}_us")].as_f64().unwrap_or(f64::NAN);
                 values[format!("{share}_ratio")] = json!(of(&values) / of(&alone));
             }
-            // What the database itself has grown by meanwhile is not the snapshot's.
+            // Exclude the database's own growth.
             let growth = (bytes(&after) - bytes(&before)) / 1e6;
             values["sender_peak_mb"] = json!((peak as f64 - settled as f64) / 1e6 - growth);
             values["database_mb"] = json!(bytes(&before) / 1e6);
@@ -67,8 +67,8 @@ impl Run {
         Ok(())
     }
 
-    /// Fills each database once, looks at the disk, then kills it in every round while it is written
-    /// to, and starts it again.
+    /// Fills each database once and measures its disk use. Each round then kills it during writes
+    /// and restarts it.
     pub fn restart(&mut self, bytes: u64, measured: impl Fn(&System) -> bool) {
         let mut filled = Vec::new();
         for system in self.systems.clone().iter().filter(|s| s.nodes == 1 && measured(s)) {
@@ -95,9 +95,9 @@ impl Run {
 
     fn filled(&self, system: &System, bytes: u64) -> Result<(Instance, Value)> {
         let mut instance = self.start(system, "restart")?;
-        let took = instance.ask(&json!({"do": "fill", "bytes": bytes}), LONG_PATIENCE)?;
-        let disk = settled_disk_bytes(&instance.place.dir, PATIENCE) as f64;
-        let size = instance.ask(&json!({"do": "size"}), PATIENCE)?;
+        let took = instance.ask(&json!({"do": "fill", "bytes": bytes}), LONG_TIMEOUT)?;
+        let disk = settled_disk_bytes(&instance.location.dir, TIMEOUT) as f64;
+        let size = instance.ask(&json!({"do": "size"}), TIMEOUT)?;
         let database = size["database_bytes"].as_f64().unwrap_or(f64::NAN);
         let mut values = memory_of(instance.ids()[0]);
         values["fill_seconds"] = took["seconds"].clone();
@@ -110,8 +110,8 @@ impl Run {
     fn kill_and_start(&self, instance: &mut Instance) -> Result<Value> {
         let process = &mut instance.processes[0];
         let acknowledged = Some(kill(process)?);
-        let command = instance.system.command(&instance.place, &self.programs, acknowledged)?;
-        *process = Process::start(command, PATIENCE * 3)?;
+        let command = instance.system.command(&instance.location, &self.programs, acknowledged)?;
+        *process = Process::start(command, TIMEOUT * 3)?;
         let mut values = json!({"seconds": process.started.as_secs_f64()});
         for name in ["first_answer_seconds", "first_answer_missed"] {
             if process.ready[name].is_number() {
@@ -122,7 +122,7 @@ impl Run {
     }
 }
 
-/// The most bytes that a directory takes while `act` runs.
+/// The peak size of a directory in bytes while `act` runs.
 fn peak_of<T>(dir: &Path, act: impl FnOnce() -> T) -> (T, u64) {
     let over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -140,23 +140,23 @@ fn peak_of<T>(dir: &Path, act: impl FnOnce() -> T) -> (T, u64) {
     })
 }
 
-/// Kills a database in the middle of writes, and says how many rows it had acknowledged.
+/// Kills a database during writes and returns the number of acknowledged rows.
 fn kill(process: &mut Process) -> Result<i64> {
-    let before = process.ask(&json!({"do": "max_id"}), PATIENCE)?;
+    let before = process.ask(&json!({"do": "max_id"}), TIMEOUT)?;
     let before = before["max_id"].as_i64().ok_or("no number of rows")?;
-    process.ask(&json!({"do": "storm", "callers": STORM.0}), PATIENCE)?;
+    process.ask(&json!({"do": "storm", "callers": STORM.0}), TIMEOUT)?;
     std::thread::sleep(STORM.1);
-    let said = process.kill();
-    let acknowledged = said.iter().filter_map(|line| line["acknowledged"].as_i64()).max();
+    let output = process.kill();
+    let acknowledged = output.iter().filter_map(|line| line["acknowledged"].as_i64()).max();
     Ok(before + acknowledged.ok_or("nothing was written")?)
 }
 
-/// Stops a follower, writes, and starts it again: how long until it has everything.
+/// Measures how long a restarted follower takes to catch up.
 pub fn catch_up(process: &mut Instance, bytes: u64) -> Result<Value> {
     let begin = Instant::now();
-    process.ask(&json!({"do": "stop", "node": 2}), PATIENCE)?;
-    process.ask(&json!({"do": "fill", "bytes": bytes}), LONG_PATIENCE)?;
-    let caught_up = process.ask(&json!({"do": "start", "node": 2}), PATIENCE * 3)?;
+    process.ask(&json!({"do": "stop", "node": 2}), TIMEOUT)?;
+    process.ask(&json!({"do": "fill", "bytes": bytes}), LONG_TIMEOUT)?;
+    let caught_up = process.ask(&json!({"do": "start", "node": 2}), TIMEOUT * 3)?;
     let seconds = caught_up["seconds"].as_f64().unwrap_or(f64::NAN);
     Ok(json!({
         "seconds": seconds, "mb_per_second": bytes as f64 / 1e6 / seconds,

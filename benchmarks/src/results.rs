@@ -1,4 +1,4 @@
-//! [`Results`]: what was measured, round by round, with medians and ratios.
+//! [`Results`]: per-round measurements, medians and ratios.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ struct Record {
     round: usize,
     /// What was measured: system, measure, callers and so on. Equal in every round.
     what: Value,
-    /// What came out: numbers, or `failed` with a reason.
+    /// The measured values, or `failed` with a reason.
     values: Map<String, Value>,
 }
 
@@ -45,9 +45,9 @@ impl Results {
         }
     }
 
-    /// Adds to every record of the round its ratio to the yardstick's, where that has the same number
-    /// of rows in a transaction.
-    pub fn relate(&mut self, round: usize, measure: &str, yardstick: &str) {
+    /// Adds to each record of the round its ratio to the baseline with the same rows per
+    /// transaction.
+    pub fn relate(&mut self, round: usize, measure: &str, baseline: &str) {
         let comparable = |r: &Record, what: &Value| {
             r.round == round && r.what["measure"] == measure && r.what["rows"] == what["rows"]
         };
@@ -57,14 +57,14 @@ impl Results {
                 continue;
             }
             for name in ["per_second", "p50_us"] {
-                let of_yardstick: Vec<f64> = (self.records.iter())
-                    .filter(|r| comparable(r, &what) && r.what["system"] == yardstick)
+                let of_baseline: Vec<f64> = (self.records.iter())
+                    .filter(|r| comparable(r, &what) && r.what["system"] == baseline)
                     .filter_map(|r| r.values.get(name)?.as_f64())
                     .collect();
                 let values = &mut self.records[at].values;
                 let value = values.get(name).and_then(Value::as_f64);
-                if let (Some(value), false) = (value, of_yardstick.is_empty()) {
-                    let mean = of_yardstick.iter().sum::<f64>() / of_yardstick.len() as f64;
+                if let (Some(value), false) = (value, of_baseline.is_empty()) {
+                    let mean = of_baseline.iter().sum::<f64>() / of_baseline.len() as f64;
                     let name = name.trim_end_matches("_us");
                     values.insert(format!("{name}_ratio"), json!(value / mean));
                 }
@@ -105,7 +105,7 @@ impl Results {
         order.iter().map(median_of).collect()
     }
 
-    /// Every measurement, for those who want to see how they vary.
+    /// The individual measurements of all rounds.
     pub fn rounds(&self) -> Vec<Value> {
         let flat = |record: &Record| {
             let mut all = record.what.clone();
@@ -142,7 +142,7 @@ impl Results {
     }
 }
 
-/// JSON with one measurement a line, so that a difference between two runs can be read.
+/// JSON with one measurement per line, for readable diffs.
 pub fn lines(entries: &[(&str, Value)]) -> String {
     let entry = |(name, value): &(&str, Value)| match value {
         Value::Array(items) if items.iter().any(Value::is_object) => {
@@ -186,11 +186,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ratios_are_of_the_same_round_and_the_median_is_taken_last() {
+    fn ratios_are_computed_per_round_before_the_median() {
         let mut results = Results::default();
-        for (round, yardstick, ours) in [(0, 10.0, 20.0), (1, 100.0, 500.0), (2, 10.0, 30.0)] {
+        for (round, baseline, ours) in [(0, 10.0, 20.0), (1, 100.0, 500.0), (2, 10.0, 30.0)] {
             let what = |system| json!({"measure": "write", "system": system});
-            results.add(round, what("yard"), json!({"per_second": yardstick}));
+            results.add(round, what("yard"), json!({"per_second": baseline}));
             results.add(round, what("ours"), json!({"per_second": ours}));
             results.relate(round, "write", "yard");
         }

@@ -1,4 +1,4 @@
-//! rqlite under test: `rqlited` processes that this one starts, asked over HTTP as their users do.
+//! rqlite under test: `rqlited` child processes, accessed over HTTP.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,16 +12,16 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 
 use crate::servers::Servers;
 
-/// Requests of gathered writes that are on their way at once: one is committed while the next is parsed.
+/// Batched requests in flight: one is committed while the next is parsed.
 const GATHERERS: usize = 2;
 
 type Waiting = (Value, oneshot::Sender<std::result::Result<(), String>>);
 
 /// How the write of one caller gets to rqlite.
 #[derive(Clone)]
-enum Way {
+enum WriteMode {
     /// In a request of its own.
-    Alone,
+    Individual,
     /// In one request and one transaction with all others that wait.
     Gathered(mpsc::UnboundedSender<Waiting>),
     /// Into rqlite's queue, which answers before it commits.
@@ -32,7 +32,7 @@ enum Way {
 pub struct Rqlite {
     servers: Servers,
     addresses: Vec<String>,
-    way: Way,
+    way: WriteMode,
 }
 
 impl Rqlite {
@@ -65,10 +65,10 @@ impl Rqlite {
                 for _ in 0..GATHERERS {
                     tokio::spawn(gather(Http::new(first), waiting.clone()));
                 }
-                Way::Gathered(sender)
+                WriteMode::Gathered(sender)
             }
-            "queued" => Way::Queued,
-            _ => Way::Alone,
+            "queued" => WriteMode::Queued,
+            _ => WriteMode::Individual,
         };
         Ok(Rqlite { servers, addresses, way })
     }
@@ -121,12 +121,12 @@ impl Subject for Rqlite {
 pub struct Http {
     address: String,
     stream: Option<BufReader<TcpStream>>,
-    way: Way,
+    way: WriteMode,
 }
 
 impl Http {
     fn new(address: &str) -> Http {
-        Http { address: address.to_owned(), stream: None, way: Way::Alone }
+        Http { address: address.to_owned(), stream: None, way: WriteMode::Individual }
     }
 
     /// The status and the body of the answer.
@@ -178,7 +178,7 @@ impl Http {
     }
 }
 
-/// Reads one answer of HTTP/1.1, in one piece or in chunks (RFC 9112, sections 6 and 7.1).
+/// Reads one HTTP/1.1 response, chunked or not (RFC 9112, sections 6 and 7.1).
 async fn read_answer(stream: &mut BufReader<TcpStream>) -> Result<(u16, Vec<u8>)> {
     let status_line = read_line(stream).await?;
     let status = status_line.split(' ').nth(1).and_then(|s| s.parse().ok());
@@ -219,7 +219,7 @@ async fn read_line(stream: &mut BufReader<TcpStream>) -> Result<String> {
     Ok(line.trim_end().to_owned())
 }
 
-/// JSON has no bytes: a row is as many letters.
+/// JSON has no binary type, so use a string of the same length.
 fn text(row: Vec<u8>) -> String {
     row.into_iter().map(|byte| char::from(b'a' + byte % 26)).collect()
 }
@@ -228,9 +228,9 @@ impl Caller for Http {
     async fn write(&mut self, row: Vec<u8>) -> Result<()> {
         let statement = json!([INSERT, text(row)]);
         match &self.way {
-            Way::Alone => self.post("/db/execute", &[statement]).await.map(drop),
-            Way::Queued => self.post("/db/execute?queue", &[statement]).await.map(drop),
-            Way::Gathered(waiting) => {
+            WriteMode::Individual => self.post("/db/execute", &[statement]).await.map(drop),
+            WriteMode::Queued => self.post("/db/execute?queue", &[statement]).await.map(drop),
+            WriteMode::Gathered(waiting) => {
                 let (caller, result) = oneshot::channel();
                 waiting.send((statement, caller))?;
                 Ok(result.await??)

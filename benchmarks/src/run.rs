@@ -7,23 +7,23 @@ use std::time::Duration;
 use load::{ROW_BYTES, Result};
 use serde_json::{Value, json};
 
-use crate::instance::{Instance, LONG_PATIENCE, PATIENCE};
+use crate::instance::{Instance, LONG_TIMEOUT, TIMEOUT};
 use crate::recovery::catch_up;
 use crate::results::Results;
-use crate::systems::{Kind, Place, Programs, System, YARDSTICK};
+use crate::systems::{Kind, Location, Programs, System, BASELINE};
 
 /// Rows of the table that reads pick from.
 const READ_ROWS: usize = 50_000;
-/// Bytes that a follower misses: one amount that the log still has, one that it has no more.
+/// Bytes that a follower misses: one amount within log retention and one beyond it.
 const BEHIND: [u64; 2] = [20_000_000, 150_000_000];
 
 /// What to measure.
 pub struct Run {
     /// Where the databases are made.
     pub root: PathBuf,
-    /// Those of the other databases.
+    /// The executables of the other databases.
     pub programs: Programs,
-    /// What is compared with the yardstick.
+    /// The systems compared with the baseline.
     pub systems: Vec<System>,
     /// The names of the parts.
     pub parts: BTreeSet<String>,
@@ -35,19 +35,19 @@ pub struct Run {
     pub callers: Vec<usize>,
     /// Sizes of a database that is killed, in bytes.
     pub sizes: Vec<u64>,
-    /// Whether Quorumlite is killed with the largest database, too: the others take too long with that.
+    /// Whether to also restart Quorumlite with the largest database. The others are too slow.
     pub large: bool,
     /// Bytes of the largest database.
     pub largest_bytes: u64,
-    /// Bytes of the database that is sent whole.
+    /// The database size for the snapshot transfer, in bytes.
     pub snapshot_bytes: u64,
     /// The window of the long run.
     pub long_seconds: f64,
     /// For how long an idle process is watched.
     pub idle: Duration,
-    /// After how many writes memory is looked at.
+    /// The number of writes before memory is measured.
     pub writes: u64,
-    /// What came out.
+    /// The results so far.
     pub results: Results,
 }
 
@@ -60,9 +60,9 @@ impl Run {
     /// Starts a system with an empty database, in a directory of this name.
     ///
     /// # Errors
-    /// Where it does not get ready.
+    /// A process does not become ready.
     pub fn start(&self, system: &System, name: &str) -> Result<Instance> {
-        Instance::start(system, Place::new(system, &self.root, name)?, &self.programs)
+        Instance::start(system, Location::new(system, &self.root, name)?, &self.programs)
     }
 
     /// Measures everything.
@@ -72,13 +72,13 @@ impl Run {
             for round in 0..self.rounds {
                 eprintln!("round {} of {}", round + 1, self.rounds);
                 // Once before the others and once after, since the machine's speed drifts.
-                self.load(round, &YARDSTICK);
+                self.load(round, &BASELINE);
                 for system in self.systems.clone() {
                     self.load(round, &system);
                 }
-                self.load(round, &YARDSTICK);
+                self.load(round, &BASELINE);
                 for measure in ["write", "batch", "read"] {
-                    self.results.relate(round, measure, YARDSTICK.name);
+                    self.results.relate(round, measure, BASELINE.name);
                 }
             }
         }
@@ -122,7 +122,7 @@ impl Run {
             let fill = json!({
                 "do": "fill", "bytes": READ_ROWS * ROW_BYTES, "row_bytes": ROW_BYTES,
             });
-            instance.ask(&fill, LONG_PATIENCE)?;
+            instance.ask(&fill, LONG_TIMEOUT)?;
             for callers in [1, 16].into_iter().filter(possible) {
                 for level in system.levels {
                     let what = json!({"measure": "read", "level": level, "callers": callers});
@@ -148,11 +148,11 @@ impl Run {
                 self.at_node(round, json!({"measure": "batch", "rows": rows}), instance, 0);
             }
         }
-        // These two reach for several nodes from one process.
+        // These two need several nodes in one process.
         if self.wants("transactions") && ours && !system.apart {
             self.transactions(round, system, instance);
         }
-        // hiqlite waits ten seconds before it stops: once must do.
+        // hiqlite takes ten seconds to stop, so measure it only once.
         let stops = ours && !system.apart || system.kind == Kind::Hiqlite && round == 0;
         if self.wants("catch-up") && system.nodes > 1 && stops {
             for bytes in BEHIND {
@@ -168,7 +168,7 @@ impl Run {
         Ok(())
     }
 
-    /// Does what `what` names at the first node, which has to lead, or at another, which must not.
+    /// Runs `what` on the first node, which must be the leader, or on a follower.
     fn at_node(&mut self, round: usize, mut what: Value, instance: &mut Instance, node: usize) {
         let mut command = what.clone();
         command["do"] = what["measure"].clone();
@@ -181,8 +181,8 @@ impl Run {
         self.timed(round, what, command, instance);
     }
 
-    /// Callers on all nodes add to one counter or each to its own, by one statement and in transactions
-    /// that read before they write; and by one statement beside transactions that lie idle.
+    /// Measures increments of shared and per-caller counters on all nodes: with one statement, with
+    /// read-modify-write transactions, and while idle transactions are open.
     fn transactions(&mut self, round: usize, of: &System, instance: &mut Instance) {
         for (callers, own, idle) in [(1, true, 0), (1, true, 16), (64, true, 0), (64, false, 0)] {
             for transaction in [false, true] {
@@ -209,7 +209,7 @@ impl Run {
         // Reads vary less than what waits for the disk.
         let share = if what["measure"] == "read" { 0.4 } else { 1.0 };
         command["seconds"] = json!(self.seconds * share);
-        let values = at.ask(&command, PATIENCE).unwrap_or_else(failure);
+        let values = at.ask(&command, TIMEOUT).unwrap_or_else(failure);
         self.results.add(round, what, values);
     }
 }

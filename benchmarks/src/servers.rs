@@ -1,16 +1,16 @@
-//! [`Servers`]: the processes of a database that is no library.
+//! [`Servers`]: the processes of a client-server database.
 
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use load::Result;
 
-/// How long a start may take.
-const PATIENCE: Duration = Duration::from_secs(150);
-/// How often a server that is not ready yet is asked again.
+/// The startup timeout.
+const TIMEOUT: Duration = Duration::from_secs(150);
+/// The readiness polling interval.
 const POLL: Duration = Duration::from_millis(10);
 
-/// They end with this.
+/// Server processes, which are killed on drop.
 #[derive(Default)]
 pub struct Servers(Vec<Child>);
 
@@ -22,14 +22,14 @@ impl Servers {
         Ok(())
     }
 
-    /// Tries something until it succeeds, as long as all of them run.
+    /// Retries an operation until it succeeds, as long as all servers are running.
     pub async fn until(&mut self, attempt: impl AsyncFn() -> Result<()>) -> Result<()> {
         let started = Instant::now();
         while let Err(e) = attempt().await {
             if let Some(status) = self.0.iter_mut().find_map(|s| s.try_wait().ok().flatten()) {
                 return Err(format!("a server has ended ({status})").into());
             }
-            if started.elapsed() > PATIENCE {
+            if started.elapsed() > TIMEOUT {
                 return Err(format!("a server is not ready: {e}").into());
             }
             tokio::time::sleep(POLL).await;

@@ -1,4 +1,4 @@
-//! Loads of other shapes than the yardstick's, which only Quorumlite is given: for [`crate::growth`].
+//! Additional Quorumlite workloads for [`crate::growth`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,7 +33,7 @@ fn next_keyed(bytes: usize, random: bool) -> Statement {
 ///
 /// # Errors
 /// What a node reports.
-pub async fn obey(nodes: &[Node], command: &Value) -> Result<Value> {
+pub async fn handle_command(nodes: &[Node], command: &Value) -> Result<Value> {
     let first = nodes.first().ok_or("there is no node")?;
     let number = |name: &str, default: u64| command[name].as_u64().unwrap_or(default) as usize;
     let callers: Vec<_> = nodes.iter().cycle().take(number("callers", 1)).cloned().collect();

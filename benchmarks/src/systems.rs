@@ -1,4 +1,4 @@
-//! [`System`]: what is compared, and how each is started.
+//! [`System`]: the compared databases and their start commands.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -21,18 +21,17 @@ pub struct System {
     pub apart: bool,
     /// How many of the nodes do not vote.
     pub learners: usize,
-    /// Whether the nodes know nothing of each other.
+    /// Whether the nodes are independent.
     standalone: bool,
-    /// `synchronous` of plain SQLite, `wal_sync` of hiqlite, the way of writes to rqlite.
+    /// SQLite's `synchronous`, hiqlite's `wal_sync`, or rqlite's write mode.
     sync: &'static str,
-    /// The levels of consistency that it offers to reads; none where only its single writes differ from
-    /// those of another system.
+    /// The read consistency levels. Empty if it differs from another system only in single writes.
     pub levels: &'static [&'static str],
     /// Whether an acknowledged write is on disk.
     pub durable: bool,
 }
 
-/// What a system is made of.
+/// The database implementation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// rusqlite alone.
@@ -74,10 +73,10 @@ const fn system(
     }
 }
 
-/// The yardstick.
-pub const YARDSTICK: System = system("rusqlite-full", Kind::Plain, 1, "full", &["none"], true);
+/// The baseline for all ratios.
+pub const BASELINE: System = system("rusqlite-full", Kind::Plain, 1, "full", &["none"], true);
 
-/// All that is compared with it.
+/// The systems compared with the baseline.
 pub const SYSTEMS: &[System] = &[
     system("rusqlite-normal", Kind::Plain, 1, "normal", &["none"], false),
     system("rusqlite-grouped", Kind::Grouped, 1, "full", &[], true),
@@ -102,7 +101,7 @@ pub const SYSTEMS: &[System] = &[
     system("dqlite-3", Kind::Dqlite, 3, "", &["weak"], true),
 ];
 
-/// The programs of the other databases.
+/// The executables of the other databases.
 #[derive(Debug, Default)]
 pub struct Programs {
     /// That of `benchmarks/hiqlite`.
@@ -136,17 +135,17 @@ impl Programs {
     }
 }
 
-/// Where one instance of a system lives.
+/// The directory and ports of an instance.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub struct Location {
     /// Its data.
     pub dir: PathBuf,
     ports: Vec<u16>,
 }
 
-impl Place {
+impl Location {
     /// A directory below `root` and ports that are free now.
-    pub fn new(system: &System, root: &Path, name: &str) -> Result<Place> {
+    pub fn new(system: &System, root: &Path, name: &str) -> Result<Location> {
         let count = match system.kind {
             Kind::Plain | Kind::Grouped => 0,
             Kind::Quorumlite if system.standalone => 0,
@@ -159,12 +158,12 @@ impl Place {
             listeners?.iter().map(|l| l.local_addr().map(|a| a.port())).collect();
         let dir = root.join(format!("{}-{name}", system.name));
         std::fs::create_dir_all(&dir)?;
-        Ok(Place { dir, ports: ports? })
+        Ok(Location { dir, ports: ports? })
     }
 }
 
 impl System {
-    /// So many standalone nodes of Quorumlite in one process.
+    /// Standalone Quorumlite nodes in one process.
     pub fn standalone(nodes: usize) -> System {
         System { standalone: true, ..system("standalone", Kind::Quorumlite, nodes, "", &[], true) }
     }
@@ -179,7 +178,7 @@ impl System {
     /// new database.
     pub fn command(
         &self,
-        place: &Place,
+        location: &Location,
         programs: &Programs,
         expect: Option<i64>,
     ) -> Result<Command> {
@@ -194,13 +193,13 @@ impl System {
                 command
             }
         };
-        command.arg("--dir").arg(&place.dir);
+        command.arg("--dir").arg(&location.dir);
         command.args(["--nodes", &self.nodes.to_string(), "--sync", self.sync]);
         if self.learners > 0 {
             command.args(["--learners", &self.learners.to_string()]);
         }
-        if !place.ports.is_empty() {
-            let ports: Vec<_> = place.ports.iter().map(u16::to_string).collect();
+        if !location.ports.is_empty() {
+            let ports: Vec<_> = location.ports.iter().map(u16::to_string).collect();
             command.args(["--ports", &ports.join(",")]);
         }
         match expect {

@@ -1,5 +1,4 @@
-// Runs when the package is installed. Nothing is to be done where a prebuilt library is there;
-// otherwise it is built from the sources in the package, or in the clone of the repository.
+// The install script. Without a prebuilt library, builds one from this package's Rust sources.
 
 import { execFileSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
@@ -20,11 +19,11 @@ function hasPrebuilt() {
 }
 
 /** The TypeScript compiler is a development dependency, which npm leaves out of a linked folder. */
-function compileFront() {
+function compileTypeScript() {
   const compiler = join(PACKAGE, "node_modules", "typescript", "lib", "tsc.js");
   if (!existsSync(compiler)) {
     const env = { ...process.env };
-    // The outer npm's: where it installs, and what.
+    // Drop the outer npm's settings, such as its install prefix.
     for (const name of Object.keys(env)) {
       if (
         /^npm_(config_(local_prefix|prefix|global|workspace.*|omit|include)|package|lifecycle)/.test(
@@ -48,7 +47,7 @@ function compileFront() {
   execFileSync(process.execPath, args, { stdio: "inherit" });
 }
 
-/** npm shows nothing of what an install script prints, unless that fails: so this goes to the terminal itself. */
+/** npm hides the output of a successful install script, so write to the terminal directly. */
 function build() {
   const notice =
     "\nquorumlite: building the native library with cargo, which takes some minutes the first time " +
@@ -63,7 +62,7 @@ function build() {
 
 try {
   if (IS_CHECKOUT) {
-    compileFront();
+    compileTypeScript();
     if (!hasPrebuilt()) build();
   } else if (!hasPrebuilt() && !existsSync(nativePath())) {
     build();

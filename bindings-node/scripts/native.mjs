@@ -55,7 +55,7 @@ export function buildNative({ debug = false } = {}) {
     .find((name) => /\.(so|dylib|dll)$/.test(name));
   if (library === undefined) throw new Error("cargo built no library");
   install(library);
-  // An installed package is not built again: hundreds of megabytes of objects are of no use.
+  // An installed package is never rebuilt, so delete its large build directory.
   if (!IS_CHECKOUT) rmSync(join(workspace, "target"), { recursive: true, force: true });
 }
 

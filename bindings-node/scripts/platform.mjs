@@ -1,4 +1,4 @@
-// What the scripts know about platforms and places.
+// Platform names and paths shared by the scripts.
 
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";

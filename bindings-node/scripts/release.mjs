@@ -20,7 +20,7 @@ if (options.out === undefined) throw new Error("say where the packages are to be
 const main = JSON.parse(readFileSync(join(PACKAGE, "package.json"), "utf8"));
 const { version, license, engines } = main;
 
-/** Packs a folder with this manifest, the licences, and what `fill` puts into it. */
+/** Packs a folder with this manifest, the licences, and the files that `fill` adds. */
 function pack(manifest, fill) {
   const dir = mkdtempSync(join(tmpdir(), "quorumlite-"));
   try {
@@ -45,7 +45,7 @@ for (const pair of positionals) {
   const file = `quorumlite.${platform}.node`;
   const description = `The native library of quorumlite for ${platform}`;
   const fits = { os: [os], cpu: [cpu], libc: libc && [libc === "gnu" ? "glibc" : libc] };
-  // The registry takes a package with a scope for a private one.
+  // Scoped packages are private by default.
   const rest = { main: file, publishConfig: { access: "public" } };
   pack({ name, version, description, license, engines, ...fits, ...rest }, (dir) => {
     cpSync(library, join(dir, file));

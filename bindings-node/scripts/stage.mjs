@@ -16,7 +16,7 @@ export function stageRust(stage) {
   const staged = manifest.replace(/^members = \[[^\]]*\]$/m, members);
   if (!staged.includes(members)) throw new Error("Cargo.toml has no line with members = [...]");
   writeFileSync(join(stage, "Cargo.toml"), staged);
-  // Cargo takes what it needs out of it, and keeps the versions.
+  // Cargo prunes the lock file and keeps the versions.
   cpSync(join(ROOT, "Cargo.lock"), join(stage, "Cargo.lock"));
   for (const name of ["LICENSE-MIT", "LICENSE-APACHE"]) cpSync(join(ROOT, name), join(stage, name));
   for (const name of ["Cargo.toml", "build.rs", "src"]) {

@@ -1,4 +1,4 @@
-//! The options of `open`, and what other options have in common.
+//! Converts the options of `open`, and shared option types.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -57,7 +57,7 @@ pub struct NativeConnection {
     bigints: RefCell<Vec<bool>>,
     waiting: Cell<Option<Waiting>>,
     held: Cell<Option<PendingRows>>,
-    kept: RefCell<Vec<CachedQuery>>,
+    cached: RefCell<Vec<CachedQuery>>,
     /// The results of the current or last transaction's writes.
     written: RefCell<Vec<TransactionResult>>,
     /// The last inserted rowid before those writes.
@@ -73,7 +73,7 @@ impl NativeConnection {
             bigints: RefCell::default(),
             waiting: Cell::default(),
             held: Cell::default(),
-            kept: RefCell::default(),
+            cached: RefCell::default(),
             written: RefCell::default(),
             rowid_before: Cell::default(),
         }
@@ -163,11 +163,11 @@ impl NativeConnection {
     /// Stores a query for `read`. `expected` is as for `rows`.
     #[napi]
     pub fn keep(&self, index: u8, sql: String, names: Option<Vec<String>>, expected: String) {
-        let (mut kept, index) = (self.kept.borrow_mut(), usize::from(index));
-        if kept.len() <= index {
-            kept.resize_with(index + 1, CachedQuery::default);
+        let (mut cached, index) = (self.cached.borrow_mut(), usize::from(index));
+        if cached.len() <= index {
+            cached.resize_with(index + 1, CachedQuery::default);
         }
-        kept[index] = CachedQuery { sql, names, expected };
+        cached[index] = CachedQuery { sql, names, expected };
     }
 
     /// Combines `start` and `rows` for a cached query that finishes inline with the expected
@@ -189,13 +189,13 @@ impl NativeConnection {
             ValueType::Object => Vec::from_unknown(values)?,
             _ => vec![Plain::from_unknown(values)?],
         };
-        let mut all = self.kept.borrow_mut();
-        let Some(kept) = all.get_mut(usize::from(index)) else { return Ok(false) };
-        let statement = plain_statement(std::mem::take(&mut kept.sql), kept.names.clone(), values);
+        let mut all = self.cached.borrow_mut();
+        let Some(cached) = all.get_mut(usize::from(index)) else { return Ok(false) };
+        let statement = plain_statement(std::mem::take(&mut cached.sql), cached.names.clone(), values);
         let answer = guarded(|| self.session.try_query_inline(&statement));
-        kept.sql = statement.sql;
+        cached.sql = statement.sql;
         match &answer {
-            Ok(Some(result)) if has_columns(result.rows(), &kept.expected) => {
+            Ok(Some(result)) if has_columns(result.rows(), &cached.expected) => {
                 drop(all);
                 let rows = result.rows().values();
                 add_rows(env, &add, &into, &rows[..rows.len().min(limit as usize)], bigint)?;

@@ -17,8 +17,7 @@ fn unexpected(what: &str) -> Error {
     Error::new(Status::InvalidArg, format!("unexpected {what}"))
 }
 
-/// What a JavaScript number binds as: an integer that is safe is an INTEGER, all else a REAL. -0
-/// is a REAL, because an INTEGER has no sign of zero.
+/// A safe integer binds as INTEGER, any other number as REAL. -0 is a REAL, to keep its sign.
 fn number(n: f64) -> Value {
     let integral = n.fract() == 0.0 && n.abs() <= MAX_SAFE_INTEGER;
     if integral && !(n == 0.0 && n.is_sign_negative()) {

@@ -94,7 +94,7 @@ impl NativeLock {
         self.lock.is_held()
     }
 
-    /// Calls `callback` once it is held no longer. That does not keep the process alive.
+    /// Calls `callback` once it is no longer held. That does not keep the process alive.
     #[napi]
     pub fn when_lost(&self, callback: Function<'_, (), ()>) -> Result<()> {
         let wake = callback

@@ -65,7 +65,7 @@ pub struct NativeMigrator {
 
 #[napi]
 impl NativeMigrator {
-    /// Returns what [`step`] makes.
+    /// Returns the next [`step`].
     #[napi]
     pub fn next<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
         let migrator = self.migrator.clone();

@@ -13,7 +13,7 @@ use crate::events::NativeEvents;
 use crate::generated::Status;
 use crate::operation::{Cancel, OnCancel, block, ended, guarded, outcome, start};
 use crate::outcome::{Success, given};
-use crate::runtime::{forget, remember, runtime};
+use crate::runtime::{unregister, register, runtime};
 use crate::session::{NativeSession, SessionOptions};
 use crate::transaction::{NativeAttempts, TransactionOptions};
 
@@ -40,7 +40,7 @@ pub struct NativeNode {
 impl NativeNode {
     /// A node that is open, owned by the environment `env`.
     pub(crate) fn new(env: Env, node: Node, bigint: bool) -> Result<Self> {
-        let key = remember(env, node.clone())?;
+        let key = register(env, node.clone())?;
         Ok(NativeNode { node, key, bigint })
     }
 
@@ -62,7 +62,7 @@ impl NativeNode {
 
 impl Drop for NativeNode {
     fn drop(&mut self) {
-        if let Some(node) = forget(self.key)
+        if let Some(node) = unregister(self.key)
             && let Ok(runtime) = runtime()
         {
             runtime.spawn(async move { node.close().await });
@@ -217,7 +217,7 @@ impl NativeNode {
 
     /// `{ value }` or `{ failure }`, not a promise.
     #[napi]
-    pub fn query_now<'e>(
+    pub fn query_sync<'e>(
         &self,
         env: &'e Env,
         sql: String,
@@ -309,7 +309,7 @@ impl NativeNode {
 
     /// As `status`. Without a path its steps have the bytes.
     #[napi]
-    #[allow(clippy::too_many_arguments, reason = "one for each option, named by the front")]
+    #[allow(clippy::too_many_arguments, reason = "one per option of the TypeScript API")]
     pub fn backup<'e>(
         &self,
         env: &'e Env,
@@ -455,7 +455,7 @@ impl NativeNode {
         let (node, key) = (self.node.clone(), self.key);
         self.start(env, None, async move {
             let closed = node.close().await;
-            forget(key);
+            unregister(key);
             closed.map(|()| Success::Done)
         })
     }

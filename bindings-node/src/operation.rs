@@ -10,7 +10,7 @@ use napi::{Env, Result};
 use napi_derive::napi;
 use tokio::sync::Notify;
 
-use crate::outcome::{Ending, Failure, Outcome, Success};
+use crate::outcome::{Completion, Failure, Outcome, Success};
 use crate::runtime::runtime;
 
 /// Cancels one call that has an `AbortSignal`.
@@ -37,7 +37,7 @@ impl Cancellation {
 /// A [`Cancellation`], if the call has one.
 pub(crate) type Cancel<'a> = Option<ClassInstance<'a, Cancellation>>;
 
-/// What cancelling does to the call itself.
+/// The effect of cancellation on the call.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OnCancel {
     /// The call continues in the background.
@@ -68,24 +68,24 @@ where
         let mut call = tokio::spawn(work);
         let waiting = async {
             match (&mut call).await {
-                Ok(Ok(success)) => Ending::Success(Box::new(success)),
-                Ok(Err(e)) => Ending::Failure(e.into()),
-                Err(_) => Ending::Failure(Failure::Panic),
+                Ok(Ok(success)) => Completion::Success(Box::new(success)),
+                Ok(Err(e)) => Completion::Failure(e.into()),
+                Err(_) => Completion::Failure(Failure::Panic),
             }
         };
-        let ending = match cancelled {
+        let completion = match cancelled {
             None => waiting.await,
             Some(cancelled) => {
                 tokio::select! {
-                    ending = waiting => ending,
-                    () = cancelled.notified() => Ending::Cancelled,
+                    completion = waiting => completion,
+                    () = cancelled.notified() => Completion::Cancelled,
                 }
             }
         };
-        if matches!(ending, Ending::Cancelled) && on_cancel == OnCancel::Abandon {
+        if matches!(completion, Completion::Cancelled) && on_cancel == OnCancel::Abandon {
             call.abort();
         }
-        let outcome = Outcome { ending, bigint };
+        let outcome = Outcome { completion, bigint };
         // The resolver runs on the event loop's thread, unless that has ended.
         deferred.resolve(move |_: Env| Ok(outcome));
     });
@@ -115,11 +115,11 @@ pub(crate) fn wait<'e>(
 
 /// The outcome of a call that has ended on this thread.
 pub(crate) fn outcome(env: &Env, bigint: bool, result: Blocked<Success>) -> Result<Object<'_>> {
-    let ending = result.map_or_else(Ending::Failure, |s| Ending::Success(Box::new(s)));
-    Outcome { ending, bigint }.into_object(env)
+    let completion = result.map_or_else(Completion::Failure, |s| Completion::Success(Box::new(s)));
+    Outcome { completion, bigint }.into_object(env)
 }
 
 /// An outcome that needs no waiting.
 pub(crate) fn ended<'e>(env: &'e Env, failure: impl Into<Failure>) -> Result<Object<'e>> {
-    Outcome { ending: Ending::Failure(failure.into()), bigint: false }.into_object(env)
+    Outcome { completion: Completion::Failure(failure.into()), bigint: false }.into_object(env)
 }

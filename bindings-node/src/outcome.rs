@@ -63,16 +63,16 @@ impl From<Error> for Failure {
 }
 
 /// How a call ended.
-pub(crate) enum Ending {
+pub(crate) enum Completion {
     Success(Box<Success>),
     Failure(Failure),
     /// The caller stopped waiting.
     Cancelled,
 }
 
-/// An [`Ending`] and the integer conversion to use for it.
+/// A [`Completion`] and the integer conversion to use for it.
 pub(crate) struct Outcome {
-    pub(crate) ending: Ending,
+    pub(crate) completion: Completion,
     /// Every INTEGER becomes a BigInt, also one that a number could hold.
     pub(crate) bigint: bool,
 }
@@ -190,7 +190,7 @@ fn failure<'e>(env: &'e Env, f: &Failure) -> Result<Object<'e>> {
     Ok(o)
 }
 
-/// `{ value }`, for what needs no waiting.
+/// `{ value }`, for an immediate result.
 pub(crate) fn given<'e>(env: &'e Env, value: impl ToNapiValue) -> Result<Object<'e>> {
     let mut o = Object::new(env)?;
     o.set("value", value)?;
@@ -259,14 +259,14 @@ fn success<'e>(env: &'e Env, s: Success, bigint: bool) -> Result<Object<'e>> {
 impl Outcome {
     /// The object that `ts/outcome.ts` expects.
     pub(crate) fn into_object(self, env: &Env) -> Result<Object<'_>> {
-        match self.ending {
-            Ending::Success(s) => success(env, *s, self.bigint),
-            Ending::Failure(f) => {
+        match self.completion {
+            Completion::Success(s) => success(env, *s, self.bigint),
+            Completion::Failure(f) => {
                 let mut o = Object::new(env)?;
                 o.set("failure", failure(env, &f)?)?;
                 Ok(o)
             }
-            Ending::Cancelled => Object::new(env),
+            Completion::Cancelled => Object::new(env),
         }
     }
 }

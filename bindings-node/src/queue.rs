@@ -16,7 +16,7 @@ pub struct NativeQueuedWrite {
 }
 
 impl NativeQueuedWrite {
-    /// A write whose result shows integers as `bigint` says.
+    /// With `bigint`, all integers are returned as BigInts.
     pub(crate) fn new(write: QueuedWrite, bigint: bool) -> Self {
         NativeQueuedWrite { write, bigint }
     }

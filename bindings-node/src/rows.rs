@@ -110,7 +110,8 @@ fn call(
         arguments.push(unsafe { JsSqlValue::to_napi_value(env.raw(), JsSqlValue(value, bigint))? });
     }
     let (count, first, mut result) = (arguments.len(), arguments.as_ptr(), ptr::null_mut());
-    // SAFETY: all are live values of this environment, and `first` points to `count` of them. What is no function is an error.
+    // SAFETY: all are live values of this environment, and `first` points to `count` of them.
+    // Calling a non-function returns an error.
     let status = unsafe {
         sys::napi_call_function(env.raw(), this.raw(), function.raw(), count, first, &mut result)
     };

@@ -13,7 +13,7 @@ use quorumlite::Node;
 use quorumlite::host::Runtime;
 
 /// How long the end of an environment may wait for its open nodes to close.
-const EXIT_BOUND: Duration = Duration::from_secs(5);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Never dropped: its threads end with the process.
 static RUNTIME: OnceLock<Runtime> = OnceLock::new();
@@ -44,8 +44,8 @@ pub(crate) fn runtime() -> quorumlite::Result<&'static Runtime> {
     Ok(RUNTIME.get_or_init(|| runtime))
 }
 
-/// Notes an open node, so that the end of its environment closes it. The key is for [`forget`].
-pub(crate) fn remember(env: Env, node: Node) -> napi::Result<u64> {
+/// Registers a node to close when its environment exits. The key is for [`unregister`].
+pub(crate) fn register(env: Env, node: Node) -> napi::Result<u64> {
     let id = env.raw() as EnvId;
     let key = NEXT_KEY.fetch_add(1, Ordering::Relaxed);
     let watched = {
@@ -68,11 +68,11 @@ pub(crate) fn remember(env: Env, node: Node) -> napi::Result<u64> {
 }
 
 /// Takes a node off the list; none if it was taken before.
-pub(crate) fn forget(key: u64) -> Option<Node> {
+pub(crate) fn unregister(key: u64) -> Option<Node> {
     OPEN.lock().nodes.remove(&key).map(|(_, node)| node)
 }
 
-/// Closes the open nodes of one environment; waits, but not longer than [`EXIT_BOUND`].
+/// Closes the open nodes of one environment; waits, but not longer than [`EXIT_TIMEOUT`].
 fn close_all(id: EnvId) {
     let nodes: Vec<(u64, Node)> = {
         let open = OPEN.lock();
@@ -86,13 +86,13 @@ fn close_all(id: EnvId) {
         let running = running.clone();
         runtime.spawn(async move {
             let _ = node.close().await;
-            forget(key);
+            unregister(key);
             drop(running);
         });
     }
     drop(running);
     // Nothing is ever sent: it ends when the last node has dropped its sender.
-    let _ = all_done.recv_timeout(EXIT_BOUND);
+    let _ = all_done.recv_timeout(EXIT_TIMEOUT);
 }
 
 /// Closes the open nodes of the calling environment, within 5 seconds. For its `exit` event.

@@ -46,7 +46,7 @@ pub struct NativeSession {
 }
 
 impl NativeSession {
-    /// A session whose integers are shown as `bigint` says.
+    /// With `bigint`, all integers are returned as BigInts.
     pub(crate) fn new(session: Session, bigint: bool) -> Self {
         NativeSession { session, bigint }
     }

@@ -18,7 +18,7 @@ pub struct NativeStream {
 }
 
 impl NativeStream {
-    /// A stream whose integers are shown as `bigint` says.
+    /// With `bigint`, all integers are returned as BigInts.
     pub(crate) fn new(rows: RowStream, bigint: bool) -> Self {
         NativeStream { rows: Arc::new(rows), bigint }
     }

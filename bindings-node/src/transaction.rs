@@ -54,7 +54,7 @@ pub struct NativeAttempts {
 }
 
 impl NativeAttempts {
-    /// Attempts whose integers are shown as `bigint` says.
+    /// With `bigint`, all integers are returned as BigInts.
     pub(crate) fn new(attempts: Attempts, bigint: bool) -> Self {
         NativeAttempts { attempts: Arc::new(attempts), bigint }
     }
@@ -222,7 +222,7 @@ pub struct NativeTransactionResult {
 }
 
 impl NativeTransactionResult {
-    /// A result whose integers are shown as `bigint` says.
+    /// With `bigint`, all integers are returned as BigInts.
     pub(crate) fn new(result: TransactionResult, bigint: bool) -> Self {
         NativeTransactionResult { result, bigint }
     }

@@ -6,8 +6,8 @@ import { mocha, project, testFiles, write } from "./support.mjs";
 
 export default function () {
   const dir = project("better-sqlite3", { chai: "4", "fs-extra": "11", mocha: "11" });
-  testFiles("WiseLibs/better-sqlite3", "v13.0.3", ["test"], dir);
-  // About the files of their package, which it loads before any test runs.
+  testFiles("better-sqlite3", "13.0.3", ["test"], dir);
+  // Tests the file layout of better-sqlite3's package, and loads those files before any test runs.
   rmSync(join(dir, "test", "02.entrypoints.js"));
   // Its one test looks for a file `-wal` beside the path, and leaves a process running where there is none.
   rmSync(join(dir, "test", "41.at-exit.js"));

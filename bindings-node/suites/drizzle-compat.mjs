@@ -1,12 +1,12 @@
 // Drizzle's tests of its driver for better-sqlite3, on `quorumlite/compat`.
 
 import { join } from "node:path";
-import { project, testFiles, standIn, vitest } from "./support.mjs";
+import { project, testFiles, installShim, vitest } from "./support.mjs";
 
 const VERSION = "0.45.2";
 const TESTS = "integration-tests/tests";
 
-/** The folder `integration-tests`, with these files of `tests/sqlite` and those that all need. */
+/** Prepares `integration-tests` with the shared files and these files of `tests/sqlite`. */
 export function prepared(...names) {
   const packages = {
     "drizzle-orm": VERSION,
@@ -16,18 +16,18 @@ export function prepared(...names) {
     keyv: "5",
   };
   const dir = project("drizzle", packages, { type: "module" });
-  standIn(dir);
+  installShim(dir);
   const files = [
-    "common.ts",
-    "utils.ts",
-    ...["sqlite-common.ts", ...names].map((n) => `sqlite/${n}`),
+    "common.js",
+    "utils.js",
+    ...["sqlite-common.js", ...names].map((n) => `sqlite/${n}`),
   ];
   const paths = [...files.map((file) => `${TESTS}/${file}`), "integration-tests/drizzle2/sqlite"];
-  testFiles("drizzle-team/drizzle-orm", VERSION, paths, dir);
+  testFiles("drizzle", VERSION, paths, dir);
   return join(dir, "integration-tests");
 }
 
 export default function () {
-  const root = prepared("better-sqlite.test.ts");
-  return vitest(root, ["tests/sqlite/better-sqlite.test.ts"], { "~": join(root, "tests") });
+  const root = prepared("better-sqlite.test.js");
+  return vitest(root, ["tests/sqlite/better-sqlite.test.js"], { "~": join(root, "tests") });
 }

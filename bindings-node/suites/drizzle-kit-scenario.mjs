@@ -41,7 +41,7 @@ function withDatabase(work) {
   }
 }
 
-/** Has `apply` bring the database to the first schema, and with rows in it to the second. */
+/** Migrates to the first schema with `apply`, inserts rows, then migrates to the second. */
 async function rebuild(apply) {
   schema("text()");
   kit("generate");
@@ -72,7 +72,7 @@ it("migrate of quorumlite/drizzle rebuilds a table, and keeps the rows that refe
     await migrate(drizzle(opened), CONFIG).finally(() => opened.close());
   }));
 
-it("so does Drizzle's own on compat, with foreign keys off before it", () =>
+it("Drizzle's migrate on compat keeps child rows with foreign keys off", () =>
   rebuild(() =>
     withDatabase((db) => {
       db.pragma("foreign_keys = OFF");
@@ -80,7 +80,7 @@ it("so does Drizzle's own on compat, with foreign keys off before it", () =>
     }),
   ));
 
-it("so does drizzle-kit push", () => rebuild(() => kit("push")));
+it("drizzle-kit push keeps child rows", () => rebuild(() => kit("push")));
 
 it("drizzle-kit migrate applies migrations, but none that would delete those rows", async () => {
   await assert.rejects(rebuild(() => kit("migrate")));

@@ -1,7 +1,7 @@
 // Knex's integration tests with DB=better-sqlite3, on `quorumlite/compat`.
 
 import { join } from "node:path";
-import { link, mocha, project, testFiles, standIn, write } from "./support.mjs";
+import { link, mocha, project, testFiles, installShim, write } from "./support.mjs";
 
 const VERSION = "3.3.0";
 
@@ -20,10 +20,10 @@ export default function () {
     "source-map-support": "0.5",
     tedious: "18",
   });
-  standIn(dir);
+  installShim(dir);
   // Some files make a client for it as they are loaded, whichever database is tested.
   write(join(dir, "node_modules", "sqlite3", "index.js"), "");
-  testFiles("knex/knex", VERSION, ["test"], dir);
+  testFiles("knex", VERSION, ["test"], dir);
   // The tests load the library by relative paths.
   for (const part of ["lib", "bin", "knex.js", "knex.mjs"]) {
     link(join(dir, "node_modules", "knex", part), join(dir, part));

@@ -2,13 +2,13 @@
 
 import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { link, mocha, project, testFiles, standIn, write } from "./support.mjs";
+import { link, mocha, project, testFiles, installShim, write } from "./support.mjs";
 
 const VERSION = "0.29.5";
 
 const PACKAGES = {
   kysely: VERSION,
-  // The other databases are loaded, though none is asked.
+  // The tests import the other drivers without using them.
   "@electric-sql/pglite": "0.5",
   mysql2: "3",
   pg: "8",
@@ -17,23 +17,21 @@ const PACKAGES = {
   tedious: "20",
   chai: "6",
   "chai-as-promised": "8",
-  esbuild: "0.28",
   mocha: "11",
   pathe: "2",
   "prototype-pollution-vulnerable-lodash.merge-dont-upgrade": "npm:lodash.merge@4.6.1",
   sinon: "22",
-  tsx: "4",
 };
 
-/** `adapted` may change the code of each file, which it is given with its name. */
+/** `adapted(name, code)` may patch each test file. */
 export default function (adapted = (_name, code) => code) {
   const dir = project("kysely", PACKAGES, { type: "module" });
-  standIn(dir);
-  testFiles("kysely-org/kysely", `v${VERSION}`, ["test/node/src"], dir);
+  installShim(dir);
+  testFiles("kysely", VERSION, ["test/node/dist"], dir);
   link(join(dir, "node_modules", "kysely", "dist"), join(dir, "dist"));
-  const tests = join(dir, "test", "node", "src");
-  for (const name of readdirSync(tests).filter((n) => n.endsWith(".ts"))) {
+  const tests = join(dir, "test", "node", "dist");
+  for (const name of readdirSync(tests).filter((n) => n.endsWith(".js"))) {
     write(join(tests, name), adapted(name, readFileSync(join(tests, name), "utf8")));
   }
-  return mocha(dir, ["--import=tsx", "test/node/src/**/*.test.ts"], { DIALECTS: "sqlite" });
+  return mocha(dir, ["test/node/dist/**/*.test.js"], { DIALECTS: "sqlite" });
 }

@@ -8,14 +8,14 @@ const IMPORTS = `
 `;
 const DIALECT = 'new QuorumliteDialect({ node: () => open(":memory:", { timeoutMs: 120_000 }) })';
 
-/** Where their files name the classes of their dialect, or its way to begin. */
+/** Patches for the dialect's class names and its BEGIN statement. */
 const CHANGES = {
-  "test-setup.ts": [[/new SqliteDialect\(\{[^]*?\n {4}\}\)/, DIALECT]],
-  "transaction.test.ts": [
+  "test-setup.js": [[/new SqliteDialect\(\{[^]*?\n *\}\)/, DIALECT]],
+  "transaction.test.js": [
     ["instanceOf(SqliteError)", "instanceOf(QuorumliteError)"],
     ["sqlite: SqliteDriver", "sqlite: QuorumliteDriver"],
   ],
-  "controlled-transaction.test.ts": [[/'begin'/g, "'begin immediate'"]],
+  "controlled-transaction.test.js": [[/['"]begin['"]/g, "'begin immediate'"]],
 };
 
 function adapted(name, source) {

@@ -18,8 +18,8 @@ const FACTORY = `
 export default function () {
   const packages = { "@prisma/driver-adapter-utils": VERSION, vitest: "3", vite: "6" };
   const dir = project("prisma-adapter", packages, { type: "module" });
-  testFiles("prisma/prisma", VERSION, [`${FOLDER}/libsql.test.ts`], dir);
+  testFiles("prisma", VERSION, [`${FOLDER}/libsql.test.js`], dir);
   write(join(dir, FOLDER, "libsql-node.js"), FACTORY);
   write(join(dir, FOLDER, "libsql.js"), "export class PrismaLibSqlAdapterFactoryBase {}\n");
-  return vitest(dir, [`${FOLDER}/libsql.test.ts`]);
+  return vitest(dir, [`${FOLDER}/libsql.test.js`]);
 }

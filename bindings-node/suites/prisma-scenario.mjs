@@ -42,7 +42,7 @@ afterEach(async () => {
   rmSync(dir, { recursive: true });
 });
 
-it("every type comes back as it went", async () => {
+it("every type round-trips", async () => {
   const data = {
     email: "ann",
     balance: -3,
@@ -106,13 +106,13 @@ it("a transaction rolls back, and a nested one by itself", async () => {
   assert.deepEqual(await prisma.person.findMany({ select: { email: true } }), [{ email: "bob" }]);
 });
 
-it("nothing is written after an error that took the transaction along", async () => {
+it("nothing is written after an error rolls the transaction back", async () => {
   await prisma.person.create({ data: { email: "ann" } });
   const goingOn = prisma.$transaction(async (tx) => {
     await tx.$executeRaw`INSERT OR ROLLBACK INTO Person(email) VALUES ('ann')`.catch(() => {});
     await tx.person.create({ data: { email: "bob" } });
   });
-  await assert.rejects(goingOn, /rolled the transaction back/);
+  await assert.rejects(goingOn, /rolled back by an error/);
   assert.equal(await prisma.person.count(), 1);
 });
 
@@ -120,7 +120,7 @@ it("a conflict is P2034, and nothing of it is applied", async () => {
   const where = { id: (await prisma.person.create({ data: { email: "ann", balance: 1 } })).id };
   const overtaken = prisma.$transaction(async (tx) => {
     const { balance } = await tx.person.findUniqueOrThrow({ where });
-    // It waits until the turn is over.
+    // This waits until the write reservation ends.
     await prisma.person.update({ where, data: { balance: 10 } });
     await tx.person.update({ where, data: { balance: 2 * balance } });
   });
@@ -134,7 +134,7 @@ it("a migration that rebuilds a table keeps the rows that refer to it", async ()
   assert.equal(await prisma.post.count({ where: { author: { email: "ann" } } }), 2);
 });
 
-it("a burst of transactions on one row goes through, as with one connection", async () => {
+it("a burst of transactions on one row succeeds", async () => {
   const where = { id: (await prisma.person.create({ data: { email: "ann" } })).id };
   const raise = async (tx) => {
     const { balance } = await tx.person.findUniqueOrThrow({ where });

@@ -2,12 +2,12 @@
 //
 //   node suites/run.mjs [--verbose] [SUITE…]
 //
-// What is known to fail stands in SUITE.txt, each test below its reason; `*` at its end stands for any rest of a title.
-// The run fails where another test fails, and where a line of that list is no longer needed.
+// SUITE.txt lists the known failures, each below its reason; a trailing `*` is a wildcard.
+// The run fails if an unlisted test fails or a listed one passes.
 //
-// The libraries come from npm. Their packages lack the test files, which are copied from a clone that you name in
-// SUITE_REPO_<NAME> (SUITE_REPO_KNEX, for example). No other project is cloned or built here.
-// Everything goes into SUITE_DIR, by default in the temporary directory, and is used again by the next run.
+// The libraries come from npm, without their tests. Set SUITE_TESTS_<NAME> (SUITE_TESTS_KNEX, for
+// example) to a directory of ready-to-run JavaScript tests; a suite prints the paths that it needs.
+// Nothing is cloned or built. Runs share SUITE_DIR, by default in the temporary directory.
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -29,7 +29,7 @@ const SUITES = [
   "runtimes",
   "tarball",
 ];
-/** Begins the part of a list whose tests are about what is not there at all: they do not count. */
+/** Heads the list of tests for unsupported features, which are not counted. */
 const OUT = "## Does not apply";
 
 /** The lines of a suite's list. */
@@ -46,7 +46,7 @@ function matches(line, title) {
   return line.endsWith("*") ? title.startsWith(line.slice(0, -1)) : title === line;
 }
 
-/** Prints what came of the tests `{ title, error, applies }`, and tells whether that is what the list says. */
+/** Prints the results `{ title, error, applies }` and returns whether they match the list. */
 function judge(name, tests, verbose) {
   const list = known(name);
   const count = { passed: 0, listed: 0, out: 0, failed: 0 };

@@ -5,7 +5,7 @@ import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from "node:f
 import { cpSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 export const HERE = dirname(fileURLToPath(import.meta.url));
@@ -42,28 +42,26 @@ export function link(target, path) {
   symlinkSync(target, path);
 }
 
-/** Has `better-sqlite3` be ours in a project, with the two files that docs/node.md shows. */
-export function standIn(dir) {
+/** Replaces `better-sqlite3` in a project with the two-file shim from docs/node.md. */
+export function installShim(dir) {
   const folder = join(dir, "node_modules", "better-sqlite3");
   write(join(folder, "package.json"), '{ "name": "better-sqlite3", "version": "12.99.0" }\n');
   write(join(folder, "index.js"), 'module.exports = require("quorumlite/compat");\n');
 }
 
-/** The folder that the user names in an environment variable. */
-export function userFolder(variable, what) {
-  if (!process.env[variable]) throw new Error(`set ${variable} to ${what}`);
-  return process.env[variable];
-}
-
-/** Copies test files at a tag from the user's clone of a repository into `dir`. */
-export function testFiles(repository, tag, paths, dir) {
-  const name = repository.split("/")[1].toUpperCase().replaceAll("-", "_");
-  const clone = userFolder(`SUITE_REPO_${name}`, `a clone of ${repository} with the tag ${tag}`);
-  const input = execFileSync("git", ["-C", clone, "archive", tag, ...paths], {
-    maxBuffer: 1 << 30,
-  });
-  for (const path of paths) rmSync(join(dir, path), { recursive: true, force: true });
-  execFileSync("tar", ["-x", "-C", dir], { input });
+/** Copies `paths` into `dir` from the user's directory of ready-to-run JavaScript tests. */
+export function testFiles(name, version, paths, dir) {
+  const variable = `SUITE_TESTS_${name.toUpperCase().replaceAll("-", "_")}`;
+  const source = process.env[variable];
+  if (!source || !paths.every((path) => existsSync(join(source, path)))) {
+    const needed = `the tests of ${name} ${version} as JavaScript: ${paths.join(", ")}`;
+    throw new Error(`set ${variable} to a directory with ${needed}`);
+  }
+  if (resolve(source) === resolve(dir)) throw new Error(`${variable} must be outside SUITE_DIR`);
+  for (const path of paths) {
+    rmSync(join(dir, path), { recursive: true, force: true });
+    cpSync(join(source, path), join(dir, path), { recursive: true });
+  }
 }
 
 /** Runs a program with this Node.js, which writes the report `report.json`; what it prints goes into `output.txt`. */
@@ -92,7 +90,7 @@ export function mocha(dir, args, env) {
   ];
 }
 
-/** Runs these files with vitest. `alias`: what is imported in the place of a name. */
+/** Runs these files with vitest. `alias` redirects imports. */
 export function vitest(dir, files, alias = {}, env = {}) {
   const config = { resolve: { alias }, test: { testTimeout: 120_000, hookTimeout: 120_000 } };
   write(join(dir, "vitest.config.js"), `export default ${JSON.stringify(config)};\n`);

@@ -1,5 +1,5 @@
-// The packed tarball in a new project, and there what the documents and the examples say, word for word. The library is that
-// of this checkout, as a prebuilt package: that the tarball builds one by itself is in test/source-install.mjs.
+// Installs the packed tarball in a new project and runs the documented programs verbatim. It uses
+// this checkout's library as a prebuilt package; test/source-install.mjs tests the source build.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";

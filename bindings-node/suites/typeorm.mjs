@@ -1,27 +1,13 @@
 // TypeORM's tests with its driver for better-sqlite3, on `quorumlite/compat`. Tests for other databases pass without
 // doing anything, so a pass counts only if the test sent SQL.
 
-import { cpSync, readFileSync, rmSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import {
-  HERE,
-  link,
-  mocha,
-  oneLine,
-  project,
-  standIn,
-  testFiles,
-  userFolder,
-  write,
-} from "./support.mjs";
+import { HERE, link, mocha, oneLine, project, installShim, testFiles, write } from "./support.mjs";
 
 const VERSION = "1.1.0";
 
 export default function () {
-  const given = userFolder(
-    "SUITE_TYPEORM_TESTS",
-    `the folder of TypeORM ${VERSION}'s tests as JavaScript`,
-  );
   const dir = project("typeorm", {
     typeorm: VERSION,
     chai: "6",
@@ -35,11 +21,9 @@ export default function () {
     "source-map-support": "0.5",
     typescript: "5.9",
   });
-  standIn(dir);
-  testFiles("typeorm/typeorm", VERSION, ["test", "extra"], dir);
+  installShim(dir);
   const tests = "build/compiled/test";
-  rmSync(join(dir, tests), { recursive: true, force: true });
-  cpSync(given, join(dir, tests), { recursive: true });
+  testFiles("typeorm", VERSION, [tests, "test", "extra"], dir);
   // The tests load the library by relative paths.
   for (const path of ["src", "build/compiled/src"])
     link(join(dir, "node_modules", "typeorm"), join(dir, path));

@@ -9,7 +9,7 @@ import { cluster, directory, freeAddresses, program, standalone } from "./suppor
 const ENDLESS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c";
 
-test("an aborted call rejects at once, and the node is whole", async (t) => {
+test("an aborted call rejects immediately and the node stays usable", async (t) => {
   const node = await standalone(t);
   const controller = new AbortController();
   const call = node.query(ENDLESS, [], { signal: controller.signal, timeoutMs: 20_000 });
@@ -45,7 +45,7 @@ test("a signal that is aborted already: nothing is written", async (t) => {
   assert.deepEqual(rows, [{ n: 0 }]);
 });
 
-test("aborted does not mean not written: no write is lost, none is cut in half", async (t) => {
+test("aborted writes are neither lost nor partially applied", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t(a, b)");
   let aborted = 0;
@@ -69,13 +69,13 @@ test("aborted does not mean not written: no write is lost, none is cut in half",
           },
         ),
     );
-    // Some at once: all may be answered before the event loop turns.
+    // Abort some immediately: all may finish before the next event loop iteration.
     if (i % 10 === 1) controller.abort();
     else if (i % 2) setImmediate(() => controller.abort());
   }
   const done = await Promise.all(calls);
   assert.ok(aborted > 0, "nothing was aborted");
-  // One more write is behind all that were on their way.
+  // This write is ordered after all writes in flight.
   await node.execute("INSERT INTO t VALUES (-1, 0)");
   const rows = await node.query("SELECT a, count(*) AS n FROM t WHERE a >= 0 GROUP BY a");
   assert.ok(rows.every((r) => r.n === 2));
@@ -112,7 +112,7 @@ test("AbortSignal.timeout, and listeners are not left behind", async (t) => {
   assert.deepEqual(warnings, []);
 });
 
-test("opening is given up, and the directory and port are free again", async (t) => {
+test("an aborted open releases the directory and port", async (t) => {
   const dir = join(directory(t), "n");
   const [listen, nobody] = await freeAddresses(2);
   const controller = new AbortController();
@@ -125,12 +125,12 @@ test("opening is given up, and the directory and port are free again", async (t)
   });
   setTimeout(() => controller.abort(), 100);
   await assert.rejects(opening, { name: "AbortError" });
-  // Opening again waits for the first to be given up.
+  // Reopening waits until the first attempt is cancelled.
   const node = await open(dir, { listen, secret: "s", timeoutMs: 30_000 });
   await node.close();
 });
 
-test("waiting for a leader that will not come", async (t) => {
+test("waiting for a leader can be aborted", async (t) => {
   const nodes = await cluster(t);
   const [n1, n2, n3] = nodes.values();
   await Promise.all([n1.close(), n2.close()]);
@@ -158,12 +158,12 @@ test("an aborted call does not keep the process alive", async (t) => {
   assert.ok(Date.now() - began < 30_000, "it waited for the call");
 });
 
-/** Keeps the event loop from hearing of what has ended meanwhile. */
+/** Block the event loop, so that it does not see the completion. */
 function block(milliseconds) {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds);
 }
 
-test("what was opened in the moment of the abort is closed again", async (t) => {
+test("resources opened during an abort are closed", async (t) => {
   const dir = join(directory(t), "n");
   const aborted = { name: "AbortError" };
   const opener = new AbortController();
@@ -171,7 +171,7 @@ test("what was opened in the moment of the abort is closed again", async (t) => 
   block(1500);
   opener.abort();
   await assert.rejects(opening, aborted);
-  // Which needs a directory that nobody has open. With few objects made meanwhile, none is collected.
+  // This needs a closed directory. Too few objects are allocated meanwhile to trigger a collection.
   for (let i = 0; ; i++) {
     try {
       assert.ok((await check(dir)).ok);
@@ -182,7 +182,7 @@ test("what was opened in the moment of the abort is closed again", async (t) => 
     }
   }
 
-  // Each stream holds a place while it is open, and there are not so many.
+  // Each open stream holds a read permit, and there are fewer permits than this.
   const node = await open(dir);
   t.after(() => node.close());
   const many = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c";

@@ -10,7 +10,7 @@ import { gunzipSync } from "node:zlib";
 import { open } from "quorumlite";
 import { directory, standalone } from "./support.mjs";
 
-test("a backup is a file of SQLite, and a dump fills another node", async (t) => {
+test("a backup is a SQLite file, and a dump loads into another node", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t(a)");
   await node.execute("INSERT INTO t VALUES ('x')");
@@ -32,7 +32,7 @@ test("a backup is a file of SQLite, and a dump fills another node", async (t) =>
   await assert.rejects(node.backup(path, { formats: "sql" }), TypeError);
 });
 
-test("a file replaces all that was there", async (t) => {
+test("loading a file replaces the database", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t(a)");
   await node.execute("INSERT INTO t VALUES ('x')");
@@ -46,16 +46,16 @@ test("a file replaces all that was there", async (t) => {
   await assert.rejects(node.load(path, { signal: AbortSignal.abort() }), { name: "AbortError" });
 });
 
-test("streams take a backup and give it back", async (t) => {
+test("backup and load accept streams", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t AS SELECT zeroblob(1500000) AS a");
   const path = join(directory(t), "copy.gz");
-  const [file, told] = [createWriteStream(path), []];
-  const made = await node.backup(file, { compress: true, progress: (now) => told.push(now) });
+  const [file, updates] = [createWriteStream(path), []];
+  const made = await node.backup(file, { compress: true, progress: (now) => updates.push(now) });
   await finished(file.end());
   assert.equal(made.bytes, statSync(path).size);
   const { length } = gunzipSync(readFileSync(path));
-  assert.deepEqual(told.at(-1), { stage: "compress", done: length, total: length });
+  assert.deepEqual(updates.at(-1), { stage: "compress", done: length, total: length });
   const pieces = [];
   await node.backup(new WritableStream({ write: (piece) => void pieces.push(piece) }));
   for (const from of [createReadStream(path), Readable.toWeb(Readable.from(pieces))]) {
@@ -65,7 +65,7 @@ test("streams take a backup and give it back", async (t) => {
   }
 });
 
-test("a stream that fails or stands still changes nothing", async (t) => {
+test("a failed or stalled stream changes nothing", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t(a)");
   const broken = new Writable({ write: (_piece, _encoding, done) => done(new Error("full")) });
@@ -81,7 +81,7 @@ test("a stream that fails or stands still changes nothing", async (t) => {
   assert.deepEqual(await node.query("SELECT a FROM t"), []);
 });
 
-test("automatic backups bring back a chosen moment", { timeout: 60_000 }, async (t) => {
+test("point-in-time recovery from automatic backups", { timeout: 60_000 }, async (t) => {
   const store = { url: pathToFileURL(directory(t)), key: "a key that nobody guesses" };
   const node = await standalone(t, { backups: { ...store, continuousMs: 20, keep: 2 } });
   const backedUp = async () => {

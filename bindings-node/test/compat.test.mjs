@@ -1,4 +1,4 @@
-// quorumlite/compat: what is ours in it. Its shape is tested by better-sqlite3's own tests (make node-suites).
+// Behavior specific to quorumlite/compat. better-sqlite3's tests cover its API (make node-suites).
 
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -36,7 +36,7 @@ test("import and require give one constructor", () => {
   assert.equal(required.SqliteError, SqliteError);
 });
 
-test("values come and go as in better-sqlite3", (t) => {
+test("values convert as in better-sqlite3", (t) => {
   const db = database(t);
   const echo = db.prepare("SELECT ?1 AS v, typeof(?1) AS type").raw();
   assert.deepEqual(echo.get({ 1: 2 }), [2, "real"]);
@@ -50,7 +50,7 @@ test("values come and go as in better-sqlite3", (t) => {
   assert.throws(() => echo.get({ 1: 2n ** 63n }), RangeError);
 });
 
-test("parameters with and without names stand in one text", (t) => {
+test("named and positional parameters can be mixed", (t) => {
   const mixed = database(t).prepare("SELECT ?, '?:b' AS \"@a\", :b /* ? */, :b + ? AS c$d");
   assert.deepEqual(mixed.get(1, { b: 2 }, [3]), { "?": 1, "@a": "?:b", ":b /* ? */": 2, c$d: 5 });
 });
@@ -80,7 +80,7 @@ test("a statement follows the schema", (t) => {
   assert.deepEqual([...all.expand().iterate()], [{ t: { b: 1, c: 2 } }]);
 });
 
-test("a script ends at its first error, and what ran before stays", (t) => {
+test("a script stops at its first error and keeps earlier writes", (t) => {
   const db = database(t);
   const script = `CREATE TABLE t(a UNIQUE);
     CREATE TRIGGER g AFTER INSERT ON t WHEN new.a = ';' BEGIN INSERT INTO t VALUES (1); END;
@@ -103,7 +103,7 @@ test("results beyond the limit of one read come as a stream", (t) => {
   assert.equal(endless.busy, false);
 });
 
-test("transactions that only insert do not conflict, and tell their rowids afterwards", async (t) => {
+test("insert-only transactions do not conflict, and report rowids after commit", async (t) => {
   const [db, other] = await pair(t, "CREATE TABLE t(id INTEGER PRIMARY KEY)");
   const insert = (on) => on.prepare("INSERT INTO t DEFAULT VALUES").run();
   const result = db.transaction(() => {
@@ -142,7 +142,7 @@ test("one ROLLBACK may follow a COMMIT that failed, as libraries send it", async
   assert.throws(() => db.exec("ROLLBACK"), /no transaction is active/);
 });
 
-test("functions are for reads, also of what a transaction has written", (t) => {
+test("user-defined functions work in reads, including uncommitted rows", (t) => {
   const db = database(t).exec("CREATE TABLE t(a)");
   db.function("twice", (a) => 2 * a);
   db.aggregate("product", { start: 1, step: (all, a) => all * a });
@@ -162,7 +162,7 @@ test("functions are for reads, also of what a transaction has written", (t) => {
   assert.equal(db.prepare("SELECT sum(a) FROM t").pluck().get(), 5);
 });
 
-test("a backup is a file to begin with, and so are the bytes of serialize", async (t) => {
+test("a database can start from a backup or from serialized bytes", async (t) => {
   const dir = directory(t);
   const [file, notes] = [join(dir, "app.db"), join(dir, "notes")];
   const db = database(t).exec("CREATE TABLE t(a); INSERT INTO t VALUES (7)");
@@ -179,7 +179,7 @@ test("a backup is a file to begin with, and so are the bytes of serialize", asyn
   assert.equal(readFileSync(notes, "utf8"), "not a database");
 });
 
-test("it joins a cluster, and writes through a leader whose event loop stands still", async (t) => {
+test("joins a cluster and writes through a leader whose event loop is blocked", async (t) => {
   const nodes = await cluster(t);
   const [listen] = await freeAddresses(1);
   const leader = nodes.get("n1");
@@ -199,7 +199,7 @@ test("it joins a cluster, and writes through a leader whose event loop stands st
   assert.throws(() => new Database(dir, { node: { lisen: listen } }), /no option 'lisen'/);
 });
 
-test("a node that was open stays so, and one that is closed is told", async (t) => {
+test("a borrowed node stays open, and a closed node is an error", async (t) => {
   const node = await standalone(t);
   new Database(node).close();
   const select = new Database(node).prepare("SELECT 1");
@@ -222,7 +222,7 @@ test("get() ends after the first row", (t) => {
   assert.equal(db.prepare("VALUES (3), (4)").pluck().get(), 3);
 });
 
-test("more statements than a connection keeps give their own rows, also after the schema has changed", (t) => {
+test("results stay correct after cache eviction and schema changes", (t) => {
   const db = database(t).exec("CREATE TABLE t(a); INSERT INTO t VALUES (0)");
   const all = Array.from({ length: 300 }, (_, i) => db.prepare(`SELECT *, ${i} + ? AS n FROM t`));
   const check = (row) =>
@@ -264,7 +264,7 @@ test("booleans and dates are refused, or stored as an option says", (t) => {
   assert.throws(() => stored({ dates: "ms" }, new Date(NaN)), RangeError);
 });
 
-test("no bytes are a BLOB, also those of a buffer that was transferred", (t) => {
+test("empty and detached buffers bind as BLOBs", (t) => {
   const gone = new Float32Array(2);
   structuredClone(gone.buffer, { transfer: [gone.buffer] });
   const type = database(t).prepare("SELECT typeof(?)").pluck();
@@ -274,7 +274,7 @@ test("no bytes are a BLOB, also those of a buffer that was transferred", (t) => 
   );
 });
 
-test("a getter that closes the database ends no process", (t) => {
+test("a getter that closes the database does not crash", (t) => {
   const db = database(t);
   const closing = {
     get a() {
@@ -293,7 +293,7 @@ test("a text that is not UTF-8 is read, and UPDATE takes a LIMIT", (t) => {
   assert.deepEqual(db.prepare("SELECT a FROM t").pluck().all(), ["a\ufffd", "c"]);
 });
 
-test("a text that is prepared again is judged by the schema as it is then", async (t) => {
+test("preparing again uses the current schema", async (t) => {
   const [db, other] = await pair(t, "CREATE TABLE t(a)");
   const prepare = () => db.prepare("SELECT a FROM t");
   prepare();
@@ -305,7 +305,7 @@ test("a text that is prepared again is judged by the schema as it is then", asyn
   assert.throws(prepare, /no such column/);
 });
 
-test("what was said of a statement does not outlast a temporary table", (t) => {
+test("a cached description does not outlive a temporary table", (t) => {
   const db = database(t);
   const columns = () => db.prepare("SELECT * FROM t").columns()[0].name;
   db.exec("CREATE TABLE t(a)");

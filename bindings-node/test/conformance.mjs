@@ -93,7 +93,7 @@ function step(raw, prefix) {
   return { verb, calls, outcomes, error, inTransaction, text, block };
 }
 
-/** What a transaction does: texts, and arrays of them for its savepoints. */
+/** A transaction's steps: SQL strings, with nested arrays for savepoints. */
 function blockOf(raw, prefix) {
   return raw.map((item) =>
     Array.isArray(item) ? blockOf(item, prefix) : item.replaceAll("{p}", prefix),
@@ -179,7 +179,7 @@ function difference(expected, columns, rows, affected, rowid) {
   return undefined;
 }
 
-/** Runs one step on a node, or in the session of its case; says what differs, or undefined. */
+/** Runs one step on a node or in the case's session. Returns the mismatch, or undefined. */
 export async function runStep(node, session, step, consistency) {
   const difference = await runCall(node, session, step, consistency);
   const { inTransaction } = step;
@@ -189,7 +189,7 @@ export async function runStep(node, session, step, consistency) {
   return `inTransaction is not ${inTransaction}`;
 }
 
-/** Runs what a transaction does; gives the rows of its last statement. */
+/** Runs a transaction's steps and returns the rows of its last statement. */
 async function runBlock(tx, block) {
   let rows;
   for (const item of block) {

@@ -18,7 +18,7 @@ const places = {
 };
 for (const [place, openNode] of Object.entries(places)) {
   test(place, async (t) => {
-    // One for all: to open one for each case would take longer than they do.
+    // Shared by all cases, because opening takes longer than a case.
     const node = await openNode(t, { bigint: true });
     for (const [i, c] of CASES.entries()) {
       await t.test(c.name, { skip: c.skip }, async () => {

@@ -15,7 +15,7 @@ async function filled(t) {
   return { dir, node };
 }
 
-test("a sound directory, one in use, and none at all", async (t) => {
+test("check of a healthy, an open and a missing directory", async (t) => {
   const { dir, node } = await filled(t);
   await assert.rejects(check(dir), { code: "CONFIG_IN_USE" });
   await assert.rejects(recoverLostQuorum(dir), { code: "CONFIG_IN_USE" });
@@ -32,7 +32,7 @@ test("a sound directory, one in use, and none at all", async (t) => {
   await assert.rejects(check(7), TypeError);
 });
 
-test("damage is a finding with advice", async (t) => {
+test("damage is reported with advice", async (t) => {
   const { dir, node } = await filled(t);
   await node.close();
   const log = join(dir, "log");

@@ -1,4 +1,4 @@
-// The transactions of the drivers for Kysely, Drizzle and Prisma: what users of other drivers for SQLite have reported.
+// Transactions in Kysely, Drizzle and Prisma: problems reported against other SQLite drivers.
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { QuorumliteDialect } from "quorumlite/kysely";
 import { PrismaQuorumlite } from "quorumlite/prisma";
 import { directory } from "./support.mjs";
 
-/** Each gives `transaction(work)`; `work` is given what runs a statement, and gives the values of its first row. */
+/** Each returns `transaction(work)`. `work` receives a function from SQL to its first row. */
 const DRIVERS = {
   Kysely(node) {
     const db = new Kysely({ dialect: new QuorumliteDialect({ node }) });
@@ -51,7 +51,7 @@ async function counter(t, driver) {
 
 describe("transactions", { concurrency: true }, () => {
   for (const [name, driver] of Object.entries(DRIVERS)) {
-    test(`${name}: a burst on one row goes through, though it takes longer than the wait for a reservation`, async (t) => {
+    test(`${name}: a burst on one row succeeds beyond the reservation timeout`, async (t) => {
       const { all, transaction } = await counter(t, driver);
       const raise = async (run) => {
         const [n] = await run("SELECT n FROM t");
@@ -61,24 +61,24 @@ describe("transactions", { concurrency: true }, () => {
       const ends = await Promise.allSettled(Array.from({ length: 100 }, () => transaction(raise)));
       const done = ends.filter(({ status }) => status === "fulfilled").length;
       assert.deepEqual(await all(), [done]);
-      // One that is held up for a second lets the next one in, and may conflict with it.
+      // A transaction stalled for a second lets the next one start, and may conflict with it.
       assert.ok(done >= 95, `${done} of 100`);
     });
 
-    test(`${name}: one that waits for another does not wait for ever`, async (t) => {
+    test(`${name}: a transaction that awaits another does not deadlock`, async (t) => {
       const { all, transaction } = await counter(t, driver);
       await transaction(() => transaction((run) => run("UPDATE t SET n = 1")));
       assert.deepEqual(await all(), [1]);
     });
 
-    test(`${name}: nothing is written after an error that took the transaction along`, async (t) => {
+    test(`${name}: nothing is written after an error rolls the transaction back`, async (t) => {
       const { all, transaction } = await counter(t, driver);
       const writes = ["INSERT OR ROLLBACK INTO t VALUES (0)", "INSERT INTO t VALUES (1)"];
       await assert.rejects(transaction((run) => Promise.allSettled(writes.map(run))));
       assert.deepEqual(await all(), [0]);
     });
 
-    test(`${name}: a commit that fails leaves nothing behind for the next one`, async (t) => {
+    test(`${name}: a failed commit does not affect the next transaction`, async (t) => {
       const { node, all, transaction } = await counter(t, driver);
       const overtaken = async (run) => {
         await run("UPDATE t SET n = n + 10 RETURNING n");

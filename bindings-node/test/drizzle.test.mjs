@@ -1,4 +1,4 @@
-// quorumlite/drizzle: what a cluster asks of it. Drizzle's own tests run with make node-suites.
+// quorumlite/drizzle on a cluster. Drizzle's own tests run with make node-suites.
 
 import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
@@ -42,7 +42,7 @@ async function database(t) {
   return drizzle(node);
 }
 
-test("all members migrate at once, and a rebuild keeps the rows that refer to its table", async (t) => {
+test("members migrate concurrently, and a table rebuild keeps child rows", async (t) => {
   const all = [...(await cluster(t)).values()].map((node) => drizzle(node));
   const config = migrations(t, TABLES, "-- nothing yet", REBUILD);
   await Promise.all(all.map((db) => migrate(db, config)));
@@ -56,7 +56,7 @@ test("all members migrate at once, and a rebuild keeps the rows that refer to it
   }
 });
 
-test("a migration that fails, or leaves a reference to nothing, is not applied", async (t) => {
+test("a migration that fails or violates a foreign key is not applied", async (t) => {
   const db = drizzle(await standalone(t));
   await migrate(db, migrations(t, TABLES));
   await assert.rejects(migrate(db, migrations(t, TABLES, "DELETE FROM person")), /rows of post/);
@@ -67,7 +67,7 @@ test("a migration that fails, or leaves a reference to nothing, is not applied",
   assert.deepEqual([await db.$count(person), await db.$count(post)], [1, 1]);
 });
 
-test("a batch is all or nothing, and keeps columns of one name apart", async (t) => {
+test("a batch is atomic and preserves duplicate column names", async (t) => {
   const db = await database(t);
   const add = (id) => db.insert(person).values({ id });
   await assert.rejects(db.batch([add(2), add(1)]), { code: "SQLITE_CONSTRAINT_PRIMARYKEY" });
@@ -78,7 +78,7 @@ test("a batch is all or nothing, and keeps columns of one name apart", async (t)
   assert.deepEqual(await joined, rows);
 });
 
-test("nested transactions side by side take back only their own", async (t) => {
+test("sibling nested transactions roll back independently", async (t) => {
   const db = await database(t);
   await db.transaction((tx) =>
     Promise.allSettled(
@@ -99,6 +99,6 @@ test("a transaction is begun by transaction(), and takes no statement afterwards
   await assert.rejects(db.run(sql`BEGIN`), because(/use db.transaction/));
   await assert.rejects(db.run(sql`CREATE TEMP TABLE x(a)`), because(/within one transaction/));
   const kept = await db.transaction(async (tx) => tx);
-  await assert.rejects(kept.delete(post), because(/it has ended/));
+  await assert.rejects(kept.delete(post), because(/transaction has ended/));
   assert.equal(await db.$count(post), 1);
 });

@@ -20,7 +20,7 @@ test("an error says what to do", async (t) => {
   assert.match(error.stack, /errors\.test\.mjs/);
 });
 
-test("each kind that a healthy node can give", async (t) => {
+test("error kinds of a healthy node", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t(a UNIQUE NOT NULL)");
   await node.execute("INSERT INTO t VALUES (1)");
@@ -46,7 +46,7 @@ test("each kind that a healthy node can give", async (t) => {
   );
 });
 
-test("options of calls: unknown ones, wrong ones", async (t) => {
+test("unknown and invalid call options", async (t) => {
   const node = await standalone(t);
   const calls = {
     execute: (o) => node.execute("SELECT 1", [], o),
@@ -77,7 +77,7 @@ test("options of calls: unknown ones, wrong ones", async (t) => {
   await assert.rejects(node.query("SELECT '\udfff'"), { name: "TypeError", message: /surrogate/ });
 });
 
-test("without a majority: Unavailable or Timeout, and retryable is said", async (t) => {
+test("errors without a majority: Unavailable or Timeout, with retryable set", async (t) => {
   const nodes = await cluster(t);
   const [n1, n2, n3] = nodes.values();
   await n1.execute("CREATE TABLE t(a)");
@@ -89,11 +89,11 @@ test("without a majority: Unavailable or Timeout, and retryable is said", async 
   assert.ok(error instanceof QuorumliteError, String(error));
   assert.ok(["Unavailable", "Timeout"].includes(error.kind), error.kind);
   assert.equal(typeof error.retryable, "boolean");
-  // Local reads go on.
+  // Local reads still work.
   assert.deepEqual(await n2.query("SELECT * FROM t", [], { consistency: "none" }), []);
 });
 
-test("joining nobody fails within the timeout, and can be tried again", async (t) => {
+test("joining an unreachable cluster times out and can be retried", async (t) => {
   const dir = join(directory(t), "n");
   const [listen, nobody] = await freeAddresses(2);
   const error = await open(dir, { listen, join: [nobody], secret: "s", timeoutMs: 500 }).catch(

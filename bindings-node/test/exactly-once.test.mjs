@@ -14,7 +14,7 @@ async function table(t) {
   return node;
 }
 
-test("a key holds over a restart", async (t) => {
+test("an idempotency key survives a restart", async (t) => {
   const dir = join(directory(t), "n");
   const results = [];
   for (let i = 0; i < 2; i++) {
@@ -39,7 +39,7 @@ test("a transaction with a key commits once", async (t) => {
 
 test("queued writes keep their order, and have results of their own", async (t) => {
   const node = await table(t);
-  // Nobody waits between them.
+  // Enqueue without awaiting in between.
   const calls = Array.from({ length: 1000 }, (_, i) => node.enqueue(INSERT, [i]));
   const wrong = await node.enqueue("INSERT INTO nowhere VALUES (1)");
   const last = await node.enqueue(INSERT, ["last"], { key: "k", timeoutMs: 5000 });
@@ -55,7 +55,7 @@ test("queued writes keep their order, and have results of their own", async (t) 
   assert.throws(() => new QueuedWrite(), TypeError);
 });
 
-test("closing writes what is queued", async (t) => {
+test("close flushes the queue", async (t) => {
   const dir = join(directory(t), "n");
   const node = await open(dir, { timeoutMs: 30_000 });
   await node.execute("CREATE TABLE t(v)");

@@ -28,12 +28,12 @@ test("a node that was not closed does not keep the process alive", async (t) => 
   assert.equal((await ends(t, "", 0)).rows, 1);
 });
 
-test("nor does a member of a cluster", async (t) => {
+test("a cluster member does not keep the process alive", async (t) => {
   const [listen] = await freeAddresses(1);
   assert.equal((await ends(t, "", 0, listen)).rows, 1);
 });
 
-test("a call that is not awaited is waited for", async (t) => {
+test("exit waits for an unawaited call", async (t) => {
   const { rows } = await ends(t, 'node.execute("INSERT INTO t VALUES (2)");', 0);
   assert.equal(rows, 2);
 });
@@ -47,7 +47,7 @@ test("process.exit with calls in flight", async (t) => {
   assert.ok((await ends(t, busy, 7)).rows > 1);
 });
 
-test("an exception that nobody catches", async (t) => {
+test("an uncaught exception", async (t) => {
   const { stderr } = await ends(t, 'node.query("SELEKT");', 1);
   assert.match(stderr, /QuorumliteError/);
   assert.match(stderr, /code: 'SQLITE_ERROR'/);

@@ -1,4 +1,4 @@
-// Reads that are answered on the thread of the event loop, and rows that are made piece by piece.
+// Inline reads on the event loop's thread, and rows converted in chunks.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,8 +7,8 @@ import { cluster, standalone } from "./support.mjs";
 const numbers = (count) =>
   `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${count})`;
 
-/** Whether a call ends before anything can come back from another thread. */
-async function endsAtOnce(promise) {
+/** Whether a call resolves before another thread could respond. */
+async function resolvesInline(promise) {
   let ended = false;
   promise.then(() => (ended = true));
   for (let i = 0; i < 50; i++) await null;
@@ -17,30 +17,30 @@ async function endsAtOnce(promise) {
   return atOnce;
 }
 
-test("queryNow gives rows, also where it has to wait for other nodes", async (t) => {
+test("querySync returns rows even if it must wait for other nodes", async (t) => {
   const { n1, n2 } = Object.fromEntries(await cluster(t, { bigint: true }));
   await n1.executeScript("CREATE TABLE t(a INT); INSERT INTO t VALUES (1)");
   for (const consistency of ["linearizable", "strong", "weak", "session", "none"]) {
-    const rows = n2.queryNow("SELECT a FROM t WHERE a = ?", [1], { consistency });
+    const rows = n2.querySync("SELECT a FROM t WHERE a = ?", [1], { consistency });
     assert.deepEqual([rows, rows.columns, rows.arrays], [[{ a: 1n }], ["a"], [[1n]]], consistency);
   }
-  assert.equal(n2.queryNow(`${numbers(20_000)} SELECT i FROM n`).at(-1).i, 20_000n);
-  assert.throws(() => n2.queryNow("DELETE FROM t"), { kind: "Forbidden" });
-  assert.throws(() => n2.queryNow(`${numbers(-1)} SELECT count(*) FROM n`, [], { timeoutMs: 20 }), {
+  assert.equal(n2.querySync(`${numbers(20_000)} SELECT i FROM n`).at(-1).i, 20_000n);
+  assert.throws(() => n2.querySync("DELETE FROM t"), { kind: "Forbidden" });
+  assert.throws(() => n2.querySync(`${numbers(-1)} SELECT count(*) FROM n`, [], { timeoutMs: 20 }), {
     kind: "Timeout",
   });
-  assert.throws(() => n2.queryNow("SELECT 1", [], { signal: AbortSignal.abort() }), TypeError);
+  assert.throws(() => n2.querySync("SELECT 1", [], { signal: AbortSignal.abort() }), TypeError);
   await n2.close();
-  assert.throws(() => n2.queryNow("SELECT 1"), { kind: "Closed" });
+  assert.throws(() => n2.querySync("SELECT 1"), { kind: "Closed" });
 });
 
-test("a small read ends at once, sees the last write, and lets timers run", async (t) => {
+test("a small read runs inline, sees the last write, and lets timers run", async (t) => {
   const node = await standalone(t);
   await node.executeScript("CREATE TABLE t(a); INSERT INTO t VALUES (0)");
   const session = node.session();
   const SQL = "SELECT a FROM t";
   for (const read of [() => node.query(SQL), async () => (await session.execute(SQL)).rows]) {
-    while (!(await endsAtOnce(read())));
+    while (!(await resolvesInline(read())));
     for (let a = 1; a < 10; a++) {
       await node.execute("UPDATE t SET a = ?", [a]);
       assert.deepEqual(await read(), [{ a }]);
@@ -52,20 +52,20 @@ test("a small read ends at once, sees the last write, and lets timers run", asyn
   await assert.rejects(node.query(SQL, [], { signal: AbortSignal.abort() }), {
     name: "AbortError",
   });
-  assert.equal(await endsAtOnce(node.query(SQL, [], { consistency: "strong" })), false);
+  assert.equal(await resolvesInline(node.query(SQL, [], { consistency: "strong" })), false);
 });
 
-test("a text that ended at once before is handed over when it does not", async (t) => {
+test("an inline query that becomes slow moves to another thread", async (t) => {
   const node = await standalone(t);
   const SQL = `${numbers("?")} SELECT count(*) AS n FROM n`;
-  while (!(await endsAtOnce(node.query(SQL, [1]))));
+  while (!(await resolvesInline(node.query(SQL, [1]))));
   const stop = new AbortController();
   const endless = node.query(SQL, [-1], { signal: stop.signal });
   stop.abort();
   await assert.rejects(endless, { name: "AbortError" });
 });
 
-test("the event loop turns while many rows are made", async (t) => {
+test("the event loop runs while a large result is converted", async (t) => {
   const node = await standalone(t);
   const SQL = `${numbers(60_000)} SELECT i, 'row ' || i AS __proto__ FROM n`;
   for (const read of [
@@ -74,7 +74,7 @@ test("the event loop turns while many rows are made", async (t) => {
     async () => (await node.execute(SQL)).rows,
     async () => (await node.session().execute(SQL)).rows,
   ]) {
-    // A setter that every object inherits tells when each row is made.
+    // An inherited setter records when each row is created.
     const seenIn = new Set();
     let turn = 0;
     let next = setImmediate(function count() {

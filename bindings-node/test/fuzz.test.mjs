@@ -1,5 +1,5 @@
-// Random values for every parameter of every call: whatever happens, it is a JavaScript error of
-// the documented kinds, and the process and the node live on.
+// Passes random values to every parameter of every call. Only documented JavaScript errors may
+// result, and the process and the node must survive.
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -102,7 +102,7 @@ function any(depth = 0) {
   return pick(LEAVES)();
 }
 
-/** A sound argument now and then, so that the ones behind it are reached. */
+/** Sometimes pass a valid argument, to reach the later ones. */
 const or = (sound) => (random() < 0.6 ? sound() : any());
 const sql = () => or(() => pick(["SELECT ?", "SELECT :a", "INSERT INTO t VALUES (?)", "SELECT 1"]));
 const params = () => or(() => pick([[any()], { a: any() }, [], undefined]));
@@ -132,7 +132,7 @@ test(`random arguments (QUORUMLITE_FUZZ_SEED=${SEED})`, async (t) => {
       ),
     () => node.query(sql(), params(), bounded()),
     () => node.executeScript(sql(), bounded()),
-    // Never a file of somebody else's.
+    // Never touch a file outside the test's directory.
     () => node.executeScriptFile(join(dir, "none"), any()),
     () => node.session(bounded()).execute(sql(), params(), any()),
     () => node.session(any()).describe(sql(), any()),
@@ -147,7 +147,7 @@ test(`random arguments (QUORUMLITE_FUZZ_SEED=${SEED})`, async (t) => {
     () => node.status(any()),
     () => real(any()),
     async () => {
-      // Never a directory of somebody else's: only what is no path at all, or one in here.
+      // Pass only non-paths, or paths inside the test's directory.
       const where = any();
       const isPath = typeof where === "string" || where instanceof URL;
       const options = Object.fromEntries(
@@ -180,7 +180,7 @@ test(`random arguments (QUORUMLITE_FUZZ_SEED=${SEED})`, async (t) => {
   await node.close();
 });
 
-test("random arguments for the native half itself: an error, never a crash", async (t) => {
+test("random arguments never crash the native addon", async (t) => {
   const { native } = await import(join(import.meta.dirname, "..", "dist", "native.js"));
   const opened = await native.open({ config: { dir: join(directory(t), "n"), timeout: 2 } });
   const node = opened.value;
@@ -192,7 +192,7 @@ test("random arguments for the native half itself: an error, never a crash", asy
   for (let i = 0; i < ROUNDS; i++) {
     try {
       const name = pick(methods);
-      // A deadline where there is a place for one.
+      // Add a deadline if the call accepts one.
       const self = random() < 0.9 ? node : any();
       await Reflect.apply(node[name], self, some());
       if (random() < 0.1) new native.Cancellation(...some()).cancel(...some());

@@ -1,4 +1,4 @@
-// The process is the application's: signals are for its threads, and it may start no more of them.
+// Signals and thread limits of the host process.
 
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
@@ -13,7 +13,7 @@ import { PACKAGE, directory } from "./support.mjs";
 const linux = process.platform === "linux";
 
 test(
-  "signals for the application never reach a thread of ours",
+  "application signals never reach library threads",
   { skip: !linux && "the system does not tell what a thread blocks" },
   async (t) => {
     const node = await open(join(directory(t), "n"));
@@ -50,7 +50,7 @@ const READING = ["--inh-caps", "+dac_override", "--ambient-caps", "+dac_override
 const mayBeOther = linux && spawnSync("setpriv", [...OTHER, ...READING, "true"]).status === 0;
 
 test(
-  "no threads to be had",
+  "thread creation failure",
   { skip: !mayBeOther && "needs the rights of root on Linux, and setpriv" },
   async (t) => {
     const source = `

@@ -1,4 +1,4 @@
-// quorumlite/kysely: what a cluster asks of it. Kysely's own tests run with make node-suites.
+// quorumlite/kysely on a cluster. Kysely's own tests run with make node-suites.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -15,7 +15,7 @@ function kysely(t, node, config = {}) {
 
 const COUNTER = "CREATE TABLE t(n); INSERT INTO t VALUES (1)";
 
-test("all members migrate at once, and each migration runs once", async (t) => {
+test("members migrate concurrently, and each migration runs once", async (t) => {
   const nodes = [...(await cluster(t)).values()];
   const ran = [];
   const migration = (name) => ({
@@ -42,7 +42,7 @@ test("all members migrate at once, and each migration runs once", async (t) => {
   assert.deepEqual(ran, ["a", "b", "c"]);
 });
 
-test("others read and write while a transaction is open, and its conflict is what is thrown", async (t) => {
+test("an open transaction blocks no other caller, and throws on conflict", async (t) => {
   const node = await standalone(t);
   await node.executeScript(COUNTER);
   const own = kysely(t, node, { transactionMode: "optimistic" });
@@ -61,7 +61,7 @@ test("others read and write while a transaction is open, and its conflict is wha
   assert.deepEqual(await own.selectFrom("t").selectAll().execute(), [{ n: 3 }]);
 });
 
-test("a transaction that somebody left open takes nobody's writes along", async (t) => {
+test("an abandoned transaction does not capture later writes", async (t) => {
   const node = await standalone(t);
   await node.executeScript(COUNTER);
   const db = kysely(t, node);
@@ -71,7 +71,7 @@ test("a transaction that somebody left open takes nobody's writes along", async 
   assert.equal((await node.query("SELECT * FROM t")).length, 2);
 });
 
-test("a stream has no end that it would wait for", async (t) => {
+test("an infinite result can be streamed", async (t) => {
   const db = kysely(t, await standalone(t));
   const endless = db
     .withRecursive("n(i)", (q) => q.selectNoFrom(sql`1`.as("i")).unionAll(sql`select i + 1 from n`))
@@ -98,7 +98,7 @@ test("a stream reads the temporary table of its connection", async (t) => {
   assert.deepEqual(rows, [2]);
 });
 
-test("no statement beside others misses a temporary table", async (t) => {
+test("concurrent statements never miss a temporary table", async (t) => {
   const node = await standalone(t);
   await node.executeScript("CREATE TABLE t(a); INSERT INTO t VALUES (1)");
   const db = kysely(t, node);
@@ -108,7 +108,7 @@ test("no statement beside others misses a temporary table", async (t) => {
   await run("SELECT 1", "DELETE FROM t", "INSERT INTO t VALUES (2)");
   assert.deepEqual(await db.selectFrom("t").selectAll().execute(), [{ a: 2 }]);
   await run("DROP TABLE t", "SELECT 1");
-  // Two at once again.
+  // Two concurrent connections again.
   const rows = await db.connection().execute(() => db.selectFrom("t").selectAll().execute());
   assert.deepEqual(rows, [{ a: 1 }]);
 });

@@ -8,7 +8,7 @@ import { open } from "quorumlite";
 
 const [opens = 10_000, calls = 100_000] = process.argv.slice(2).map(Number);
 const dir = mkdtempSync(join(tmpdir(), "quorumlite-leaks-"));
-// What is kept in memory of a log of the usual 64 MiB would grow for some 200,000 writes.
+// With the default log size, the log's memory use would grow for about 200,000 writes.
 const options = { maxLogBytes: 2 << 20 };
 
 async function measure() {
@@ -25,7 +25,7 @@ async function measure() {
   };
 }
 
-/** Runs `step` so often; measures after a third, when caches and pools are full, and at the end. */
+/** Repeats `step`. Measures after a third, once caches and pools are full, and at the end. */
 async function checkLeaks(name, count, step) {
   let warm;
   const began = performance.now();
@@ -37,8 +37,8 @@ async function checkLeaks(name, count, step) {
   const end = await measure();
   console.log(JSON.stringify({ name, count, seconds: Number(seconds.toFixed(1)), warm, end }));
   const grown = end.rssKiB - warm.rssKiB;
-  // The runtime's idle threads and the pool of readers come and go. A leak of one descriptor, or of
-  // a few KiB, in each call would be far beyond.
+  // Idle threads and pooled readers vary. Leaking one descriptor or a few KiB per call would far
+  // exceed these limits.
   if (grown > 32_768 || end.descriptors > warm.descriptors + 32 || end.threads > 200) {
     throw new Error(`${name}: resources leak`);
   }
@@ -54,7 +54,7 @@ await node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)");
 const { signal } = new AbortController();
 const blob = Buffer.alloc(100, 1);
 await checkLeaks("calls", calls / 20, async (i) => {
-  // Twenty at once: writes, reads, errors, batches, with and without a signal.
+  // Twenty concurrent calls: writes, reads, errors, batches, with and without a signal.
   await Promise.all(
     Array.from({ length: 20 }, (_, j) => {
       switch (j % 5) {

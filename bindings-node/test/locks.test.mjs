@@ -1,4 +1,4 @@
-// Locks and migrations, as JavaScript shows them; what they guarantee is tested in the core.
+// The JavaScript API for locks and migrations. The core tests their guarantees.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -42,11 +42,11 @@ test("a lock is held until it is disposed of, and guards writes", async (t) => {
   assert.equal((await holders.next()).done, true);
 });
 
-test("migrations are texts, functions or files", async (t) => {
+test("migrations from SQL, functions or files", async (t) => {
   const node = await standalone(t);
   const both = [
     { version: 1, name: "t", sql: "CREATE TABLE t(v)" },
-    // Not awaited, and part of it all the same.
+    // Not awaited, but still part of the migration.
     { version: 2, name: "fill", run: (tx) => void tx.execute("INSERT INTO t VALUES (1)") },
   ];
   const tried = await node.migrate(both, { dryRun: true });

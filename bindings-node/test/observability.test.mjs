@@ -31,7 +31,7 @@ test("waiting for events does not keep the process alive", async (t) => {
   assert.deepEqual([status, stdout, stderr], [0, "leader_changed\n", ""]);
 });
 
-test("status and metrics say what an operator needs", async (t) => {
+test("status and metrics", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t(a)");
   const status = node.status();
@@ -43,7 +43,7 @@ test("status and metrics say what an operator needs", async (t) => {
   assert.ok(node.metricsText().includes(name), node.metricsText());
 });
 
-test("what is logged comes to a callback", async (t) => {
+test("log records reach the callback", async (t) => {
   assert.throws(() => startLogging("loud"), { code: "CONFIG_LOGGING" });
   const records = [];
   startLogging("warning", (record) => records.push(record));

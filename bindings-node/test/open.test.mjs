@@ -32,7 +32,7 @@ test("a standalone node keeps its data and its identity", async (t) => {
   await again.close();
 });
 
-test("closing twice, and at the same time, is fine", async (t) => {
+test("repeated and concurrent close", async (t) => {
   const node = await standalone(t);
   assert.equal(node.closed, false);
   const both = [node.close(), node.close()];
@@ -191,7 +191,7 @@ test("three nodes: writes on each, reads on each, leadership, members", async (t
   assert.equal((await nodes.get(next).members()).length, 2);
 });
 
-test("nodes with the same peers make one cluster", async (t) => {
+test("nodes with the same peers form one cluster", async (t) => {
   const dir = directory(t);
   const peers = await freeAddresses(3);
   const nodes = await Promise.all(

@@ -1,4 +1,4 @@
-// The process is the application's: it changes its folder, switches links, moves what is open.
+// The host process may change its working directory, retarget symlinks, or move open directories.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -20,7 +20,7 @@ import { directory, freeAddresses, program } from "./support.mjs";
 
 const SMALL_LOG = { maxLogBytes: 4 << 20 };
 
-// A parameter is in the log, whose files shall be many.
+// Parameters are stored in the log, so this creates many segments.
 function write(node) {
   return node.execute("INSERT INTO t VALUES (?)", [Buffer.alloc(100_000)]);
 }
@@ -40,13 +40,13 @@ async function count(dir) {
   return n;
 }
 
-test("another working directory leads to no other node", async (t) => {
+test("changing the working directory does not redirect a node", async (t) => {
   const dir = directory(t);
   const [one, two] = ["one", "two"].map((name) => join(dir, name));
   mkdirSync(one);
   mkdirSync(two);
   await (await filled(join(two, "data"), 60)).close();
-  // Of the process as a whole, so of one of its own.
+  // This affects the whole process, so use a child process.
   const ended = await program(
     `import { open } from "quorumlite";
      ${write}
@@ -63,7 +63,7 @@ test("another working directory leads to no other node", async (t) => {
   assert.deepEqual([await count(join(one, "data")), await count(join(two, "data"))], [90, 60]);
 });
 
-test("a link that is switched leads to no other node", async (t) => {
+test("retargeting a symlink does not redirect a node", async (t) => {
   const dir = directory(t);
   const [one, two, current] = ["one", "two", "current"].map((name) => join(dir, name));
   mkdirSync(one);
@@ -78,7 +78,7 @@ test("a link that is switched leads to no other node", async (t) => {
   assert.deepEqual([await count(join(one, "data")), await count(join(two, "data"))], [90, 60]);
 });
 
-test("a directory that is moved stops the node, and nothing is missing", async (t) => {
+test("moving the directory stops the node without data loss", async (t) => {
   const dir = directory(t);
   const node = await filled(join(dir, "n"), 0);
   renameSync(join(dir, "n"), join(dir, "moved"));
@@ -87,7 +87,7 @@ test("a directory that is moved stops the node, and nothing is missing", async (
     for (; written < 1000; written++) await write(node);
   }, /STORAGE_REPLACED/);
   await node.close();
-  // The one that was refused may have been applied.
+  // The failed write may have been applied.
   assert.ok([0, 1].includes((await count(join(dir, "moved"))) - written));
 });
 
@@ -118,14 +118,14 @@ test("a child process keeps neither port nor directory", async (t) => {
   assert.equal(child.exitCode, null);
 });
 
-test("a wildcard is no address for others", async (t) => {
+test("a wildcard address cannot be advertised", async (t) => {
   for (const advertise of ["0.0.0.0:7001", "[::]:7001"]) {
     const options = { listen: "127.0.0.1:7001", advertise, secret: "s" };
     await assert.rejects(open(join(directory(t), "n"), options), { code: "CONFIG_ADVERTISE" });
   }
 });
 
-test("what is printed to standard streams that are closed is in no file of ours", async (t) => {
+test("output to closed standard streams does not reach data files", async (t) => {
   const dir = join(directory(t), "n");
   const ended = await program(
     `import { closeSync, writeSync } from "node:fs";

@@ -9,7 +9,7 @@ import { directory } from "./support.mjs";
 const sqlite = await import("node:sqlite").catch(() => undefined);
 const skip = sqlite === undefined && "this Node.js has no node:sqlite";
 
-test("a look at the live file finds it locked and destroys nothing", { skip }, async (t) => {
+test("a second library finds the file locked and does no damage", { skip }, async (t) => {
   const dir = join(directory(t), "n");
   const file = join(dir, "state", "quorumlite.replica");
   const look = () => {

@@ -1,4 +1,4 @@
-// Sessions: text in, as a connection of SQLite takes it; and scripts of many statements.
+// SQLite-style sessions, and multi-statement scripts.
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -43,7 +43,7 @@ test("a session takes transaction control as text", async (t) => {
     "INSERT INTO t(v) VALUES (2)",
   ]);
   assert.equal(batch.length, 2);
-  // What is open is rolled back.
+  // An open transaction is rolled back.
   await session[Symbol.asyncDispose]();
   await session.close();
   assert.equal(await count(node), 1);
@@ -67,7 +67,7 @@ test("statements of a session run in the order of the calls", async (t) => {
   );
 });
 
-test("an aborted statement takes its transaction along", async (t) => {
+test("an aborted statement rolls back its transaction", async (t) => {
   const node = await withTable(t);
   const session = node.session();
   await session.executeBatch(["INSERT INTO t(v) VALUES (1)"]);
@@ -76,7 +76,7 @@ test("an aborted statement takes its transaction along", async (t) => {
   for (let begun = false; !begun;) {
     const signal = AbortSignal.timeout(50);
     await assert.rejects(session.execute(ENDLESS, [], { signal }), AbortError);
-    // Where the machine is busy, it was aborted before it had begun: then nothing has happened.
+    // On a busy machine the abort may precede the statement, which then has no effect.
     await session.execute("SELECT * FROM t").catch((e) => {
       assert.equal(e.code, "CANCELLED");
       begun = true;

@@ -25,13 +25,13 @@ const PROGRAM = `
 const PRINTED = '[{"id":1,"name":"ann"}]\ntrue SQLITE_CONSTRAINT_PRIMARYKEY\n';
 
 async function npm(args, cwd) {
-  // Without the outer npm's idea of where it is.
+  // Drop the outer npm's settings.
   const env = Object.fromEntries(
     Object.entries(process.env).filter(
       ([name]) => !/^npm_(package|lifecycle|config_local)/.test(name),
     ),
   );
-  // Shares what the workspace has built of the dependencies.
+  // Reuse the workspace's compiled dependencies.
   env.CARGO_TARGET_DIR ??= join(dirname(PACKAGE), "target");
   const [command, ...rest] = NPM;
   const result = await run(command, [...rest, ...args, "--no-audit", "--no-fund"], {
@@ -44,8 +44,7 @@ async function npm(args, cwd) {
 }
 
 function project(t) {
-  // The same path each time: what cargo builds of the tarball's sources, in the target folder that
-  // is shared, then replaces what it built the last time.
+  // Use a fixed path, so that each build replaces the previous one in the shared target directory.
   const id = createHash("sha256").update(PACKAGE).digest("hex").slice(0, 8);
   const dir = join(tmpdir(), `quorumlite-project-${id}`);
   const remove = () => rmSync(dir, { recursive: true, force: true });
@@ -61,8 +60,8 @@ function project(t) {
     join(dir, "b.cjs"),
     `const { QuorumliteError, open } = require("quorumlite"); (async () => {${PROGRAM}})();`,
   );
-  // What cargo builds anew for it, since its sources are elsewhere, need not be fast. With settings
-  // of its own it lies beside what the workspace has built, which would be built once more otherwise.
+  // This build need not be optimized. Separate settings keep it from invalidating the workspace's
+  // build.
   const ours = ["base", "log", "transport", "sqlite", "cluster", "cli", "node"];
   const slow = ["base2histogram", "openraft", "quorumlite", ...ours.map((n) => `quorumlite-${n}`)];
   const settings = slow.map((name) => `[profile.release.package.${name}]\nopt-level = 0\n`);

@@ -27,7 +27,7 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
   }
 
   describe(name, () => {
-    test("a text without a statement is refused, and no bytes are a BLOB", (t) => {
+    test("empty SQL is rejected, and an empty buffer is a BLOB", (t) => {
       const db = database(t);
       assert.throws(() => db.prepare("-- nothing").run(), { code: "ERR_INVALID_ARG_VALUE" });
       const gone = new Uint8Array(2);
@@ -35,7 +35,7 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
       assert.equal(db.prepare("SELECT typeof(?) AS type").get(gone).type, "blob");
     });
 
-    test("it is opened and closed once at a time", (t) => {
+    test("opening or closing twice is an error", (t) => {
       const path = join(directory(t), "db");
       const missing = () => new DatabaseSync(path, { readOnly: true });
       assert.throws(missing, { code: "ERR_SQLITE_ERROR", errcode: 14 });
@@ -192,7 +192,7 @@ test("import and require give one module", () => {
   assert.equal(require("quorumlite/sqlite").DatabaseSync, DatabaseSync);
 });
 
-test("on a node that is open, whose content no image replaces", async (t) => {
+test("a borrowed node cannot be replaced by an image", async (t) => {
   const node = await standalone(t);
   const db = new DatabaseSync(node);
   const empty = db.serialize();

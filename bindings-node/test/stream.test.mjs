@@ -9,7 +9,8 @@ const NUMBERS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT x, 'a' AS t FROM c";
 const ENDLESS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) AS x FROM c";
-// One row, and then none for ever. It fills a batch by its size: where one of many rows ends depends on the clock.
+// Returns one row, then runs forever. The row fills a batch by size, because other batch boundaries
+// depend on timing.
 const STUCK = `SELECT 1 AS x, zeroblob(1 << 20) UNION ALL SELECT x, NULL FROM (${ENDLESS})`;
 // As long as closing waits for a read that does not end.
 const CLOSING = 5000;
@@ -39,13 +40,13 @@ test("a stream gives any number of rows, in bounded memory", async (t) => {
     }
   }
   assert.equal(sum, (many * (many + 1)) / 2);
-  // All of them at once would be some 300 MB.
+  // Buffering all rows would take about 300 MB.
   assert.ok(most - least < 150e6, `from ${least} to ${most}`);
   assert.deepEqual(await stream.next(), { done: true, value: undefined });
   for await (const _ of await node.queryStream("SELECT 1 WHERE 0")) assert.fail("no rows");
 });
 
-test("a stream shows one state, and stops no write", async (t) => {
+test("a stream reads one snapshot and blocks no write", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t(a)");
   await node.executeBatch(
@@ -63,9 +64,9 @@ test("a stream shows one state, and stops no write", async (t) => {
   assert.deepEqual(await node.query("SELECT count(*) AS n FROM t"), [{ n: 0 }]);
 });
 
-test("a loop that is left closes its stream", async (t) => {
+test("leaving a loop closes its stream", async (t) => {
   const node = await standalone(t);
-  // Each holds a place while it is open, and there are not so many.
+  // Each open stream holds a read permit, and there are fewer permits than this.
   for (let i = 0; i < 100; i++) {
     for await (const { x } of await node.queryStream(NUMBERS, [1e7], { timeoutMs: 30_000 })) {
       assert.equal(x, 1);
@@ -77,7 +78,7 @@ test("a loop that is left closes its stream", async (t) => {
       }
     }, /out of the loop/);
     {
-      // What `await using` does.
+      // Equivalent to `await using`.
       const stream = await node.queryStream(NUMBERS, [1e7], { timeoutMs: 30_000 });
       await stream.next();
       await stream[Symbol.asyncDispose]();
@@ -99,7 +100,7 @@ test("a closed stream is done", async (t) => {
   assert.throws(() => new RowStream(), TypeError);
 });
 
-test("rows that are asked for at once come in order", async (t) => {
+test("concurrent fetches return rows in order", async (t) => {
   const node = await standalone(t);
   const stream = await node.queryStream(NUMBERS, [1800]);
   const rows = await Promise.all(Array.from({ length: 1802 }, () => stream.next()));
@@ -138,12 +139,12 @@ test("an aborted read ends, and releases its permit", async (t) => {
   for (const { reason } of await within(30_000, "aborting", ends)) {
     assert.deepEqual([reason?.name, reason?.cause], ["AbortError", "enough"]);
   }
-  // It needs a place, too.
+  // This also needs a read permit.
   await within(20_000, "a read", node.query("SELECT 1", [], { timeoutMs: 30_000 }));
   await within(CLOSING, "closing", node.close());
 });
 
-test("a signal ends a stream, waiting or not, and is left alone afterwards", async (t) => {
+test("a signal aborts a waiting or idle stream, and its listener is removed", async (t) => {
   const node = await standalone(t);
   const controller = new AbortController();
   const { signal } = controller;
@@ -178,7 +179,7 @@ test("the errors of a stream have their codes", async (t) => {
   const idle = await node.queryStream(NUMBERS, [1e7], { idleTimeoutMs: 50 });
   await assert.rejects(
     async () => {
-      // Again and again, since its thread may not have run meanwhile.
+      // Poll, because the stream's thread may not have run yet.
       for await (const { x } of idle) {
         assert.ok(x < 300_000, "it waits for ever");
         if (x % 5000 === 1) await new Promise((resolve) => setTimeout(resolve, 500));

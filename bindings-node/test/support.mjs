@@ -11,7 +11,7 @@ import { open } from "quorumlite";
 /** The folder of the package. */
 export const PACKAGE = dirname(dirname(fileURLToPath(import.meta.url)));
 
-/** A directory that goes with the test. */
+/** A directory that is removed after the test. */
 export function directory(t) {
   const dir = mkdtempSync(join(tmpdir(), "quorumlite-"));
   t.after(() => rmSync(dir, { recursive: true, force: true }));
@@ -21,7 +21,7 @@ export function directory(t) {
 /** A standalone node that is closed with the test. */
 export async function standalone(t, options = {}) {
   let node;
-  // Before its directory goes: Windows removes none that is in use.
+  // Close first: Windows cannot remove a directory that is in use.
   t.after(() => node?.close());
   node = await open(join(directory(t), "n"), { timeoutMs: 30_000, ...options });
   return node;

@@ -1,4 +1,4 @@
-// Transactions that read, decide and write; the callback runs until its transaction goes through.
+// Interactive transactions. The callback is retried on conflict.
 
 import assert from "node:assert/strict";
 import { availableParallelism } from "node:os";
@@ -9,7 +9,7 @@ import { cluster, standalone } from "./support.mjs";
 const ENDLESS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c";
 
-/** A node with a counter that stands at 0. */
+/** A node with a counter set to 0. */
 async function counter(t) {
   const node = await standalone(t);
   await node.executeBatch([
@@ -27,7 +27,7 @@ async function add(tx) {
   return n;
 }
 
-test("a transaction reads its own writes, and nobody else does before it commits", async (t) => {
+test("uncommitted writes are visible only to their transaction", async (t) => {
   const node = await counter(t);
   let kept;
   const given = await node.transaction(async (tx) => {
@@ -70,7 +70,7 @@ test("eight callers add to one counter, and none is lost", async (t) => {
   );
 });
 
-test("a conflict makes the callback run again, as often as retries says", async (t) => {
+test("a conflict reruns the callback up to the retry limit", async (t) => {
   const node = await counter(t);
   let runs = 0;
   const disturbed = async (tx) => {
@@ -89,19 +89,19 @@ test("a conflict makes the callback run again, as often as retries says", async 
   assert.deepEqual([runs, await value(node)], [1, 10]);
 });
 
-test("an exception rolls back and is thrown on", async (t) => {
+test("an exception rolls back and is rethrown", async (t) => {
   const node = await counter(t);
   const mine = new Error("mine");
   const fails = async (tx) => {
     await add(tx);
     throw mine;
   };
-  // More than may be under way at once: each has to give its place back, before it is taken away.
+  // More than the concurrency limit, so each must release its permit before it expires.
   const options = { timeoutMs: 30_000, idleTimeoutMs: 60_000 };
   for (let i = 0; i <= 16 * Math.max(4, availableParallelism()); i++) {
     await assert.rejects(node.transaction(fails, options), (e) => e === mine);
   }
-  // One of a statement may be caught: the transaction goes on without it.
+  // A statement's error can be caught, and the transaction continues.
   await node.transaction(async (tx) => {
     await assert.rejects(tx.execute("INSERT INTO t VALUES (1, 5)"), { kind: "Constraint" });
     await add(tx);
@@ -109,7 +109,7 @@ test("an exception rolls back and is thrown on", async (t) => {
   assert.equal(await value(node), 1);
 });
 
-test("what is not looked at is no conflict", async (t) => {
+test("unread results cause no conflict", async (t) => {
   const node = await counter(t);
   let runs = 0;
   const insert = (look) => async (tx) => {
@@ -124,7 +124,7 @@ test("what is not looked at is no conflict", async (t) => {
   assert.equal(runs, 2);
 });
 
-test("statements run in the order of the calls, also where nobody waits for them", async (t) => {
+test("unawaited statements run in call order", async (t) => {
   const node = await counter(t);
   await node.transaction((tx) => {
     for (let i = 1; i <= 20; i++)
@@ -155,7 +155,7 @@ test("an aborted transaction is rolled back", async (t) => {
   assert.equal(await value(node), 0);
 });
 
-test("a savepoint is kept, or taken back where its callback throws", async (t) => {
+test("a savepoint rolls back only if its callback throws", async (t) => {
   const node = await counter(t);
   const mine = new Error("mine");
   await node.transaction(async (tx) => {
@@ -163,7 +163,7 @@ test("a savepoint is kept, or taken back where its callback throws", async (t) =
     const fails = tx.savepoint(async () => {
       await add(tx);
       await tx.savepoint(add);
-      // Nobody waits for it, and it is taken back as well.
+      // An unawaited statement is rolled back too.
       void tx.execute("UPDATE t SET v = 100");
       throw mine;
     });
@@ -183,7 +183,7 @@ test("savepoints that overlap end the transaction", async (t) => {
   assert.equal(await value(node), 0);
 });
 
-test("options are checked and do what they say", async (t) => {
+test("options are validated and applied", async (t) => {
   const node = await counter(t);
   await node.transaction(
     async (tx) => {
@@ -206,7 +206,7 @@ test("options are checked and do what they say", async (t) => {
   assert.throws(() => new Transaction(), TypeError);
 });
 
-test("a transaction that only reads has streams, which are of its state", async (t) => {
+test("a read-only transaction streams from its snapshot", async (t) => {
   const node = await counter(t);
   const seen = [];
   const read = async (tx) => {

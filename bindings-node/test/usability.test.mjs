@@ -1,4 +1,4 @@
-// What somebody who is used to other packages of Node.js tries first.
+// Conventions that users of other Node.js packages expect.
 
 import assert from "node:assert/strict";
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
@@ -26,7 +26,7 @@ test("a duration without its unit is refused, with advice", async (t) => {
   await assert.rejects(node.waitForLeader(5), TypeError);
 });
 
-test("messages name calls as this package does, and leave the user's names alone", async (t) => {
+test("messages use JavaScript API names and preserve user identifiers", async (t) => {
   const node = await standalone(t);
   await assert.rejects(node.execute("SELECT 1; SELECT 2"), /executeBatch/);
   await assert.rejects(open(":memory:", { nodeId: "node_id!" }), /nodeId "node_id!"/);
@@ -34,7 +34,7 @@ test("messages name calls as this package does, and leave the user's names alone
   await assert.rejects(node.query("SELECT :node_id", {}), /node_id/);
 });
 
-test("a node shows what it is", async (t) => {
+test("inspecting a node", async (t) => {
   const node = await standalone(t, { nodeId: "n7" });
   assert.match(inspect(node), /^Node \{\s+nodeId: 'n7',[^]*leaderId: 'n7'/);
   await node.close();
@@ -59,12 +59,12 @@ test("the tag sql makes parameters of all values", async (t) => {
   const fromOutside = JSON.parse('{ "sql": "1 OR 1", "params": [] }');
   await assert.rejects(node.query(sql`SELECT ${fromOutside}`), /parameter 1: a value of this kind/);
   await assert.rejects(node.query(sql`SELECT ${[1]}`), /parameter 1: a value of this kind/);
-  await assert.rejects(node.query(select, { consistency: "strong" }), /give null in their place/);
+  await assert.rejects(node.query(select, { consistency: "strong" }), /pass null as params/);
   await assert.rejects(node.executeBatch([{ sql: "SELECT ?", args: [1] }]), TypeError);
   assert.throws(() => sql("SELECT 1"), TypeError);
 });
 
-test("code that was moved into a bundle says so", async (t) => {
+test("bundling gives a clear error", async (t) => {
   const bundle = join(directory(t), "bundle.cjs");
   copyFileSync(join(PACKAGE, "dist", "native.js"), bundle);
   assert.match((await run(process.execPath, [bundle])).stderr, /--external:quorumlite/);
@@ -90,7 +90,7 @@ test("a platform's package that is missing, or of another version, is named", as
   assert.equal(await load(), "");
 });
 
-test("to load the package asks no DNS, and leaves the settings of reports alone", async () => {
+test("loading makes no DNS query and preserves process.report settings", async () => {
   const { stdout, stderr } = await program(`
     const { getReport } = process.report;
     process.report.getReport = () => (console.log(process.report.excludeNetwork), getReport());
@@ -102,7 +102,7 @@ test("to load the package asks no DNS, and leaves the settings of reports alone"
   );
 });
 
-test("the types need none of Node.js, and no settings", async (t) => {
+test("the types need neither @types/node nor compiler settings", async (t) => {
   const dir = project(t);
   writeFileSync(
     join(dir, "a.mts"),
@@ -125,7 +125,7 @@ test("the types need none of Node.js, and no settings", async (t) => {
   assert.doesNotMatch(stdout, /@types\/node/);
 });
 
-test("the types are found by a TypeScript that reads no exports", async (t) => {
+test("the types resolve without support for exports", async (t) => {
   const dir = project(t);
   writeFileSync(
     join(dir, "a.ts"),
@@ -173,7 +173,7 @@ test("a Date is stored as the option dates says, by every call that takes parame
     ]);
     for (const rows of [
       migrated,
-      node.queryNow("SELECT :date AS v", { date }),
+      node.querySync("SELECT :date AS v", { date }),
       (await node.executeBatch([select]))[0].rows,
       (await node.session().execute(select)).rows,
       await node.transaction((tx) => tx.query(select)),

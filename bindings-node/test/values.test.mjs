@@ -11,7 +11,7 @@ async function roundTrip(node, v) {
   return row;
 }
 
-test("what each value binds as, and comes back as", async (t) => {
+test("value conversion in both directions", async (t) => {
   const node = await standalone(t);
   const cases = [
     [null, null, "null"],
@@ -74,7 +74,7 @@ test("a rowid beyond the safe integers is a bigint", async (t) => {
   assert.equal(lastInsertRowid, MAX - 1n);
 });
 
-test("what cannot be stored is a TypeError or RangeError that names the argument", async (t) => {
+test("an unsupported value throws an error that names the argument", async (t) => {
   const node = await standalone(t);
   const revoked = Proxy.revocable({}, {});
   revoked.revoke();
@@ -195,7 +195,7 @@ test("a hundred thousand rows, and a value of many megabytes", async (t) => {
   assert.ok(bytes.equals(back));
 });
 
-test("a batch is all or nothing", async (t) => {
+test("a batch is atomic", async (t) => {
   const node = await standalone(t);
   const results = await node.executeBatch([
     "CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT UNIQUE)",

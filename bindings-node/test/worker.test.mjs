@@ -55,7 +55,7 @@ test("a worker that ends without closing releases its directory", async (t) => {
     dir,
   );
   assert.deepEqual(await once(worker, "exit"), [0]);
-  // A member of a cluster is not what the worker had opened: refused if it were still open.
+  // These options differ from the worker's, so this fails if its node is still open.
   const [listen] = await freeAddresses(1);
   const node = await open(dir, { listen });
   assert.deepEqual(await node.query("SELECT * FROM t"), []);
@@ -88,7 +88,7 @@ test("workers terminated with calls in flight", async (t) => {
   }
 });
 
-test("the library outlives the worker that alone had loaded it", async (t) => {
+test("the library outlives the only worker that loaded it", async (t) => {
   const { status, signal, stderr, stdout } = await program(
     `import { Worker } from "node:worker_threads";
      import { once } from "node:events";
@@ -103,7 +103,7 @@ test("the library outlives the worker that alone had loaded it", async (t) => {
        await once(worker, "message");
        await worker.terminate();
      }
-     // Threads of the runtime go on for a while.
+     // The runtime's threads keep running for a while.
      await new Promise((resolve) => setTimeout(resolve, 300));
      console.log("alive");`,
     [join(directory(t), "n")],

@@ -128,7 +128,7 @@ export function params(v: unknown, dates: Dates | undefined, location = ""): Nat
   return [names, values];
 }
 
-/** Whether it has the shape `{ sql, params }`, as what the tag `sql` returns. */
+/** Whether the value has the shape `{ sql, params }` that the `sql` tag returns. */
 function isWhole(v: unknown): v is { sql: unknown; params?: unknown } {
   if (typeof v !== "object" || v === null || !Object.hasOwn(v, "sql")) return false;
   return Object.keys(v).every((name) => name === "sql" || name === "params");
@@ -143,7 +143,7 @@ export function statement(
   if (!isWhole(sql)) return [text(sql, "sql"), params(given, dates)];
   if (given !== undefined && given !== null) {
     throw new TypeError(
-      "this statement has its parameters: give null in their place, then options",
+      "this statement has its parameters already: pass null as params, then the options",
     );
   }
   return [text(sql.sql, "sql"), params(sql.params, dates)];

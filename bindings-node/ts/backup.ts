@@ -29,7 +29,7 @@ export async function backup(
   if (o.progress !== undefined && typeof o.progress !== "function") {
     throw new TypeError(`progress must be a function, not ${check.describe(o.progress)}`);
   }
-  const tell = options?.progress;
+  const onProgress = options?.progress;
   const steps = unwrap(
     node.backup(
       path,
@@ -46,8 +46,8 @@ export async function backup(
     for (;;) {
       const { chunk, progress, done } = await call(signal, (cancel) => steps.next(cancel));
       if (done) return done;
-      if (progress) tell?.(progress);
-      if (chunk && sink) await unless(signal, sink.write(chunk));
+      if (progress) onProgress?.(progress);
+      if (chunk && sink) await abortable(signal, sink.write(chunk));
     }
   } finally {
     steps.close();
@@ -89,14 +89,14 @@ export async function upload(
   const receive = async () => {
     for await (const chunk of from) {
       if (!ArrayBuffer.isView(chunk)) {
-        throw new TypeError(`the stream must give bytes, not ${check.describe(chunk)}`);
+        throw new TypeError(`the stream must yield bytes, not ${check.describe(chunk)}`);
       }
       const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength);
       if (bytes.length > 0) await call(signal, (cancel) => received.write(bytes, cancel));
     }
   };
   try {
-    await unless(signal, receive());
+    await abortable(signal, receive());
     return await call(signal, (cancel) => received.finish(cancel));
   } finally {
     received.close();
@@ -104,7 +104,7 @@ export async function upload(
 }
 
 /** Waits for a stream, which may never answer, until `signal` is aborted. */
-function unless(signal: AbortSignal | undefined, work: Promise<void>): Promise<void> {
+function abortable(signal: AbortSignal | undefined, work: Promise<void>): Promise<void> {
   if (signal === undefined) return work;
   return new Promise((resolve, reject) => {
     const abort = () => reject(new AbortError(signal.reason));

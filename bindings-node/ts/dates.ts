@@ -1,4 +1,4 @@
-/** How a `Date` is bound, where an option says so: SQLite has no such type. */
+/** Opt-in conversion of `Date` parameters. SQLite has no date type. */
 
 import { types } from "node:util";
 import type { Dates } from "./types.js";
@@ -10,7 +10,7 @@ export function datesOption(v: unknown): Dates | undefined {
   throw new TypeError('the option dates must be "iso", "ms" or "seconds"');
 }
 
-/** What is stored for `v`; undefined if it is no `Date`. A number is a bigint, which every driver binds as an INTEGER. */
+/** Converts a `Date`, else returns undefined. Numbers are bigints, so they bind as INTEGER. */
 export function storedDate(
   v: unknown,
   dates: Dates | undefined,

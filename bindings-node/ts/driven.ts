@@ -4,21 +4,21 @@ import { QuorumliteError } from "./errors.js";
 import type { Node } from "./node.js";
 import type { Session } from "./session.js";
 
-/** So long a transaction keeps the next one waiting, at most: it may be waiting for that one. */
+/** The longest a transaction blocks the next one, which it may itself be awaiting. */
 const HOLD_MS = 1000;
 
-/** The last one in the line of each node, until it leaves. */
-const lines = new WeakMap<Node, Promise<void>>();
+/** The tail of each node's transaction queue. */
+const queues = new WeakMap<Node, Promise<void>>();
 
 /**
- * Waits until the transactions that came before on this node have ended, as with a driver that has one connection; gives
- * what lets the next one in. The core's wait for a turn has a bound, which a burst of them would pass: then all that are left
- * would begin at once, and conflict.
+ * Waits for this node's earlier transactions, like a single-connection driver, and returns the
+ * release function. Otherwise a burst would exceed the core's write reservation timeout, and the
+ * remaining transactions would start together and conflict.
  */
-export async function waitInLine(node: Node): Promise<() => void> {
-  const before = lines.get(node);
+export async function acquireTransactionLock(node: Node): Promise<() => void> {
+  const before = queues.get(node);
   let leave = () => {};
-  lines.set(node, new Promise((resolve) => (leave = resolve)));
+  queues.set(node, new Promise((resolve) => (leave = resolve)));
   await before;
   const timer = setTimeout(leave, HOLD_MS);
   return () => {
@@ -33,18 +33,18 @@ export function checkInTransaction(session: Session): void {
   throw new QuorumliteError({
     kind: "Config",
     code: "CONFIG_TRANSACTION_OVER",
-    message: "it has ended, or an earlier error has rolled the transaction back: begin another one",
+    message: "the transaction has ended or was rolled back by an error: begin a new one",
     retryable: false,
     leader: null,
     sqliteCode: null,
   });
 }
 
-/** For a session that serves one statement: what is meant for its temporary table would reach a replicated one of that name. */
+/** For single-statement sessions: later SQL could hit a replicated table of the same name. */
 export async function refuseTemporary(session: Session): Promise<void> {
   if (!session.hasTemporary) return;
   await session.close();
   throw new TypeError(
-    "the next statement would not find this temporary table or view: make and use it within one transaction",
+    "the next statement would not find this temporary table or view: create and use it within one transaction",
   );
 }

@@ -2,7 +2,7 @@
 
 import { OPTIONS } from "./generated/options.js";
 
-/** What to do about a `QuorumliteError`; the README has a table. */
+/** The category of a `QuorumliteError`; the README has a table. */
 export type ErrorKind =
   | "Sql"
   | "Constraint"
@@ -51,7 +51,7 @@ function withJavaScriptNames(message: string): string {
 
 /** Every error of a node. Wrong types of arguments are a `TypeError` or `RangeError` instead. */
 export class QuorumliteError extends Error {
-  /** What the caller should do. */
+  /** The error category, which determines how to handle it. */
   readonly kind: ErrorKind;
   /** The stable code, such as `SQLITE_CONSTRAINT_UNIQUE` or `NO_LEADER`: see docs/errors.md. */
   readonly code: string;

@@ -1,4 +1,4 @@
-/** `EventStream`: what happens on a node, one event after the other. */
+/** `EventStream`: an async iterator over a node's events. */
 
 import type { NativeEvents } from "./native.js";
 import type { Event } from "./types.js";

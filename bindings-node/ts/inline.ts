@@ -13,7 +13,7 @@ const BUDGET_MS = 1;
 
 let spent = 0;
 
-function turned(): void {
+function resetBudget(): void {
   spent = 0;
 }
 
@@ -21,7 +21,7 @@ function turned(): void {
 export function maybeInline<T>(start: (may: boolean) => Pending<T>): Pending<T> {
   const begin = performance.now();
   const pending = start(spent < BUDGET_MS);
-  if ("then" in pending) pending.then(turned, turned);
+  if ("then" in pending) pending.then(resetBudget, resetBudget);
   // Charge a minimum, even if a test has frozen the clock.
   else spent += Math.max(performance.now() - begin, 0.002);
   return pending;

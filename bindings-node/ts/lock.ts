@@ -1,4 +1,4 @@
-/** `Lock`: a lock of the whole cluster, and who holds one. */
+/** `Lock`: a distributed lock. */
 
 import * as check from "./arguments.js";
 import { QuorumliteError } from "./errors.js";
@@ -14,7 +14,7 @@ export interface LockOptions extends SignalOptions {
   timeoutMs?: number | undefined;
 }
 
-/** Who holds a lock. */
+/** The holder of a lock. */
 export interface LockHolder {
   /** The node on which it was taken. */
   nodeId: string;
@@ -84,7 +84,7 @@ export class Lock {
 
 function signalOf(lock: NativeLock, name: string): AbortSignal {
   const controller = new AbortController();
-  const abort = () => controller.abort(new Error(`the lock "${name}" is held no longer`));
+  const abort = () => controller.abort(new Error(`the lock "${name}" is no longer held`));
   if (lock.held) lock.whenLost(abort);
   else abort();
   return controller.signal;
@@ -124,7 +124,7 @@ export async function whileHeld<T>(
   return result;
 }
 
-/** Who holds a lock now. */
+/** Returns the current holder of a lock. */
 export function lockHolder(node: NativeNode, name: string, signal: AbortSignal | undefined) {
   return call(signal, (cancel) => native.lockHolder(node, check.text(name, "name"), cancel));
 }

@@ -4,7 +4,7 @@ import * as check from "./arguments.js";
 import { QuorumliteError } from "./errors.js";
 import { type NativeMigration, type NativeNode, native } from "./native.js";
 import { call, unwrap } from "./outcome.js";
-import { type Transaction, lend } from "./transaction.js";
+import { type Transaction, runCallback } from "./transaction.js";
 import type { Dates, SignalOptions } from "./types.js";
 
 type Run = (tx: Transaction) => unknown;
@@ -44,7 +44,7 @@ function checked(migration: unknown, functions: Map<number, Run>): NativeMigrati
   const m = check.options(migration, "a migration", fields);
   const version = m.version as number;
   if (!Number.isSafeInteger(version) || version < 0) {
-    throw new TypeError("the version of a migration must be a whole number from 0 on");
+    throw new TypeError("the version of a migration must be a non-negative whole number");
   }
   const sql = check.optional(m.sql, "sql", check.text);
   if ((sql === undefined) !== (typeof m.run === "function")) {
@@ -75,7 +75,7 @@ export async function migrate(
       const step = await call(signal, (cancel) => migrator.next(cancel));
       if (!("transaction" in step)) return step;
       try {
-        await lend(step.transaction, functions.get(step.version) as Run, dates, signal);
+        await runCallback(step.transaction, functions.get(step.version) as Run, dates, signal);
       } catch (e) {
         const conflict = e instanceof QuorumliteError && e.kind === "Conflict";
         if (!conflict || !(await call(undefined, () => migrator.again()))) throw e;

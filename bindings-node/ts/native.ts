@@ -21,7 +21,7 @@ import type {
   Value,
 } from "./types.js";
 
-/** What a native call resolves to; empty if it was cancelled. */
+/** The result of a native call; empty if it was cancelled. */
 export interface Outcome<T> {
   value?: T;
   failure?: Failure;
@@ -229,7 +229,7 @@ export interface NativeNode {
     inline: boolean,
     cancel: Cancel,
   ): Pending<NativeRows>;
-  queryNow(
+  querySync(
     sql: string,
     params: NativeParams,
     options: NativeReadOptions | undefined,
@@ -451,7 +451,7 @@ function load(): Native {
   const builder = JSON.stringify(join(__dirname, "..", "scripts", "native.mjs"));
   throw new Error(
     `quorumlite has no native library for ${name}. If node_modules was made on another platform ` +
-      "or with --omit=optional, install it anew here. Where no prebuilt library exists, install Rust " +
+      "or with --omit=optional, reinstall it here. Where no prebuilt library exists, install Rust " +
       `(https://rustup.rs) and a C compiler, then run: node ${builder}`,
     { cause },
   );
@@ -459,6 +459,6 @@ function load(): Native {
 
 export const native = load();
 
-// An environment that ends closes its nodes. Where no JavaScript runs any more (a worker that is
-// terminated), the native addon does it by itself.
+// Close the environment's nodes on exit. In a terminated worker no JavaScript runs, so the native
+// addon closes them.
 process.on("exit", () => native.shutdown());

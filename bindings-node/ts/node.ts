@@ -12,7 +12,7 @@ import { type MigrateOptions, type Migration, type MigrationReport, migrate } fr
 import { type AdminArguments, type NativeNode, native } from "./native.js";
 import { call, unwrap } from "./outcome.js";
 import { type QueuedWrite, toQueuedWrite } from "./queue.js";
-import { toResult, toRows, toRowsNow } from "./rows.js";
+import { toResult, toRows, toRowsSync } from "./rows.js";
 import { type Session, toSession } from "./session.js";
 import { type RowStream, toStream } from "./stream.js";
 import { type Transaction, runTransaction } from "./transaction.js";
@@ -243,7 +243,7 @@ export class Node {
    *
    * @throws {QuorumliteError} As for `query`.
    */
-  queryNow<R = Row, P extends object = object>(
+  querySync<R = Row, P extends object = object>(
     sql: string | Sql,
     params?: Bindable<P> | null,
     options?: Omit<QueryOptions, "signal">,
@@ -251,8 +251,8 @@ export class Node {
     const [statement, bound] = check.statement(sql, params, this.#dates);
     const names = ["consistency", "maxStalenessMs", "timeoutMs"] as const;
     const given =
-      options === undefined ? undefined : readOptions(check.options(options, "queryNow", names));
-    return toRowsNow<R>(unwrap(this.#native.queryNow(statement, bound, given)));
+      options === undefined ? undefined : readOptions(check.options(options, "querySync", names));
+    return toRowsSync<R>(unwrap(this.#native.querySync(statement, bound, given)));
   }
 
   /**
@@ -604,7 +604,7 @@ export class Node {
   }
 
   static {
-    // Not as a method, which would need the types of Node.js in programs that use ours.
+    // Not declared as a method, because users would then need @types/node.
     const value = function (this: Node, _depth: number, options: InspectOptions) {
       const status = this.#native.status().value;
       if (status === undefined) return "Node { closed: true }";

@@ -1,6 +1,6 @@
 /** Runs asynchronous calls sequentially. */
 
-/** Begins a call when those before it have ended. */
+/** Starts a call after all earlier calls have finished. */
 export type InOrder = <T>(start: () => Promise<T>) => Promise<T>;
 
 /** Creates an independent queue. */

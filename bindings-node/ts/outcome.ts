@@ -11,8 +11,7 @@ export function unwrap<T>(outcome: Outcome<T>): T {
   return outcome.value as T;
 }
 
-// What to do when a signal is aborted. One listener for each signal, however many calls share it:
-// Node.js warns of more than ten.
+// Abort callbacks. Calls share one listener per signal, because Node.js warns above ten.
 interface Waiting {
   actions: Set<() => void>;
   listener: () => void;

@@ -45,16 +45,16 @@ function finished<R>(from: NativeRows, objects: Row[]): Rows<R> {
   return objects as unknown as Rows<R>;
 }
 
-/** The public form of rows, made in one go. */
-export function toRowsNow<R>(from: NativeRows): Rows<R> {
+/** Converts all rows to their public form synchronously. */
+export function toRowsSync<R>(from: NativeRows): Rows<R> {
   const objects: Row[] = [];
   while (takeChunk(from, objects));
   return finished(from, objects);
 }
 
-/** Like `toRowsNow`, but yields to the event loop between chunks. */
+/** Like `toRowsSync`, but yields to the event loop between chunks. */
 export function toRows<R>(from: NativeRows): Rows<R> | Promise<Rows<R>> {
-  return from.chunks === undefined ? toRowsNow(from) : inChunks(from);
+  return from.chunks === undefined ? toRowsSync(from) : inChunks(from);
 }
 
 async function inChunks<R>(from: NativeRows): Promise<Rows<R>> {

@@ -7,7 +7,7 @@ import type { Param, Sql } from "./types.js";
 class Fragment implements Sql {
   readonly sql: string;
   readonly params: readonly Param[];
-  readonly #isOurs = true;
+  readonly #brand = true;
 
   constructor(sql: string, params: readonly Param[]) {
     this.sql = sql;
@@ -15,7 +15,7 @@ class Fragment implements Sql {
   }
 
   static is(value: unknown): value is Fragment {
-    return typeof value === "object" && value !== null && #isOurs in value && value.#isOurs;
+    return typeof value === "object" && value !== null && #brand in value && value.#brand;
   }
 }
 

@@ -1,8 +1,8 @@
-/** `RowStream`: the rows of a result, one after the other. */
+/** `RowStream`: an async iterator over a query's rows. */
 
 import type { NativeStream } from "./native.js";
 import { call, onAbort } from "./outcome.js";
-import { toRowsNow } from "./rows.js";
+import { toRowsSync } from "./rows.js";
 import type { Row } from "./types.js";
 
 /** The number of rows per fetch. */
@@ -76,7 +76,7 @@ export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, u
         this.close();
       } else {
         this.#next = 0;
-        this.#rows = toRowsNow<R>(rows);
+        this.#rows = toRowsSync<R>(rows);
       }
     } catch (e) {
       // A closed stream reports no errors.

@@ -124,7 +124,7 @@ export class Transaction {
     try {
       result = await work(this);
     } catch (e) {
-      // Where this fails, the transaction cannot be committed.
+      // If this fails, the transaction cannot be committed.
       await end(false, undefined).catch(() => {});
       throw e;
     }
@@ -139,7 +139,7 @@ export class Transaction {
 }
 
 /** Runs `work` in a transaction that the caller ends, and waits for its pending statements. */
-export async function lend(
+export async function runCallback(
   native: NativeTransaction,
   work: (tx: Transaction) => unknown,
   dates: Dates | undefined,
@@ -153,7 +153,7 @@ export async function lend(
   }
 }
 
-/** Runs `work` in a transaction and commits it, again after each conflict while `attempts` says so. */
+/** Runs `work` in a transaction and commits it, retrying conflicts while `attempts` allows. */
 export async function runTransaction<T>(
   attempts: NativeAttempts,
   work: (tx: Transaction) => T | PromiseLike<T>,
@@ -168,7 +168,7 @@ export async function runTransaction<T>(
       await next(() => call(signal, (cancel) => native.commit(cancel)));
       return result;
     } catch (e) {
-      // Harmless where the commit has ended it.
+      // A no-op after a commit.
       await next(() => call(undefined, () => native.rollback()));
       const conflict = e instanceof QuorumliteError && e.kind === "Conflict";
       if (!conflict || !(await call(signal, (cancel) => attempts.again(native, cancel)))) throw e;

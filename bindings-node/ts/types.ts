@@ -110,7 +110,7 @@ export interface StatementInfo {
   tail: string;
 }
 
-/** A column of the rows that a statement gives; an expression has only a name. */
+/** A result column. An expression has only a name. */
 export interface ColumnInfo {
   name: string;
   /** The type as written in CREATE TABLE. */
@@ -121,7 +121,7 @@ export interface ColumnInfo {
   database: string | null;
 }
 
-/** What `executeScript` did. */
+/** The result of `executeScript`. */
 export interface ScriptSummary {
   /** The statements that were run. */
   statements: number;
@@ -188,15 +188,15 @@ export interface LogRecord {
   message: string;
   /** The part of the library that logs. */
   target: string;
-  /** The node that it is about, where that is known. */
+  /** The node that the record concerns, if known. */
   nodeId: string | null;
-  /** The index of the log entry that was worked on, if it was one. */
+  /** The index of the log entry being processed, if any. */
   index: number | null;
 }
 
 /** Options of `open`. The synchronous drivers take only `NodeOptions`. */
 export interface OpenOptions extends NodeOptions {
-  /** Give every INTEGER as a `bigint`, also one that a `number` could hold. */
+  /** Returns every INTEGER as a `bigint`, even if a `number` could hold it. */
   bigint?: boolean | undefined;
   /** Accepts `Date` parameters and stores them in this format. They are not converted back. */
   dates?: Dates | undefined;
@@ -208,7 +208,7 @@ export interface OpenOptions extends NodeOptions {
 export interface CallOptions {
   /** Milliseconds; by default the node's. */
   timeoutMs?: number | undefined;
-  /** Rejects the call at once with an `AbortError`. Aborted does not mean not written. */
+  /** Rejects the call immediately with an `AbortError`. A write may still be applied. */
   signal?: AbortSignal | undefined;
 }
 

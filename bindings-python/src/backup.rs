@@ -67,7 +67,7 @@ impl NativeBackup {
     }
 }
 
-/// As [`NativeBackup::next`] gives it.
+/// Converts a step of [`NativeBackup::next`].
 pub(crate) fn step_to_py(py: Python<'_>, step: BackupStep) -> PyResult<Py<PyAny>> {
     let step = match step {
         BackupStep::Bytes(bytes) => PyBytes::new(py, &bytes).into_any(),

@@ -72,14 +72,14 @@ impl Calls {
 
     /// Runs `work`, which needs the GIL, on a thread that does not have it.
     pub(crate) fn with_gil<T>(&self, work: impl FnOnce(Python<'_>) -> T) -> T {
-        self.come_back();
+        self.before_gil_acquire();
         Python::attach(|py| {
-            self.is_back();
+            self.after_gil_acquire();
             work(py)
         })
     }
 
-    fn come_back(&self) {
+    fn before_gil_acquire(&self) {
         let mut state = lock(&self.state);
         if state.abandoned && state.may_end() {
             drop(state);
@@ -90,7 +90,7 @@ impl Calls {
         state.returning += 1;
     }
 
-    fn is_back(&self) {
+    fn after_gil_acquire(&self) {
         let mut state = lock(&self.state);
         state.returning -= 1;
         if state.returning == 0 && state.exiting.is_some() {
@@ -130,17 +130,17 @@ impl Call {
         let calls = &self.0.calls;
         let result = py.detach(|| {
             let result = catch_unwind(AssertUnwindSafe(work));
-            calls.come_back();
+            calls.before_gil_acquire();
             result
         });
-        calls.is_back();
+        calls.after_gil_acquire();
         result.unwrap_or_else(|panic| resume_unwind(panic))
     }
 }
 
 impl Drop for Call {
     fn drop(&mut self) {
-        // A signal's handler may have forked in the middle of it.
+        // A signal handler may have forked during the call.
         if !self.0.forked() {
             let mut state = lock(&self.0.calls.state);
             state.inside -= 1;

@@ -56,7 +56,7 @@ fn type_name(v: Any<'_, '_>) -> String {
     qualified.unwrap_or_else(|_| "object".into())
 }
 
-/// The UTF-8 of a string. `location` says where it stands.
+/// The UTF-8 of a string. `location` names it in errors.
 fn text(s: &Bound<'_, PyString>, location: impl fmt::Display) -> PyResult<String> {
     match s.to_str() {
         Ok(s) => Ok(s.to_owned()),

@@ -17,7 +17,7 @@ use crate::lock::lock;
 use crate::operation::{Outcome, Success};
 use crate::process::Process;
 
-/// Where a result goes: a future, and the loop that it belongs to.
+/// The destination of a result: a future and its event loop.
 pub(crate) struct Target {
     /// An event loop, as `quorumlite._tasks` describes it.
     pub(crate) event_loop: Py<PyAny>,
@@ -25,12 +25,12 @@ pub(crate) struct Target {
     pub(crate) future: Py<PyAny>,
 }
 
-struct Parcel {
+struct Completion {
     target: Target,
     outcome: Outcome,
 }
 
-impl Parcel {
+impl Completion {
     /// Leaks the Python objects. Dropping them would run their destructors on the next thread that
     /// enters native code.
     fn forget(self) {
@@ -40,7 +40,7 @@ impl Parcel {
 
 enum State {
     Idle,
-    Running(Sender<Parcel>),
+    Running(Sender<Completion>),
     Stopped,
 }
 
@@ -69,39 +69,39 @@ impl Delivery {
 
     /// Hands a result over. After [`Delivery::stop`] it is dropped: its loop no longer runs.
     pub(crate) fn send(&self, target: Target, outcome: Outcome) {
-        let parcel = Parcel { target, outcome };
+        let completion = Completion { target, outcome };
         match &*lock(&self.0) {
             State::Running(parcels) => {
-                if let Err(unsent) = parcels.send(parcel) {
+                if let Err(unsent) = parcels.send(completion) {
                     unsent.0.forget();
                 }
             }
-            State::Idle | State::Stopped => parcel.forget(),
+            State::Idle | State::Stopped => completion.forget(),
         }
     }
 
-    /// Ends the thread, once it has delivered what it was given.
+    /// Stops the thread after it has delivered the queued results.
     pub(crate) fn stop(&self) {
         *lock(&self.0) = State::Stopped;
     }
 }
 
-fn run(process: &'static Process, incoming: &Receiver<Parcel>) {
+fn run(process: &'static Process, incoming: &Receiver<Completion>) {
     while let Ok(first) = incoming.recv() {
         // Deliver everything that is ready with one acquisition of the GIL.
-        let batch: Vec<Parcel> = std::iter::once(first).chain(incoming.try_iter()).collect();
+        let batch: Vec<Completion> = std::iter::once(first).chain(incoming.try_iter()).collect();
         match Call::begin(process) {
             Ok(_call) => process.calls.with_gil(|py| deliver(py, batch)),
-            Err(_) => batch.into_iter().for_each(Parcel::forget),
+            Err(_) => batch.into_iter().for_each(Completion::forget),
         }
     }
 }
 
-/// Wakes each loop once, with all results that are its.
-fn deliver(py: Python<'_>, batch: Vec<Parcel>) {
+/// Wakes each loop once, with all of its results.
+fn deliver(py: Python<'_>, batch: Vec<Completion>) {
     type Results = Vec<(Py<PyAny>, Outcome)>;
     let mut by_loop: Vec<(Py<PyAny>, Results)> = Vec::new();
-    for Parcel { target, outcome } in batch {
+    for Completion { target, outcome } in batch {
         let at = match by_loop.iter().position(|(l, _)| l.is(&target.event_loop)) {
             Some(at) => at,
             None => {

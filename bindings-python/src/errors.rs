@@ -92,7 +92,7 @@ struct Classes {
     root: Py<PyAny>,
 }
 
-/// Those of the package that was imported last.
+/// The exception classes of the most recent import of the package.
 static CLASSES: Mutex<Option<Classes>> = Mutex::new(None);
 
 /// Looks the exceptions up, while importing may still run Python code.

@@ -82,7 +82,7 @@ mod _quorumlite {
     fn init(module: &Bound<'_, PyModule>) -> PyResult<()> {
         crate::process::refuse_sub_interpreter()?;
         crate::process::count_forks()?;
-        // Made here, under the import lock, so that a fork never meets it half-made.
+        // Initialize under the import lock, so that a fork never sees partial state.
         crate::process::Process::current();
         crate::errors::prepare(module.py())?;
         module.add("__version__", env!("CARGO_PKG_VERSION"))?;

@@ -24,7 +24,7 @@ pub(crate) fn take_lock(
     let name = convert::required_text("name", name)?;
     let ttl = convert::seconds("ttl", ttl)?;
     let options = LockOptions { ttl, timeout: convert::seconds("timeout", timeout)? };
-    Operation::start_here(py, &call, async move {
+    Operation::start_inline(py, &call, async move {
         let lock = match wait {
             true => Some(node.lock(&name, options).await?),
             false => node.try_lock(&name, options).await?,
@@ -43,7 +43,7 @@ pub(crate) fn lock_holder(
     let (call, node) = node.begin(py)?;
     let name = convert::required_text("name", name)?;
     let work = async move { node.lock_holder(&name).await.map(Success::Holder) };
-    Operation::start_here(py, &call, work)
+    Operation::start_inline(py, &call, work)
 }
 
 /// Resolves once the holder's token differs from `known`.
@@ -56,7 +56,7 @@ pub(crate) fn next_lock_holder(
 ) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     let work = async move { node.next_lock_holder(&name, known).await.map(Success::Holder) };
-    Operation::start_here(py, &call, work)
+    Operation::start_inline(py, &call, work)
 }
 
 /// The native side of a lock. When dropped, it is released.
@@ -93,7 +93,7 @@ impl NativeLock {
         self.lock.process().forked()
     }
 
-    /// Returns whether it is held no longer, within `timeout`.
+    /// Returns whether it is no longer held, within `timeout`.
     fn lost(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, lock) = self.lock.begin(py)?;
         let timeout = convert::seconds("timeout", timeout)?.unwrap_or(std::time::Duration::MAX);

@@ -28,10 +28,10 @@ pub(crate) fn start_logging(
     // Leak it: the logging thread may end when Python objects can no longer be touched.
     let emit = ManuallyDrop::new(emit);
     let sink = move |records: Vec<LogRecord>| {
-        // After the interpreter's exit has begun nobody reads them.
+        // Drop the records once the interpreter is exiting.
         if let Ok(_call) = Call::begin(process) {
             process.calls.with_gil(|py| {
-                if let Err(e) = hand_over(py, &emit, records) {
+                if let Err(e) = forward_records(py, &emit, records) {
                     e.write_unraisable(py, None);
                 }
             });
@@ -41,7 +41,7 @@ pub(crate) fn start_logging(
     started.map_err(|e| to_py(py, e))
 }
 
-fn hand_over(py: Python<'_>, emit: &Py<PyAny>, records: Vec<LogRecord>) -> PyResult<()> {
+fn forward_records(py: Python<'_>, emit: &Py<PyAny>, records: Vec<LogRecord>) -> PyResult<()> {
     let list = PyList::empty(py);
     for r in records {
         list.append((r.level, r.message, r.target, r.node_id, r.index))?;

@@ -44,7 +44,7 @@ pub(crate) struct NativeMigrator(ProcessLocal<Migrator>);
 
 #[pymethods]
 impl NativeMigrator {
-    /// Returns what [`step_to_py`] makes.
+    /// Returns the next step; see [`step_to_py`].
     fn next(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, migrator) = self.0.begin(py)?;
         self.0.run(py, async move { migrator.next().await.map(Success::Step) })

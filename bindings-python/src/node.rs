@@ -40,7 +40,7 @@ pub(crate) struct Handle {
 
 impl Handle {
     fn new(process: &'static Process, node: Node) -> Self {
-        let key = process.remember(node.clone());
+        let key = process.register(node.clone());
         Handle { process, key, node: Mutex::new(Some(node)) }
     }
 
@@ -60,7 +60,7 @@ impl Handle {
     fn closing(&self) -> Option<impl Future<Output = Outcome> + Send + use<>> {
         let _closed = lock(&self.node).take();
         let (process, key) = (self.process, self.key);
-        let closing = process.remembered(key)?.close();
+        let closing = process.registered(key)?.close();
         Some(async move {
             let result = closing.await;
             process.forget(key);
@@ -259,7 +259,7 @@ impl NativeNode {
         let (call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
         let options = read_options(py, consistency, max_staleness, timeout)?;
-        Operation::start_here(py, &call, async move {
+        Operation::start_inline(py, &call, async move {
             node.query_with(statement, options).await.map(Success::Rows)
         })
     }
@@ -279,11 +279,11 @@ impl NativeNode {
         let options = read_options(py, consistency, max_staleness, timeout)?;
         let process = self.handle.process;
         let raised = Arc::new(Mutex::new(None));
-        let asking = ReadOptions {
-            cancel: Some(signals::asking(process, self.handle.key, raised.clone(), || true)),
+        let cancellable = ReadOptions {
+            cancel: Some(signals::cancel_on_signal(process, self.handle.key, raised.clone(), || true)),
             ..options.clone()
         };
-        let now = detached(py, &call, || node.try_query_blocking(&statement, &asking));
+        let now = detached(py, &call, || node.try_query_blocking(&statement, &cancellable));
         if let Some(raised) = lock(&raised).take() {
             return Err(raised);
         }
@@ -297,7 +297,7 @@ impl NativeNode {
         }
     }
 
-    #[expect(clippy::too_many_arguments, reason = "one for each option, named by the Python front")]
+    #[expect(clippy::too_many_arguments, reason = "one per option of the Python API")]
     fn query_stream(
         &self,
         py: Python<'_>,
@@ -379,7 +379,7 @@ impl NativeNode {
     }
 
     /// Without a path its steps have the bytes.
-    #[expect(clippy::too_many_arguments, reason = "one for each option, named by the Python front")]
+    #[expect(clippy::too_many_arguments, reason = "one per option of the Python API")]
     fn backup(
         &self,
         py: Python<'_>,
@@ -424,7 +424,7 @@ impl NativeNode {
     }
 
     /// Creates the retry state of a transaction.
-    #[expect(clippy::too_many_arguments, reason = "one for each option, named by the Python front")]
+    #[expect(clippy::too_many_arguments, reason = "one per option of the Python API")]
     fn attempts(
         &self,
         py: Python<'_>,

@@ -120,13 +120,13 @@ enum State {
     Taken,
 }
 
-/// Where an operation leaves its outcome.
+/// Holds an operation's outcome.
 struct Slot {
     process: &'static Process,
     state: Mutex<State>,
     ended: Condvar,
     /// Wakes a thread that also waits for callbacks.
-    tell: Mutex<Option<Box<dyn FnOnce() + Send>>>,
+    notify: Mutex<Option<Box<dyn FnOnce() + Send>>>,
 }
 
 impl Slot {
@@ -135,7 +135,7 @@ impl Slot {
             process,
             state: Mutex::new(state),
             ended: Condvar::new(),
-            tell: Mutex::default(),
+            notify: Mutex::default(),
         })
     }
 
@@ -146,8 +146,8 @@ impl Slot {
                 *state = State::Ended(Box::new(outcome));
                 drop(state);
                 self.ended.notify_all();
-                if let Some(tell) = lock(&self.tell).take() {
-                    tell();
+                if let Some(notify) = lock(&self.notify).take() {
+                    notify();
                 }
             }
             State::Deliver(target) => {
@@ -233,7 +233,7 @@ impl Operation {
 
     /// Like [`Operation::start_abandonable`], but polls `work` on the calling thread first, so an
     /// immediate result wakes no other thread.
-    pub(crate) fn start_here<F>(py: Python<'_>, call: &Call, work: F) -> PyResult<Self>
+    pub(crate) fn start_inline<F>(py: Python<'_>, call: &Call, work: F) -> PyResult<Self>
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
     {
@@ -278,9 +278,9 @@ impl Operation {
         Operation { slot: Slot::new(process, State::Ended(Box::new(outcome))), end: None }
     }
 
-    /// Has `tell` called once it is done, unless it is already.
-    pub(crate) fn when_done(&self, tell: impl FnOnce() + Send + 'static) {
-        *lock(&self.slot.tell) = Some(Box::new(tell));
+    /// Calls `notify` on completion, unless the operation is already done.
+    pub(crate) fn when_done(&self, notify: impl FnOnce() + Send + 'static) {
+        *lock(&self.slot.notify) = Some(Box::new(notify));
     }
 
     fn taken() -> PyErr {
@@ -321,7 +321,7 @@ impl Operation {
         }
     }
 
-    /// Whether `wait` would return at once.
+    /// Whether `wait` would return immediately.
     #[getter]
     fn done(&self) -> bool {
         self.slot.process.forked() || !matches!(*lock(&self.slot.state), State::Running)
@@ -336,7 +336,7 @@ impl Operation {
         }
     }
 
-    /// Has the result set on `future`, a future of `event_loop`, by `call_soon_threadsafe`.
+    /// Sets the result on `future` through `event_loop.call_soon_threadsafe`.
     fn deliver(&self, py: Python<'_>, event_loop: Py<PyAny>, future: Py<PyAny>) -> PyResult<()> {
         let process = self.slot.process;
         let _call = Call::begin(process).map_err(|f| f.into_py(py))?;

@@ -72,7 +72,7 @@ pub(crate) fn time(name: &str, v: Any<'_, '_>) -> PyResult<SystemTime> {
         return Err(PyTypeError::new_err(format!("{name} must be a datetime")));
     }
     if v.call_method0("utcoffset")?.is_none() {
-        let advice = "astimezone() gives it that of this machine";
+        let advice = "call astimezone() to use the local one";
         return Err(PyValueError::new_err(format!("{name} needs a time zone: {advice}")));
     }
     let seconds: f64 = v.call_method0("timestamp")?.extract()?;

@@ -19,15 +19,15 @@ use crate::errors::Failure;
 use crate::lock::lock;
 
 /// How long the interpreter's exit may wait for open nodes to close.
-const EXIT_BOUND: Duration = Duration::from_secs(5);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long it may wait in any case for threads to leave native code.
-const LAST_BOUND: Duration = Duration::from_millis(500);
+const MIN_DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The state of one process. Never dropped: a runtime that is torn down while the interpreter
 /// finalizes would wait for threads that wait for the interpreter.
 pub(crate) struct Process {
-    /// What [`FORKS`] was when it was made.
+    /// The value of [`FORKS`] at creation.
     forks: u64,
     runtime: OnceLock<Runtime>,
     starting: Mutex<()>,
@@ -130,14 +130,14 @@ impl Process {
     }
 
     /// Notes an open node, so that exit closes it. The key is for [`Process::forget`].
-    pub(crate) fn remember(&self, node: Node) -> u64 {
+    pub(crate) fn register(&self, node: Node) -> u64 {
         let key = self.next_key.fetch_add(1, Ordering::Relaxed);
         lock(&self.open).insert(key, node);
         key
     }
 
     /// The node of that key, until it has closed.
-    pub(crate) fn remembered(&self, key: u64) -> Option<Node> {
+    pub(crate) fn registered(&self, key: u64) -> Option<Node> {
         lock(&self.open).get(&key).cloned()
     }
 
@@ -148,7 +148,7 @@ impl Process {
     }
 
     fn shutdown(&self) {
-        let deadline = Instant::now() + EXIT_BOUND;
+        let deadline = Instant::now() + EXIT_TIMEOUT;
         if let Some(runtime) = self.runtime.get().filter(|runtime| !runtime.is_lost()) {
             let nodes: Vec<(u64, Node)> =
                 lock(&self.open).iter().map(|(key, node)| (*key, node.clone())).collect();
@@ -167,7 +167,7 @@ impl Process {
         }
         self.delivery.stop();
         // Waiting threads look every 100 ms whether they are to end.
-        self.calls.end(deadline.max(Instant::now() + LAST_BOUND));
+        self.calls.end(deadline.max(Instant::now() + MIN_DRAIN_TIMEOUT));
     }
 }
 

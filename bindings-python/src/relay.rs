@@ -50,7 +50,7 @@ impl Relay {
     }
 }
 
-/// Hands an exception that nobody can catch to `sys.unraisablehook`.
+/// Passes an uncatchable exception to `sys.unraisablehook`.
 #[pyfunction]
 pub(crate) fn unraisable(py: Python<'_>, error: Bound<'_, PyAny>, culprit: &Bound<'_, PyAny>) {
     if let Ok(_call) = crate::calls::Call::begin(crate::process::Process::current()) {

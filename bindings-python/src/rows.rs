@@ -557,7 +557,7 @@ impl Result {
     }
 }
 
-/// What pickle keeps of a result: the function that makes it again, and its arguments.
+/// The `__reduce__` value of a result: its constructor and arguments.
 fn reduced<'py>(
     py: Python<'py>,
     make: &str,
@@ -570,10 +570,10 @@ fn reduced<'py>(
 }
 
 fn wrong_width() -> PyErr {
-    PyValueError::new_err("a row has as many values as there are columns")
+    PyValueError::new_err("a row must have one value per column")
 }
 
-/// A row, from what pickle kept of it.
+/// Unpickles a row.
 #[pyfunction(name = "_row")]
 #[pyo3(signature = (columns, values, /))]
 pub(crate) fn make_row(columns: Vec<String>, values: Bound<'_, PyTuple>) -> PyResult<Row> {
@@ -583,7 +583,7 @@ pub(crate) fn make_row(columns: Vec<String>, values: Bound<'_, PyTuple>) -> PyRe
     Ok(Row { values: values.unbind(), columns: Arc::new(Columns::new(columns.into())) })
 }
 
-/// Rows, from what pickle kept of them.
+/// Unpickles rows.
 #[pyfunction(name = "_rows")]
 #[pyo3(signature = (columns, rows, /))]
 pub(crate) fn make_rows(columns: Vec<String>, rows: Vec<Bound<'_, PyTuple>>) -> PyResult<Rows> {
@@ -594,7 +594,7 @@ pub(crate) fn make_rows(columns: Vec<String>, rows: Vec<Bound<'_, PyTuple>>) -> 
     Ok(Rows::new(quorumlite::Rows::new(columns, values)))
 }
 
-/// What a write did, from what pickle kept of it.
+/// Unpickles the result of a write.
 #[pyfunction(name = "_result")]
 #[pyo3(signature = (rows_affected, last_insert_rowid, index, rows, /))]
 pub(crate) fn make_result(

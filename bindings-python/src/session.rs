@@ -49,8 +49,8 @@ impl NativeSession {
         let raised = Arc::new(Mutex::new(None));
         let interrupts = self.interrupts.clone();
         let began = interrupts.load(Ordering::Acquire);
-        let goes_on = move || interrupts.load(Ordering::Acquire) == began;
-        let cancel = signals::asking(process, self.node, raised.clone(), goes_on);
+        let should_continue = move || interrupts.load(Ordering::Acquire) == began;
+        let cancel = signals::cancel_on_signal(process, self.node, raised.clone(), should_continue);
         let now = detached(py, call, || session.try_query_blocking(statement, cancel));
         if let Some(raised) = lock(&raised).take() {
             return Err(raised);
@@ -75,7 +75,7 @@ impl NativeSession {
     }
 
     /// Like `execute`, but a read that needs no waiting completes on the calling thread.
-    fn execute_here(
+    fn execute_inline(
         &self,
         py: Python<'_>,
         sql: Any<'_, '_>,
@@ -86,12 +86,12 @@ impl NativeSession {
         if let Some(result) = self.try_query_blocking(py, &call, &session, &statement)? {
             return Ok(Operation::ended(call.process(), Ok(Success::Statement(result))));
         }
-        Operation::start_here(py, &call, async move {
+        Operation::start_inline(py, &call, async move {
             session.execute(statement.sql, statement.params).await.map(Success::Statement)
         })
     }
 
-    /// The fast path for such a read with plain positional parameters. On None, use `execute_here`.
+    /// The fast path for a read with plain positional parameters. On None, use `execute_inline`.
     fn read_plain(
         &self,
         py: Python<'_>,
@@ -116,7 +116,7 @@ impl NativeSession {
         Ok(Relay(ProcessLocal::new(relay)))
     }
 
-    /// Ends what `execute_here` reads on other threads.
+    /// Interrupts `execute_inline` reads on other threads.
     fn interrupt(&self) {
         self.interrupts.fetch_add(1, Ordering::AcqRel);
     }

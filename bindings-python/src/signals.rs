@@ -14,16 +14,16 @@ thread_local! {
     static READING: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Cancels this thread's read of the node `key` if `goes_on` returns false, or if a signal handler
-/// raises. The exception is stored in `raised`.
-pub(crate) fn asking(
+/// Cancels this thread's read of the node `key` if `should_continue` returns false, or if a signal
+/// handler raises. The exception is stored in `raised`.
+pub(crate) fn cancel_on_signal(
     process: &'static Process,
     key: u64,
     raised: Arc<Mutex<Option<PyErr>>>,
-    goes_on: impl Fn() -> bool + Send + Sync + 'static,
+    should_continue: impl Fn() -> bool + Send + Sync + 'static,
 ) -> Cancel {
     Cancel::with_check(move || {
-        if !goes_on() {
+        if !should_continue() {
             return false;
         }
         // At exit the node is being closed, which ends the read.
@@ -31,11 +31,11 @@ pub(crate) fn asking(
             return true;
         }
         let result = process.calls.with_gil(|py| check(py, key));
-        let goes_on = result.is_ok();
+        let should_continue = result.is_ok();
         if let Err(error) = result {
             *lock(&raised) = Some(error);
         }
-        goes_on
+        should_continue
     })
 }
 

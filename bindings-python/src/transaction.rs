@@ -75,7 +75,7 @@ impl NativeTransaction {
     fn query(&self, py: Python<'_>, sql: Any<'_, '_>, params: Any<'_, '_>) -> PyResult<Operation> {
         let (call, tx) = self.0.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        Operation::start_here(py, &call, async move {
+        Operation::start_inline(py, &call, async move {
             tx.query(statement.sql, statement.params).await.map(Success::Rows)
         })
     }
@@ -103,7 +103,7 @@ impl NativeTransaction {
     ) -> PyResult<Operation> {
         let (call, tx) = self.0.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        Operation::start_here(py, &call, async move {
+        Operation::start_inline(py, &call, async move {
             tx.execute(statement.sql, statement.params).await.map(Success::Statement)
         })
     }

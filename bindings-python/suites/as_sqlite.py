@@ -1,4 +1,4 @@
-"""For pytest: `sqlite://` is a database of ours, so that tests need not know of it."""
+"""A pytest plugin that redirects `sqlite://` to Quorumlite."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from quorumlite import dbapi2
 
 
 class Cursor(dbapi2.Cursor):
-    """To fetch without rows to fetch is an error, and a column has a type."""
+    """Fetching without a result is an error, and columns have types."""
 
     def _require_rows(self) -> None:
         if self.description is None:
@@ -39,7 +39,7 @@ class Cursor(dbapi2.Cursor):
 
 
 class Connection(dbapi2.Connection):
-    """To close it twice is an error."""
+    """Closing twice is an error."""
 
     def cursor(self, factory: Any = Cursor) -> Any:
         return super().cursor(factory)

@@ -1,4 +1,4 @@
-"""For SQLAlchemy's test plugin: a database of ours is made and removed in place of a file."""
+"""Makes SQLAlchemy's test plugin create and remove data directories instead of files."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ import pytest
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """Say so when that plugin is there, and before it looks: who speaks last is heard."""
+    """Register the hooks after that plugin loads and before it runs: the last one wins."""
     from sqlalchemy.dialects.sqlite import provision as theirs  # noqa: F401
     from sqlalchemy.testing import provision
 
     @provision.post_configure_engine.for_db("sqlite")
     def attach_nothing(url: Any, engine: Any, follower_ident: Any) -> None:
-        """Theirs attaches a second file to each connection."""
+        """The default hook attaches a second file to each connection."""
 
     @provision.generate_driver_url.for_db("sqlite")
     def keep_url(url: Any, driver: str, query_str: str) -> Any:
-        """Theirs makes a file name of it."""
+        """The default hook converts it to a file name."""
         return url
 
     @provision.drop_db.for_db("sqlite")

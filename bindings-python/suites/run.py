@@ -44,7 +44,7 @@ from quorumlite.dbapi2 import _database
 HERE = Path(__file__).resolve().parent
 DOWNLOADS = HERE.parents[1] / "target" / "suites"
 
-# Those of Django's tests whose subject is the database, or what SQL makes of models.
+# Django's tests of the database and of SQL generated from models.
 DJANGO = """
     aggregation aggregation_regress annotations backends bulk_create composite_pk constraints
     custom_lookups custom_pk datatypes dates datetimes db_functions db_typecasts db_utils defer
@@ -56,7 +56,7 @@ DJANGO = """
     select_related timezones transaction_hooks transactions update update_only_fields validation
 """.split()  # noqa: SIM905
 
-# Those of Alembic's tests that ask the database; the others compare texts.
+# Alembic's tests that use a database; the others compare strings.
 ALEMBIC = """
     autogen_check_constraints autogen_composition autogen_diffs autogen_indexes batch bulk_insert
     command sqlite suite version_table
@@ -64,7 +64,7 @@ ALEMBIC = """
 
 CPYTHON = "dbapi transactions types factory regression hooks userfunctions dump backup".split()  # noqa: SIM905
 
-# What a child process of a test needs, too.
+# Child processes of tests need this too.
 ALIAS = """\
 import sys
 from quorumlite import dbapi2
@@ -84,7 +84,7 @@ class Outcome(NamedTuple):
 
 
 class Result(unittest.TextTestResult):
-    """Knows which tests were run."""
+    """Records which tests ran."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -102,7 +102,7 @@ def name_of(test: Any) -> str:
 
 
 def flattened(tests: unittest.TestSuite) -> Iterator[unittest.TestCase]:
-    """Each test of a tree of them."""
+    """Flatten a test suite."""
     for test in tests:
         if isinstance(test, unittest.TestSuite):
             yield from flattened(test)
@@ -118,7 +118,7 @@ def run_unittest(tests: unittest.TestSuite, word: str, verbose: bool) -> Outcome
             sys.stderr if verbose else nothing,
             resultclass=Result,
             verbosity=2,
-            # Theirs leave connections open; that is not what is tested.
+            # These tests leave connections open, which is irrelevant here.
             warnings="ignore",
         )
         result = runner.run(chosen)
@@ -159,9 +159,9 @@ def compliance(folder: Path, word: str, verbose: bool) -> Outcome:
 
 
 def follower(folder: Path, word: str, verbose: bool) -> Outcome:
-    """The same on a cluster of three, through a node that does not lead."""
+    """Run dbapi-compliance through a follower in a three-node cluster."""
     with contextlib.ExitStack() as sockets:
-        # All at once, or two of them may be the same.
+        # Bind all ports together, so that they are distinct.
         bound = [sockets.enter_context(socket.socket()) for _ in range(3)]
         for s in bound:
             s.bind(("127.0.0.1", 0))
@@ -246,7 +246,7 @@ def run_pytest(
 
 
 def alchemy(folder: Path, word: str, verbose: bool, dialect: str = "quorumlite") -> Outcome:
-    """SQLAlchemy's suite for dialects. What to expect of SQLite stands in its source package."""
+    """SQLAlchemy's dialect suite, with SQLite's requirements from its source package."""
     import sqlalchemy
 
     os.environ["SQLALCHEMY_SOURCE"] = str(source_of("sqlalchemy", sqlalchemy.__version__))
@@ -265,7 +265,7 @@ def alchemy_aio(folder: Path, word: str, verbose: bool) -> Outcome:
 
 
 def alembic(folder: Path, word: str, verbose: bool) -> Outcome:
-    """What Alembic tests on SQLite. Its tests want to be run where they lie."""
+    """Alembic's SQLite tests, which must run in their own directory."""
     os.chdir(source_of("alembic", importlib.metadata.version("alembic")))
     arguments = [f"tests/test_{name}.py" for name in ALEMBIC]
     # Its options ask for a plugin that runs in parallel.
@@ -290,7 +290,7 @@ def sqlmodel(folder: Path, word: str, verbose: bool) -> Outcome:
 
 
 def django(folder: Path, word: str, verbose: bool) -> Outcome:
-    """What Django tests its backends with."""
+    """Django's backend tests."""
     version = importlib.metadata.version("django")
     tests = source_of("django", version) / "tests"
     report = folder / "report.json"
@@ -315,7 +315,7 @@ def django(folder: Path, word: str, verbose: bool) -> Outcome:
 
 
 def scripts(folder: Path, word: str, verbose: bool) -> Outcome:
-    """Databases and migrations of others, through `execute_script`. A word chooses among those."""
+    """Load third-party databases and migrations with `execute_script`, filtered by `word`."""
     return Outcome(*importlib.import_module("scripts").run(DOWNLOADS / "scripts", word, verbose))
 
 
@@ -354,9 +354,9 @@ def open_on_disk(name: str, **options: Any) -> quorumlite.Node:
 
 
 def run(suite: str, word: str, verbose: bool) -> bool:
-    """Run one suite; whether it went as its list says."""
+    """Run one suite, and return whether its failures match its list."""
     before = os.getcwd()
-    # A suite may put ours in their place, and the next one compares with the real ones.
+    # A suite may replace these modules, and the next one needs the originals.
     standard = {name: importlib.import_module(name) for name in ("sqlite3", "sqlite3.dbapi2")}
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
@@ -380,7 +380,7 @@ def run(suite: str, word: str, verbose: bool) -> bool:
 
 
 def main() -> int:
-    """Run what is asked for."""
+    """Run the requested suites."""
     parser = argparse.ArgumentParser(description="Runs the test suites of others.")
     parser.add_argument("suites", nargs="*", choices=[*SUITES, []], metavar="SUITE")
     parser.add_argument("-k", dest="word", default="", help="only tests with this in their names")

@@ -26,19 +26,19 @@ GIT = ("git", "clone", "--quiet", "--depth", "1")
 
 
 class Script(NamedTuple):
-    """One text of statements."""
+    """A SQL script."""
 
     name: str
     text: str
 
 
 class Source(NamedTuple):
-    """Where something comes from, and what to do with it."""
+    """How to download and read one source."""
 
     download: tuple[str, ...]
     """The command, which leaves one archive or folder behind."""
     read: Callable[[Path, sqlite3.Connection], Iterable[Script]]
-    """Gives the scripts, and makes the connection have what comes of them."""
+    """Yields the scripts, and puts their expected result into the connection."""
 
 
 def database(name: str) -> Callable[[Path, sqlite3.Connection], Iterable[Script]]:
@@ -56,7 +56,7 @@ def database(name: str) -> Callable[[Path, sqlite3.Connection], Iterable[Script]
 
 
 def script(name: str) -> Callable[[Path, sqlite3.Connection], Iterable[Script]]:
-    """A script as it stands."""
+    """An unmodified script."""
 
     def read(folder: Path, expected: sqlite3.Connection) -> Iterator[Script]:
         text = (folder / name).read_text("utf-8-sig")
@@ -82,7 +82,7 @@ def synapse(folder: Path, expected: sqlite3.Connection) -> Iterator[Script]:
     files += sorted(deltas, key=lambda file: (int(file.parent.name), file.name))
     for file in files:
         text = file.read_text("utf-8").replace("USING fts4", "USING fts5")
-        # As it fills that in for SQLite.
+        # Synapse's own substitution for SQLite.
         text = text.replace("$%AUTO_INCREMENT_PRIMARY_KEY%$", "INTEGER PRIMARY KEY AUTOINCREMENT")
         expected.executescript(text)
         yield Script(str(file.relative_to(schema)), text)
@@ -117,7 +117,7 @@ SOURCES = {
 
 
 def downloaded(command: tuple[str, ...], folder: Path) -> Path:
-    """What the command gives, unpacked into the folder, unless it is there."""
+    """Download and unpack into the folder, unless it is cached."""
     if not folder.is_dir():
         folder.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=folder.parent) as temporary:
@@ -133,10 +133,10 @@ def downloaded(command: tuple[str, ...], folder: Path) -> Path:
 
 
 def differences(expected: sqlite3.Connection, node: quorumlite.Node) -> Iterator[tuple[str, str]]:
-    """Each table, and the schema, with how it differs: the empty text where it does not."""
+    """Compare each table and the schema. An empty string means no difference."""
 
     def rows(sql: str) -> tuple[Counter[str], Counter[str]]:
-        # Their texts, which tell 1 from 1.0.
+        # Compare as text, to distinguish 1 from 1.0.
         theirs = Counter(repr(row) for row in expected.execute(sql))
         return theirs, Counter(repr(tuple(row)) for row in node.query(sql))
 
@@ -146,9 +146,9 @@ def differences(expected: sqlite3.Connection, node: quorumlite.Node) -> Iterator
         missing, added = (str(list(rows)[:2])[:400] for rows in (theirs - ours, ours - theirs))
         return f"{ours.total()} rows, not {theirs.total()}; missing {missing}, added {added}"
 
-    # The planner's statistics are taken anew.
+    # The planner's statistics are recomputed.
     schema = "FROM sqlite_schema WHERE name NOT GLOB 'sqlite_stat*'"
-    # SQLite keeps blanks behind the last word.
+    # SQLite keeps trailing whitespace.
     sql = "rtrim(sql, char(9, 10, 13, 32))"
     yield "schema", difference(*rows(f"SELECT type, name, tbl_name, {sql} {schema}"))
     for (table,) in expected.execute(f"SELECT name {schema} AND type = 'table'").fetchall():
@@ -166,7 +166,7 @@ def results(source: Source, folder: Path) -> Iterator[tuple[str, str]]:
             try:
                 node.execute_script(text)
             except quorumlite.Error as error:
-                # What comes after it builds upon it.
+                # Later scripts depend on this one.
                 yield name, f"{error.code}: {error}"
                 return
             yield name, ""
@@ -174,7 +174,7 @@ def results(source: Source, folder: Path) -> Iterator[tuple[str, str]]:
 
 
 def run(downloads: Path, word: str, verbose: bool) -> tuple[set[str], set[str]]:
-    """Load those with `word` in their names; give the names of what applies and of what fails."""
+    """Load the sources matching `word`; return the names of applicable and failed checks."""
     applicable, failed = set(), set()
     for name, source in SOURCES.items():
         if word not in name:

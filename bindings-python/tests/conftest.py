@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import quorumlite
 
-# What no call takes when all is well; only a hang lasts longer.
+# A timeout that only a hang exceeds.
 HANG = 60.0
 
 RunPython = Callable[..., "subprocess.CompletedProcess[str]"]
@@ -53,13 +53,13 @@ def find_free_port() -> int:
 
 @pytest.fixture
 def free_port() -> Callable[[], int]:
-    """Ports at which nothing listens."""
+    """Unused ports."""
     return find_free_port
 
 
 @pytest.fixture
 def run_python(tmp_path: Path) -> RunPython:
-    """Run a script in an interpreter of its own, whose end is part of what is tested."""
+    """Run a script in a separate interpreter, so that its exit is tested too."""
 
     def run(
         script: str, *args: object, options: tuple[str, ...] = ()
@@ -78,7 +78,7 @@ def run_python(tmp_path: Path) -> RunPython:
 
 
 def until(holds: Callable[[], object]) -> None:
-    """Wait for what another thread or process does."""
+    """Wait until another thread or process makes a condition true."""
     end = time.monotonic() + HANG
     while not holds():
         assert time.monotonic() < end, "it did not happen"
@@ -86,6 +86,6 @@ def until(holds: Callable[[], object]) -> None:
 
 
 def check(done: subprocess.CompletedProcess[str]) -> str:
-    """Assert that a script ended well and said nothing on standard error; give its output."""
+    """Assert that a script succeeded with empty stderr, and return its output."""
     assert (done.returncode, done.stderr) == (0, ""), done.stdout
     return done.stdout

@@ -19,7 +19,7 @@ from pathlib import Path
 import quorumlite
 import quorumlite.aio
 
-# What is kept in memory of a log of the usual 32 MiB would grow for some 200,000 writes.
+# With the default log size, the log's memory use would grow for about 200,000 writes.
 SMALL_LOG = 2 << 20
 
 
@@ -39,7 +39,7 @@ def measure() -> dict[str, int]:
 
 
 def check_leaks(name: str, count: int, step: Callable[[int], None]) -> None:
-    """Run `step` so often; measure after a third, when caches are full, and at the end."""
+    """Repeat `step`; measure after a third, once caches are full, and at the end."""
     began = time.monotonic()
     warm: dict[str, int] = {}
     for i in range(count):
@@ -49,8 +49,8 @@ def check_leaks(name: str, count: int, step: Callable[[int], None]) -> None:
     seconds = time.monotonic() - began
     end = measure()
     print(f"{name}: {count} in {seconds:.1f} s; warm {warm}; end {end}")
-    # Idle threads and the pool of readers come and go. A leak of one descriptor, or of a few KiB,
-    # in each call would be far beyond.
+    # Idle threads and pooled readers vary. Leaking one descriptor or a few KiB per call would far
+    # exceed these limits.
     assert end["rss_kib"] - warm["rss_kib"] <= 32_768, f"{name}: memory leaks"
     assert end["objects"] - warm["objects"] <= 2_000, f"{name}: objects leak"
     assert end["descriptors"] <= warm["descriptors"] + 32, f"{name}: descriptors leak"
@@ -58,7 +58,7 @@ def check_leaks(name: str, count: int, step: Callable[[int], None]) -> None:
 
 
 async def calls(node: quorumlite.aio.Node, i: int) -> None:
-    """Twenty at once: writes, reads, errors, batches, and calls that are cancelled."""
+    """Twenty concurrent calls: writes, reads, errors, batches, and cancellations."""
 
     async def call(j: int) -> None:
         match j % 5:

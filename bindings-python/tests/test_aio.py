@@ -14,7 +14,7 @@ from quorumlite import aio
 
 
 async def until_counted(node: aio.AsyncNode, rows: int) -> None:
-    """Wait until the table holds so many rows, and see that they do not become more."""
+    """Wait for the expected row count, and check that it does not grow."""
 
     async def count() -> int:
         return int((await node.query("SELECT count(*) FROM t"))[0][0])
@@ -25,7 +25,7 @@ async def until_counted(node: aio.AsyncNode, rows: int) -> None:
     assert await count() == rows
 
 
-def test_the_same_verbs(tmp_path: Path) -> None:
+def test_async_api_matches_sync_api(tmp_path: Path) -> None:
     async def main() -> None:
         async with await aio.open(tmp_path / "n") as node:
             await node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT)")
@@ -75,7 +75,7 @@ def test_errors_are_the_same(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_many_at_once(tmp_path: Path) -> None:
+def test_concurrent_calls(tmp_path: Path) -> None:
     async def main() -> None:
         async with await aio.open(tmp_path / "n") as node:
             await node.execute("CREATE TABLE t(a INTEGER PRIMARY KEY)")
@@ -105,7 +105,7 @@ def test_the_loop_runs_while_a_call_waits(tmp_path: Path, free_port: Callable[[]
     asyncio.run(main())
 
 
-def test_cancelled_is_abandoned_not_undone(tmp_path: Path) -> None:
+def test_cancellation_does_not_undo_a_write(tmp_path: Path) -> None:
     async def main() -> None:
         async with await aio.open(tmp_path / "n") as node:
             await node.execute("CREATE TABLE t(a INTEGER PRIMARY KEY)")
@@ -133,7 +133,7 @@ def test_cancelled_open_leaves_the_directory_free(tmp_path: Path, run_python: Ru
 
     asyncio.run(main())
     gc.collect()
-    # The node that nobody took closes in the background: another process can have its directory.
+    # The abandoned node closes in the background, which frees its directory.
     check(
         run_python(
             """
@@ -152,8 +152,8 @@ def test_cancelled_open_leaves_the_directory_free(tmp_path: Path, run_python: Ru
     )
 
 
-def test_cancelled_open_is_given_up(tmp_path: Path, free_port: Callable[[], int]) -> None:
-    """It has until its timeout to find a cluster, but nobody waits for that."""
+def test_cancelled_open_stops_joining(tmp_path: Path, free_port: Callable[[], int]) -> None:
+    """Cancellation does not wait for the join timeout."""
 
     async def main() -> None:
         here, nobody = (f"127.0.0.1:{free_port()}" for _ in range(2))
@@ -166,7 +166,7 @@ def test_cancelled_open_is_given_up(tmp_path: Path, free_port: Callable[[], int]
     asyncio.run(main())
 
 
-def test_closing_again_waits_for_the_same_end(tmp_path: Path) -> None:
+def test_second_close_waits_for_the_first(tmp_path: Path) -> None:
     async def main() -> None:
         for abandoned in (False, True):
             node = await aio.open(tmp_path / "n")
@@ -175,7 +175,7 @@ def test_closing_again_waits_for_the_same_end(tmp_path: Path) -> None:
             if abandoned:
                 first.cancel()
             await node.close()
-            # Which needs a directory that nobody has open.
+            # This needs a closed directory.
             assert quorumlite.check(tmp_path / "n").ok
             await asyncio.wait([first])
 
@@ -205,7 +205,7 @@ def test_a_node_belongs_to_no_loop(tmp_path: Path) -> None:
     asyncio.run(go_on(node))
 
 
-def test_a_loop_closed_under_its_calls(run_python: RunPython) -> None:
+def test_loop_closed_with_pending_calls(run_python: RunPython) -> None:
     """Outcomes for a loop that is gone are dropped, silently."""
     check(
         run_python(

@@ -1,4 +1,4 @@
-"""`aio.connect`: what aiosqlite has no test for. Its own tests: `make python-suites`."""
+"""`aio.connect` beyond aiosqlite's own tests, which `make python-suites` runs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ GUIDE = Path(__file__).resolve().parents[2] / "docs" / "python.md"
 ENDLESS = "WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s) SELECT count(*) FROM s"
 
 
-def test_the_guide_does_what_it_says(
+def test_guide_examples(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -28,7 +28,7 @@ def test_the_guide_does_what_it_says(
     assert capsys.readouterr().out == "cleo\n"
 
 
-def test_the_module_stands_in_for_aiosqlite() -> None:
+def test_module_replaces_aiosqlite() -> None:
     # Those that aiosqlite 0.22 lists, but for its version.
     names = """paramstyle register_adapter register_converter sqlite_version sqlite_version_info
         connect Connection Cursor Row Warning Error DatabaseError IntegrityError ProgrammingError
@@ -39,7 +39,7 @@ def test_the_module_stands_in_for_aiosqlite() -> None:
         _ = aio.nonsense  # type: ignore[attr-defined]
 
 
-def test_an_import_of_the_package_does_not_load_it(run_python: RunPython) -> None:
+def test_module_is_imported_lazily(run_python: RunPython) -> None:
     script = "import sys, quorumlite.aio; print('quorumlite.dbapi2' in sys.modules)"
     assert check(run_python(script)) == "False\n"
 
@@ -110,7 +110,7 @@ def test_async_for_fetches_in_chunks(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_cancelling_ends_a_read_that_runs_or_waits(tmp_path: Path) -> None:
+def test_cancellation_stops_running_and_queued_reads(tmp_path: Path) -> None:
     async def main() -> None:
         async with aio.connect(tmp_path / "n") as db:
             began = threading.Event()
@@ -179,7 +179,7 @@ def test_a_cancelled_connect_leaves_nothing_open(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_interrupt_ends_what_runs(tmp_path: Path) -> None:
+def test_interrupt_stops_the_running_statement(tmp_path: Path) -> None:
     async def main() -> None:
         async with aio.connect(tmp_path / "n") as db:
             task = asyncio.create_task(db.execute(ENDLESS))
@@ -192,7 +192,7 @@ def test_interrupt_ends_what_runs(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_the_loop_goes_on_while_a_statement_runs(tmp_path: Path) -> None:
+def test_a_statement_does_not_block_the_loop(tmp_path: Path) -> None:
     """The properties, too, wait for none."""
 
     async def main() -> None:
@@ -223,7 +223,7 @@ def test_in_trio(tmp_path: Path) -> None:
     trio.run(main)
 
 
-def test_a_process_ends_though_a_connection_is_open(run_python: RunPython) -> None:
+def test_exit_with_an_open_connection(run_python: RunPython) -> None:
     done = run_python(
         """
         import asyncio
@@ -259,7 +259,7 @@ def test_a_connection_that_was_forgotten_is_closed(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork()")
-def test_after_a_fork_it_says_so(run_python: RunPython) -> None:
+def test_use_after_fork_raises(run_python: RunPython) -> None:
     done = run_python(
         """
         import asyncio, os

@@ -43,7 +43,7 @@ class Pet(Base):
 
 
 @pytest.mark.parametrize("template", ["generic", "async"])
-def test_the_guide_from_the_first_command_to_the_last(template: str, tmp_path: Path) -> None:
+def test_guide_examples(template: str, tmp_path: Path) -> None:
     def run(*arguments: str) -> None:
         done = subprocess.run(
             [sys.executable, *arguments],
@@ -67,7 +67,7 @@ def test_the_guide_from_the_first_command_to_the_last(template: str, tmp_path: P
         node.execute("INSERT INTO person VALUES (1, 'ann')")
         node.execute("INSERT INTO pet VALUES (1, 1)")
     (tmp_path / "models.py").write_text(MODELS.replace("String(30)", "String(40)"))
-    # SQLite cannot change a column: the table is made anew, with others that refer to it.
+    # SQLite cannot alter a column, so the referenced table is rebuilt.
     alembic("revision", "--autogenerate", "-m", "second")
     run("-c", f"import quorumlite\nnode = quorumlite.open('data/app')\n{from_within}\nnode.close()")
     alembic("check")
@@ -121,13 +121,13 @@ def migrate(connection: Any, migration: Callable[[Operations], object], **option
 
 
 def rename(operations: Operations) -> None:
-    """Make the table anew to which others refer."""
+    """Rebuild a table that other tables reference."""
     with operations.batch_alter_table("person", recreate="always") as batch:
         batch.alter_column("name", new_column_name="called")
 
 
 @pytest.mark.parametrize("transactional", [True, False])
-def test_foreign_keys_are_off_for_a_migration_alone(
+def test_foreign_keys_are_off_only_during_a_migration(
     transactional: bool, connect: Callable[[], Any]
 ) -> None:
     with connect() as connection:
@@ -180,7 +180,7 @@ def test_it_can_be_imported_before_alembic(run_python: RunPython) -> None:
     assert check(run_python(script)) == "QuorumliteImpl\n"
 
 
-def test_other_drivers_of_sqlite_are_left_alone() -> None:
+def test_other_sqlite_drivers_are_unaffected() -> None:
     from alembic.ddl.sqlite import SQLiteImpl
 
     engine = sqlalchemy.create_engine("sqlite://")

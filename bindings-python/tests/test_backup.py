@@ -1,4 +1,4 @@
-"""Backups: files that know nothing of us."""
+"""Backups as standard SQLite files and dumps."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import quorumlite
 from quorumlite import aio
 
 
-def test_a_backup_is_a_database_for_every_tool(node: quorumlite.Node, tmp_path: Path) -> None:
+def test_a_backup_is_a_standard_sqlite_file(node: quorumlite.Node, tmp_path: Path) -> None:
     node.execute("INSERT INTO t(v) VALUES ('a')")
     path = tmp_path / "copy.db"
     made = node.backup(path)
@@ -50,7 +50,7 @@ def test_a_dump_is_loaded_by_sqlite3_and_by_a_node(node: quorumlite.Node, tmp_pa
         node.backup(path, format="zip")  # type: ignore[arg-type]
 
 
-def test_a_file_replaces_all_that_was_there(node: quorumlite.Node, tmp_path: Path) -> None:
+def test_loading_a_file_replaces_the_database(node: quorumlite.Node, tmp_path: Path) -> None:
     path = tmp_path / "other.db"
     with contextlib.closing(sqlite3.connect(path)) as other:
         other.executescript("CREATE TABLE other(a); INSERT INTO other VALUES (1), (2)")
@@ -70,13 +70,13 @@ def test_a_file_replaces_all_that_was_there(node: quorumlite.Node, tmp_path: Pat
     assert len(node.query("SELECT a FROM other")) == 2
 
 
-def test_file_objects_take_a_backup_and_give_it_back(node: quorumlite.Node) -> None:
+def test_backup_and_load_accept_file_objects(node: quorumlite.Node) -> None:
     node.execute("INSERT INTO t(v) VALUES (zeroblob(1500000))")
-    out, told = io.BytesIO(), list[quorumlite.BackupProgress]()
-    made = node.backup(out, compress=True, progress=told.append)
+    out, updates = io.BytesIO(), list[quorumlite.BackupProgress]()
+    made = node.backup(out, compress=True, progress=updates.append)
     assert made.bytes == out.tell() < 100_000
     plain = gzip.decompress(out.getvalue())
-    assert told[-1] == quorumlite.BackupProgress("compress", len(plain), len(plain))
+    assert updates[-1] == quorumlite.BackupProgress("compress", len(plain), len(plain))
 
     class Narrow(io.RawIOBase):
         taken = b""
@@ -104,7 +104,7 @@ def test_file_objects_take_a_backup_and_give_it_back(node: quorumlite.Node) -> N
     asyncio.run(run())
 
 
-def test_what_a_file_object_raises_changes_nothing(node: quorumlite.Node, tmp_path: Path) -> None:
+def test_a_failing_file_object_changes_nothing(node: quorumlite.Node, tmp_path: Path) -> None:
     class Broken:
         pieces = iter([b"SQLite format 3\0"])
 

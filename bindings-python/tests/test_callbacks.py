@@ -63,7 +63,7 @@ def db(node: quorumlite.Node) -> Iterator[dbapi2.Connection]:
 
 @pytest.mark.skipif(not hasattr(sqlite3.Connection, "create_window_function"), reason="from 3.11")
 @pytest.mark.parametrize("before", ["", "INSERT INTO t VALUES (4, 'aaaa')"])
-def test_reads_answer_as_sqlite3_does_in_a_transaction_too(
+def test_reads_match_sqlite3(
     db: dbapi2.Connection, before: str
 ) -> None:
     with closing(sqlite3.connect(":memory:")) as plain:
@@ -82,7 +82,7 @@ def test_reads_answer_as_sqlite3_does_in_a_transaction_too(
         db.commit()
 
 
-def test_they_run_on_the_thread_that_asks(db: dbapi2.Connection) -> None:
+def test_callbacks_run_on_the_calling_thread(db: dbapi2.Connection) -> None:
     db.create_function("thread", 0, threading.get_ident)
     assert db.execute("SELECT thread()").fetchone() == (threading.get_ident(),)
 
@@ -94,7 +94,7 @@ def test_callbacks_are_per_connection(db: dbapi2.Connection, node: quorumlite.No
             node.query(sql)
 
 
-def test_a_name_that_sql_has_keeps_its_meaning(db: dbapi2.Connection) -> None:
+def test_builtin_names_keep_their_meaning(db: dbapi2.Connection) -> None:
     db.create_function("FLOOR", 1, lambda x: x)
     assert db.execute("SELECT floor(1.5), twice(1)").fetchone() == (1, 2)
 
@@ -143,7 +143,7 @@ def test_writes_call_deterministic_functions_as_in_sqlite3(
         assert content(db) == content(plain)
 
 
-def test_an_exception_is_the_cause_and_the_transaction_goes_on(db: dbapi2.Connection) -> None:
+def test_exceptions_are_chained_and_the_transaction_continues(db: dbapi2.Connection) -> None:
     db.execute("INSERT INTO other VALUES (NULL)")
     with pytest.raises(dbapi2.OperationalError, match="user-defined function raised") as caught:
         db.execute("SELECT twice(a) FROM other")
@@ -174,7 +174,7 @@ def test_a_callback_may_use_the_node_and_not_its_own_connection(
         assert "use another connection" in str(caught.value.__cause__)
 
 
-def test_a_callback_that_knows_its_connection_does_not_keep_it(node: quorumlite.Node) -> None:
+def test_a_callback_cycle_does_not_leak_its_connection(node: quorumlite.Node) -> None:
     connection = dbapi2.connect(node)
     connection.create_function("f", 0, connection.__hash__)
     connection.execute("SELECT f()")
@@ -220,11 +220,11 @@ def test_a_progress_handler_ends_reads_and_writes(db: dbapi2.Connection) -> None
     db.execute("CREATE TABLE u(a)")
 
 
-def test_there_is_no_way_round_an_authorizer(db: dbapi2.Connection, node: quorumlite.Node) -> None:
+def test_an_authorizer_cannot_be_bypassed(db: dbapi2.Connection, node: quorumlite.Node) -> None:
     db.execute("CREATE VIRTUAL TABLE docs USING fts5(name, content=t, content_rowid=id)")
     db.set_authorizer(lambda _, *names: int(names[:2] == ("t", "name")))
     for _ in range(2):
-        # What this has compiled stays with a connection of the pool.
+        # The compiled statement stays cached on a pooled connection.
         node.query("SELECT * FROM docs")
         with pytest.raises(dbapi2.DatabaseError):
             db.execute("SELECT * FROM docs")
@@ -238,7 +238,7 @@ def test_a_collation_that_fails_gives_no_rows(db: dbapi2.Connection) -> None:
         db.execute("SELECT * FROM t WHERE name = 'x' COLLATE bad")
 
 
-def test_another_connection_may_mean_something_else_by_a_name(
+def test_connections_may_define_one_name_differently(
     db: dbapi2.Connection, node: quorumlite.Node
 ) -> None:
     with closing(dbapi2.connect(node)) as other:

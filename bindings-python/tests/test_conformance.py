@@ -1,4 +1,4 @@
-"""Every case of `conformance/cases`, alone on a disk and in memory, and through each of three."""
+"""Every conformance case: standalone on disk and in memory, and through each of three nodes."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, quor
 def check_rows(
     expected: case_format.Outcome, rows: quorumlite.Rows, affected: int = 0, rowid: int = 0
 ) -> str | None:
-    """Says how a result differs from the expected one; None where it does not."""
+    """Returns how a result differs from the expected one, or None."""
     lines = [tuple(row) for row in rows]
     return case_format.difference(expected, list(rows.columns), lines, affected, rowid)
 
@@ -73,7 +73,7 @@ def run_step(
     step: case_format.Step,
     consistency: str | None = None,
 ) -> str | None:
-    """Runs one step on a node; says what differs, or None."""
+    """Runs one step on a node. Returns the mismatch, or None."""
     difference = run_call(node, session, step, consistency)
     if difference is None and step.in_transaction not in (None, session.in_transaction):
         return f"in_transaction is not {step.in_transaction}"
@@ -86,7 +86,7 @@ def run_call(
     step: case_format.Step,
     consistency: str | None,
 ) -> str | None:
-    """Runs the call of a step; says what differs, or None."""
+    """Runs the call of a step. Returns the mismatch, or None."""
     call = step.calls[0]
     try:
         if step.verb == "query":
@@ -125,7 +125,7 @@ def run_call(
 
 
 def run_block(tx: quorumlite.Transaction, block: case_format.Block) -> quorumlite.Rows:
-    """Runs what a transaction does; gives the rows of its last statement."""
+    """Runs a transaction's steps and returns the rows of its last statement."""
     for item in block:
         if isinstance(item, str):
             rows = tx.execute(item).rows
@@ -147,7 +147,7 @@ def clean_up(node: quorumlite.Node, prefix: str) -> None:
 def alone(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[quorumlite.Node]:
-    """One for all cases: to open one for each would take longer than they do."""
+    """Shared by all cases, because opening takes longer than a case."""
     place = request.param
     directory = str(tmp_path_factory.mktemp("alone") / "node") if place == "disk" else place
     with quorumlite.open(directory, timeout=TIMEOUT) as node:
@@ -156,7 +156,7 @@ def alone(
 
 @pytest.mark.parametrize("case", case_parameters())
 def test_standalone(case: case_format.Case, alone: quorumlite.Node) -> None:
-    """The answers of a node that is alone, on a disk and in memory."""
+    """A standalone node, on disk and in memory."""
     prefix = f"c{CASES.index(case)}_"
     with alone.session() as session:
         for step in case.steps(prefix):

@@ -1,4 +1,4 @@
-"""`quorumlite.dbapi2`: what `sqlite3` has no test for. Its own tests: `make python-suites`."""
+"""`quorumlite.dbapi2` beyond `sqlite3`'s own tests, which `make python-suites` runs."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def connection(node: quorumlite.Node) -> Iterator[dbapi2.Connection]:
     connection.close()
 
 
-def test_the_guide_does_what_it_says(
+def test_guide_examples(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -52,7 +52,7 @@ def test_the_guide_does_what_it_says(
 
 def test_the_module_has_the_names_of_sqlite3() -> None:
     theirs = {name for name in dir(sqlite3) if not name.startswith("_")}
-    # Modules that it imports; and what later versions have no more.
+    # Imported modules, and names removed in later versions.
     theirs -= {"collections", "datetime", "time", "dump", "OptimizedUnicode", "enable_shared_cache"}
     assert theirs - set(dir(dbapi2)) == set()
     for name in theirs:
@@ -60,12 +60,12 @@ def test_the_module_has_the_names_of_sqlite3() -> None:
             assert getattr(dbapi2, name) == getattr(sqlite3, name), name
 
 
-def test_the_version_is_that_of_the_sqlite_inside(node: quorumlite.Node) -> None:
+def test_sqlite_version_is_the_bundled_one(node: quorumlite.Node) -> None:
     assert node.status().sqlite_version == dbapi2.sqlite_version
     assert dbapi2.sqlite_version_info > (3, 50)
 
 
-def test_importing_quorumlite_does_not_import_it(run_python: RunPython) -> None:
+def test_module_is_imported_lazily(run_python: RunPython) -> None:
     script = "import sys, quorumlite; print('quorumlite.dbapi2' in sys.modules)"
     assert check(run_python(script)) == "False\n"
 
@@ -88,14 +88,14 @@ def test_a_url_names_a_directory_and_its_options(tmp_path: Path) -> None:
         assert "hidden" not in str(caught.value)
 
 
-def test_a_connection_leaves_a_node_open_that_it_was_given(node: quorumlite.Node) -> None:
+def test_a_borrowed_node_stays_open(node: quorumlite.Node) -> None:
     dbapi2.connect(node).close()
     assert not node.closed
     with pytest.raises(TypeError, match="it does not take listen"):
         dbapi2.connect(node, listen="127.0.0.1:1")
 
 
-def test_a_conflict_is_an_operational_error_and_can_be_run_again(node: quorumlite.Node) -> None:
+def test_a_conflict_is_a_retryable_operational_error(node: quorumlite.Node) -> None:
     first, second = dbapi2.connect(node), dbapi2.connect(node)
     first.execute("INSERT INTO t VALUES (1, 0)")
     first.commit()
@@ -153,14 +153,14 @@ def test_exceptions_are_those_of_sqlite3(connection: dbapi2.Connection) -> None:
     theirs.close()
 
 
-def test_executemany_leaves_what_came_before_an_error(connection: dbapi2.Connection) -> None:
+def test_executemany_keeps_rows_before_an_error(connection: dbapi2.Connection) -> None:
     with pytest.raises(dbapi2.IntegrityError):
         connection.executemany("INSERT INTO t(id) VALUES (?)", [(1,), (2,), (1,), (3,)])
     assert connection.in_transaction
     assert connection.execute("SELECT count(*) FROM t").fetchone() == (2,)
 
 
-def test_executemany_takes_more_than_one_write_may_hold(node: quorumlite.Node) -> None:
+def test_executemany_beyond_the_write_size_limit(node: quorumlite.Node) -> None:
     connection = dbapi2.connect(node, isolation_level=None)
     cursor = connection.executemany("INSERT INTO t(v) VALUES (?)", [[b"x" * 2**20]] * 17)
     assert cursor.rowcount == 17
@@ -230,7 +230,7 @@ def test_with_autocommit_off_a_transaction_is_always_open(node: quorumlite.Node)
     connection.close()
 
 
-def test_a_connection_that_is_dropped_lets_its_node_go(tmp_path: Path) -> None:
+def test_a_dropped_connection_releases_its_node(tmp_path: Path) -> None:
     connection = dbapi2.connect(tmp_path / "node")
     connection.execute("SELECT :a", {"a": 1}).fetchall()
     gone = weakref.ref(connection)
@@ -281,7 +281,7 @@ def test_a_commit_that_failed_does_not_succeed_the_second_time(tmp_path: Path) -
         assert first.execute("SELECT v FROM t").fetchall() == [(3,)]
 
 
-def test_the_same_without_isolation_level(tmp_path: Path) -> None:
+def test_failed_commit_without_isolation_level(tmp_path: Path) -> None:
     with quorumlite.open(tmp_path / "node") as node:
         first = dbapi2.connect(node, isolation_level=None)
         second = dbapi2.connect(node, isolation_level=None)
@@ -291,7 +291,7 @@ def test_the_same_without_isolation_level(tmp_path: Path) -> None:
         first.execute("UPDATE t SET v = 5")
         with pytest.raises(dbapi2.OperationalError):
             second.execute("COMMIT")
-        # In SQLite the transaction would be open, and this end it.
+        # In SQLite the transaction would still be open, and this would end it.
         second.execute("ROLLBACK")
         second.execute("INSERT INTO t VALUES (6)")
         assert first.execute("SELECT v FROM t").fetchall() == [(5,), (6,)]
@@ -313,7 +313,7 @@ def test_threads_share_a_connection(tmp_path: Path) -> None:
     connection.close()
 
 
-def test_texts_with_odd_beginnings(connection: dbapi2.Connection) -> None:
+def test_unusual_statement_prefixes(connection: dbapi2.Connection) -> None:
     connection.executescript("\ufeffCREATE TABLE odd(v); INSERT INTO odd VALUES (1)")
     connection.execute("\ufeff-- x\nINSERT INTO odd VALUES (2)")
     assert connection.execute("SELECT count(*) FROM odd").fetchone() == (2,)
@@ -340,7 +340,7 @@ def test_timestamps_keep_their_offset(tmp_path: Path) -> None:
     connection.close()
 
 
-def test_a_closed_cursor_still_knows_how_many_rows_it_changed(
+def test_a_closed_cursor_keeps_its_rowcount(
     connection: dbapi2.Connection,
 ) -> None:
     cursor = connection.execute("CREATE TABLE closed(a)")
@@ -349,7 +349,7 @@ def test_a_closed_cursor_still_knows_how_many_rows_it_changed(
     assert cursor.rowcount == 2
 
 
-def test_after_a_conflict_all_of_it_runs_again(node: quorumlite.Node) -> None:
+def test_a_conflict_requires_a_full_retry(node: quorumlite.Node) -> None:
     node.execute("CREATE TABLE again(n)")
     node.execute("INSERT INTO again VALUES (0)")
     with contextlib.closing(dbapi2.connect(node)) as connection:

@@ -11,7 +11,7 @@ def fill(path):
             node.execute("INSERT INTO t VALUES (?)", [i])
 
 
-def test_a_sound_directory(tmp_path):
+def test_a_healthy_directory(tmp_path):
     path = tmp_path / "n1"
     fill(path)
     report = quorumlite.check(path)
@@ -21,7 +21,7 @@ def test_a_sound_directory(tmp_path):
     assert [m.node_id for m in report.members] == [report.node_id]
 
 
-def test_damage_is_a_finding_with_advice(tmp_path):
+def test_damage_is_reported_with_advice(tmp_path):
     path = tmp_path / "n1"
     fill(path)
     (segment,) = (path / "log").glob("*.log")
@@ -37,7 +37,7 @@ def test_damage_is_a_finding_with_advice(tmp_path):
         quorumlite.recover_lost_quorum(path)
 
 
-def test_a_directory_in_use_and_none_at_all_are_refused(tmp_path):
+def test_open_and_missing_directories_are_rejected(tmp_path):
     with quorumlite.open(tmp_path / "n1"):
         for call in (quorumlite.check, quorumlite.recover_lost_quorum):
             with pytest.raises(quorumlite.ConfigError) as refused:

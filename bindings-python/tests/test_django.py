@@ -60,7 +60,7 @@ def shop(tmp_path: Path, run_python: RunPython) -> Any:
     return run
 
 
-def test_a_remade_table_keeps_its_children(shop: Any, tmp_path: Path) -> None:
+def test_a_rebuilt_table_keeps_child_rows(shop: Any, tmp_path: Path) -> None:
     shop(
         """
         call_command("makemigrations", "shop", verbosity=0)
@@ -71,7 +71,7 @@ def test_a_remade_table_keeps_its_children(shop: Any, tmp_path: Path) -> None:
         """
     )
     (tmp_path / "shop" / "models.py").write_text(MODELS % (50, True))
-    said = shop(
+    printed = shop(
         """
         call_command("makemigrations", "shop", verbosity=0)
         call_command("migrate", verbosity=0)
@@ -86,11 +86,11 @@ def test_a_remade_table_keeps_its_children(shop: Any, tmp_path: Path) -> None:
         print(Book.objects.count())
         """
     )
-    assert said.split() == ["3", "50", "IntegrityError", "0"]
+    assert printed.split() == ["3", "50", "IntegrityError", "0"]
 
 
 def test_transactions_and_savepoints(shop: Any) -> None:
-    said = shop(
+    printed = shop(
         """
         call_command("migrate", run_syncdb=True, verbosity=0)
         from shop.models import Author
@@ -116,11 +116,11 @@ def test_transactions_and_savepoints(shop: Any) -> None:
         print(*Author.objects.values_list("name", flat=True))
         """
     )
-    assert said.split() == ["committed", "ann"]
+    assert printed.split() == ["committed", "ann"]
 
 
 def test_a_conflict_is_an_operational_error(shop: Any) -> None:
-    said = shop(
+    printed = shop(
         """
         import threading
         from django.db import OperationalError
@@ -145,11 +145,11 @@ def test_a_conflict_is_an_operational_error(shop: Any) -> None:
         print(Author.objects.get().name)
         """
     )
-    assert said.split() == ["ConflictError", "True", "bob"]
+    assert printed.split() == ["ConflictError", "True", "bob"]
 
 
-def test_what_django_asks_sql_for(shop: Any) -> None:
-    said = shop(
+def test_sql_functions_used_by_django(shop: Any) -> None:
+    printed = shop(
         """
         import datetime
         call_command("migrate", run_syncdb=True, verbosity=0)
@@ -168,11 +168,11 @@ def test_what_django_asks_sql_for(shop: Any) -> None:
         print(Book.objects.first().title, Book.objects.first().sold.day)
         """
     )
-    assert said.split() == ["2025-01-01", "3", "4.67", hashlib.md5(b"Raft").hexdigest(), "1"]
+    assert printed.split() == ["2025-01-01", "3", "4.67", hashlib.md5(b"Raft").hexdigest(), "1"]
 
 
 def test_the_node_stays_open_between_requests(shop: Any) -> None:
-    said = shop(
+    printed = shop(
         """
         from django.db import connection
         from quorumlite.django import _nodes
@@ -185,12 +185,12 @@ def test_the_node_stays_open_between_requests(shop: Any) -> None:
         """,
         '{"node_id": "n7", "timeout": 3, "node_timeout": 30, "transaction_mode": "IMMEDIATE"}',
     )
-    assert said.split() == ["False", "n7", "1"]
+    assert printed.split() == ["False", "n7", "1"]
 
 
-def test_another_process_is_told_to_take_a_directory_of_its_own(shop: Any, tmp_path: Path) -> None:
+def test_a_second_process_needs_its_own_directory(shop: Any, tmp_path: Path) -> None:
     with quorumlite.open(tmp_path / "data"):
-        said = shop(
+        printed = shop(
             """
             try:
                 connection.ensure_connection()
@@ -198,11 +198,11 @@ def test_another_process_is_told_to_take_a_directory_of_its_own(shop: Any, tmp_p
                 print(e)
             """
         )
-    assert "directory of its own" in said
+    assert "directory of its own" in printed
 
 
 def test_a_test_database_belongs_to_no_cluster(shop: Any, free_port: Any) -> None:
-    said = shop(
+    printed = shop(
         """
         from django.db import connections
         connection.creation.create_test_db(verbosity=0)
@@ -223,7 +223,7 @@ def test_a_test_database_belongs_to_no_cluster(shop: Any, free_port: Any) -> Non
         """,
         f'{{"node_id": "n1", "listen": "127.0.0.1:{free_port()}", "secret": "s"}}',
     )
-    assert said.split() == ["False", "1", "ann", "ann", "n1", "0"]
+    assert printed.split() == ["False", "1", "ann", "ann", "n1", "0"]
 
 
 ZONES = [
@@ -237,7 +237,7 @@ LOOKUPS = [
 
 
 class Arguments:
-    """Draws arguments of each kind, some of them wrong."""
+    """Generates random arguments of each kind, some invalid."""
 
     def __init__(self) -> None:
         self.random = random.Random(20)
@@ -274,7 +274,7 @@ class Arguments:
         lookup, zone = (lambda: r.choice(LOOKUPS)), (lambda: r.choice(ZONES))
         stored = r.choice(["UTC", "UTC", "Europe/Paris", None])
         small = r.choice([None, *range(-3, 12)])
-        # Mostly what the function is meant for.
+        # Mostly valid arguments.
         time = r.choice([self.time, self.time, any_])
         moment = r.choice([self.moment, self.moment, any_])
         date = r.choice([self.date, moment])
@@ -314,8 +314,8 @@ def outcome(connection: Any, sql: str, values: list[Any]) -> Any:
         return None
 
 
-def test_functions_answer_as_djangos_own(tmp_path: Path) -> None:
-    """Where theirs raise an exception ours may say NULL."""
+def test_functions_match_django(tmp_path: Path) -> None:
+    """The built-in functions may return NULL where Django's raise."""
     theirs = sqlite3.connect(":memory:")
     functions.register(theirs)
     ours = dbapi2.connect(":memory:")
@@ -341,7 +341,7 @@ def test_functions_answer_as_djangos_own(tmp_path: Path) -> None:
     ours.close()
 
 
-def test_variances_are_pythons(tmp_path: Path) -> None:
+def test_variances_match_python(tmp_path: Path) -> None:
     theirs = sqlite3.connect(":memory:")
     functions.register(theirs)
     numbers = [random.Random(i).uniform(1e9, 1e9 + 10) for i in range(500)]

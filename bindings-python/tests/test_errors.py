@@ -14,7 +14,7 @@ from quorumlite import _errors
 
 NAN = float("nan")
 
-# Options of open: what is wrong, which exception, what the message says.
+# Invalid options of open, with the expected exception and message.
 BAD_OPTIONS: list[tuple[dict[str, Any], type[Exception], str]] = [
     ({"colour": 1}, TypeError, "colour"),
     ({"node_id": 7}, TypeError, "node_id must be str, not int"),
@@ -93,7 +93,7 @@ def test_directory_is_a_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("where", ["", "nul\0byte", "/proc/no/such/place"])
-def test_directory_that_cannot_be(where: str) -> None:
+def test_invalid_directory_path(where: str) -> None:
     with pytest.raises(quorumlite.Error) as e:
         quorumlite.open(where)
     assert e.value.code
@@ -101,7 +101,7 @@ def test_directory_that_cannot_be(where: str) -> None:
 
 
 def test_directory_without_permission(run_python: RunPython) -> None:
-    said = check(
+    printed = check(
         run_python(
             """
             import os, tempfile, quorumlite
@@ -121,8 +121,8 @@ def test_directory_without_permission(run_python: RunPython) -> None:
             """
         )
     )
-    assert said.startswith("ConfigError CONFIG_PERMISSION")
-    assert "/closed/n; choose" in said
+    assert printed.startswith("ConfigError CONFIG_PERMISSION")
+    assert "/closed/n; choose" in printed
 
 
 # SQL that fails: the statement and its parameters, the exception, its code and SQLite's.
@@ -325,8 +325,8 @@ def test_exceptions_keep_their_fields(cls: type[quorumlite.Error]) -> None:
         assert (it.leader, it.sqlite_code) == ("n1", 7)
 
 
-def test_exceptions_of_native_code_are_whole(node: quorumlite.Node) -> None:
-    """It makes them without running their `__init__`, which must make no difference."""
+def test_native_exceptions_have_all_fields(node: quorumlite.Node) -> None:
+    """Native code skips `__init__`, which must make no difference."""
     for call, cls in (
         (lambda: node.execute("INSERT INTO t VALUES (1, 2, 3)"), quorumlite.ProgrammingError),
         (lambda: node.execute("DELETE FROM t", timeout=0), quorumlite.TimeoutError),
@@ -342,7 +342,7 @@ def test_exceptions_of_native_code_are_whole(node: quorumlite.Node) -> None:
 
 
 def test_timeout_names_its_seconds_or_cause(tmp_path: Path, free_port: Callable[[], int]) -> None:
-    """Nobody answers at the address to join: `open` gives up when its time is over."""
+    """`open` times out if the join address does not respond."""
     with pytest.raises((quorumlite.TimeoutError, quorumlite.UnavailableError)) as e:
         quorumlite.open(
             tmp_path / "n",
@@ -355,9 +355,9 @@ def test_timeout_names_its_seconds_or_cause(tmp_path: Path, free_port: Callable[
     assert e.value.code
 
 
-def test_imported_anew_errors_are_of_the_new_classes(run_python: RunPython) -> None:
+def test_errors_use_the_new_classes_after_reimport(run_python: RunPython) -> None:
     """As tests do that patch sys.modules."""
-    said = check(
+    printed = check(
         run_python(
             """
             import sys, quorumlite
@@ -374,4 +374,4 @@ def test_imported_anew_errors_are_of_the_new_classes(run_python: RunPython) -> N
             """
         )
     )
-    assert said == "SQLITE_ERROR\n"
+    assert printed == "SQLITE_ERROR\n"

@@ -12,7 +12,7 @@ from quorumlite import aio
 INSERT = "INSERT INTO t(v) VALUES (?)"
 
 
-def test_a_key_holds_over_a_restart(tmp_path: Path) -> None:
+def test_an_idempotency_key_survives_a_restart(tmp_path: Path) -> None:
     results = []
     for _ in range(2):
         with quorumlite.open(tmp_path / "node") as node:
@@ -55,7 +55,7 @@ def test_queued_writes_have_results_of_their_own(node: quorumlite.Node) -> None:
         quorumlite.QueuedWrite()
 
 
-def test_closing_writes_what_is_queued(tmp_path: Path) -> None:
+def test_close_flushes_the_queue(tmp_path: Path) -> None:
     with quorumlite.open(tmp_path / "node") as node:
         node.execute("CREATE TABLE t(v)")
         for i in range(1000):
@@ -64,12 +64,12 @@ def test_closing_writes_what_is_queued(tmp_path: Path) -> None:
         assert node.query("SELECT count(*) FROM t")[0][0] == 1000
 
 
-def test_the_same_awaited(tmp_path: Path) -> None:
+def test_async_api(tmp_path: Path) -> None:
     async def main() -> None:
         async with await aio.open(tmp_path / "node") as node:
             await node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)", key="create")
             await node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)", key="create")
-            # Their places are those of the calls, whoever comes first to wait.
+            # Writes are ordered by call, not by which is awaited first.
             writes = await asyncio.gather(*(node.enqueue(INSERT, [i]) for i in range(100)))
             assert [(await write).last_insert_rowid for write in writes] == list(range(1, 101))
             again = await node.enqueue(INSERT, [0])

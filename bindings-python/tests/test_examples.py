@@ -1,4 +1,4 @@
-"""The examples that people copy, as they are run: three processes each."""
+"""Runs the examples as documented, with three processes each."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "python"
 
 
 def first_of(count: int, free_port: Callable[[], int]) -> int:
-    """A port before as many that are free."""
+    """The port just below a range of free ports."""
     ports = [free_port()]
     while len(ports) < count:
         ports.append(free_port())
@@ -85,7 +85,7 @@ def test_fastapi(tmp_path: Path, free_port: Callable[[], int]) -> None:
         first = ask("POST", url(http + 1), b"text=hello")
         assert isinstance(first, dict)
         assert first["text"] == "hello"
-        # Only who answers is known to vote already, as both must when the first is gone.
+        # A response proves that a node is a voter. Both must be before the first stops.
         for other in (2, 3):
             assert ask("GET", url(http + other)) == [first]
         servers[0].kill()
@@ -96,9 +96,9 @@ def test_fastapi(tmp_path: Path, free_port: Callable[[], int]) -> None:
             ask("DELETE", f"{url(http + 2)}/1")
         for server in servers[1:]:
             server.terminate()
-            said, _ = server.communicate(timeout=HANG)
-            assert "Application shutdown complete" in said, said
-            assert "Traceback" not in said, said
+            printed, _ = server.communicate(timeout=HANG)
+            assert "Application shutdown complete" in printed, printed
+            assert "Traceback" not in printed, printed
 
 
 @pytest.mark.skipif(
@@ -131,14 +131,14 @@ def test_several_workers_of_a_server(tmp_path: Path, free_port: Callable[[], int
         finally:
             server.terminate()
             try:
-                said, _ = server.communicate(timeout=HANG)
+                printed, _ = server.communicate(timeout=HANG)
             finally:
                 server.kill()
-    assert "Traceback" not in said, said
+    assert "Traceback" not in printed, printed
 
 
 def ask_until_answered(method: str, url: str, body: bytes | None = None) -> Any:
-    """Ask again where the worker that had taken the connection is gone."""
+    """Retry if the worker that accepted the connection has exited."""
     while True:
         try:
             return ask(method, url, body)
@@ -147,14 +147,14 @@ def ask_until_answered(method: str, url: str, body: bytes | None = None) -> Any:
 
 
 def said_until(process: subprocess.Popen[str], *words: str) -> str:
-    """What it says, up to a line with one of these words."""
+    """Read output up to a line with one of these words."""
     assert process.stdout is not None
-    said = ""
+    printed = ""
     for line in process.stdout:
-        said += line
+        printed += line
         if any(word in line for word in words):
-            return said
-    pytest.fail(f"it has ended: {said}")
+            return printed
+    pytest.fail(f"it has ended: {printed}")
 
 
 def test_workers(tmp_path: Path, free_port: Callable[[], int]) -> None:
@@ -168,9 +168,9 @@ def test_workers(tmp_path: Path, free_port: Callable[[], int]) -> None:
             )
             for n in "123"
         ]
-        # Only when all three vote can one be done without.
+        # The cluster tolerates a failure only once all three are voters.
         outputs = {worker: said_until(worker, "ready") for worker in workers}
-        # One dies at its work: the first, unless the others have left nothing for it.
+        # Kill one worker during a job: the first, unless the others took all jobs.
         for victim in workers:
             outputs[victim] += said_until(victim, "square", "all done")
             if "square" in outputs[victim]:
@@ -183,6 +183,6 @@ def test_workers(tmp_path: Path, free_port: Callable[[], int]) -> None:
         # Each needs the other one until then.
         for worker in outputs:
             outputs[worker] += worker.communicate(timeout=HANG)[0]
-    for said in outputs.values():
-        assert said.endswith("all done\n"), said
-        assert "Traceback" not in said, said
+    for printed in outputs.values():
+        assert printed.endswith("all done\n"), printed
+        assert "Traceback" not in printed, printed

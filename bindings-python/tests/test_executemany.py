@@ -1,4 +1,4 @@
-"""`executemany`: many rows in few statements, and from tables of others."""
+"""`executemany`: batching, and data frames as input."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ NAMED = [{"a": i, "b": b} for i, b in ROWS]
         ("UPDATE t SET b = ?2 WHERE a >= ?1", ROWS[:20]),
     ],
 )
-def test_it_does_what_sqlite3_does(
+def test_matches_sqlite3(
     sql: str, rows: list[Any], connection: dbapi2.Connection
 ) -> None:
     outcomes = []
@@ -87,7 +87,7 @@ def test_dataclasses_bind_by_name(connection: dbapi2.Connection) -> None:
 @pytest.mark.parametrize(
     ("package", "kind"), [("pandas", "DataFrame"), ("polars", "DataFrame"), ("pyarrow", "table")]
 )
-def test_tables_of_others(package: str, kind: str, connection: dbapi2.Connection) -> None:
+def test_third_party_tables(package: str, kind: str, connection: dbapi2.Connection) -> None:
     columns = {"a": [1, 2], "b": ["x", None], "unused": [0.5, 1.5]}
     frame = getattr(pytest.importorskip(package), kind)(columns)
     connection.executemany("INSERT INTO t(c, a, b) VALUES (9, :a, :b)", frame)
@@ -106,7 +106,7 @@ def test_results_of_a_query(connection: dbapi2.Connection) -> None:
     assert connection.execute("SELECT a, b FROM t").fetchall() == [(1, "x"), (2, "y")]
 
 
-def test_what_is_missing_in_pandas_is_null(connection: dbapi2.Connection) -> None:
+def test_missing_pandas_values_are_null(connection: dbapi2.Connection) -> None:
     pandas = pytest.importorskip("pandas")
     times = pandas.to_datetime(["2020-01-02 03:04:05", None])
     frame = pandas.DataFrame({"b": [float("nan"), 1.5], "c": times})
@@ -115,7 +115,7 @@ def test_what_is_missing_in_pandas_is_null(connection: dbapi2.Connection) -> Non
     assert found == [(None, "2020-01-02 03:04:05"), (1.5, None)]
 
 
-def test_numbers_of_numpy_are_numbers(connection: dbapi2.Connection) -> None:
+def test_numpy_scalars_bind_as_numbers(connection: dbapi2.Connection) -> None:
     numpy = pytest.importorskip("numpy")
     connection.executemany("INSERT INTO t VALUES (?, ?, ?)", numpy.arange(6).reshape(2, 3))
     at = numpy.datetime64("2020-01-02T03:04:05", "ns")
@@ -124,7 +124,7 @@ def test_numbers_of_numpy_are_numbers(connection: dbapi2.Connection) -> None:
     assert found == [(0, 1, 2), (3, 4, 5), (7, 1, "2020-01-02 03:04:05")]
 
 
-def test_a_generator_may_fill_one_buffer_again(connection: dbapi2.Connection) -> None:
+def test_a_generator_may_reuse_its_buffer(connection: dbapi2.Connection) -> None:
     def rows() -> Iterator[Any]:
         buffer = bytearray(1)
         for i in range(3):

@@ -44,7 +44,7 @@ def test_exit_with_open_nodes(tmp_path: Path, run_python: RunPython, end: str, s
 
 
 def test_handlers_of_the_user_find_nodes_open(run_python: RunPython) -> None:
-    said = check(
+    printed = check(
         run_python(
             """
             import atexit, quorumlite
@@ -58,11 +58,11 @@ def test_handlers_of_the_user_find_nodes_open(run_python: RunPython) -> None:
             """
         )
     )
-    assert said == "1\n"
+    assert printed == "1\n"
 
 
-def test_calls_after_the_end(run_python: RunPython) -> None:
-    said = check(
+def test_calls_after_shutdown(run_python: RunPython) -> None:
+    printed = check(
         run_python(
             """
             import atexit
@@ -84,10 +84,10 @@ def test_calls_after_the_end(run_python: RunPython) -> None:
             """
         )
     )
-    assert said == "CLOSED\nCLOSED\n"
+    assert printed == "CLOSED\nCLOSED\n"
 
 
-# What daemon threads go on with while the interpreter ends, each again and again.
+# Calls that daemon threads repeat while the interpreter exits.
 CALLS_AT_EXIT = {
     "writes": [
         'lambda: node.execute("INSERT INTO t VALUES (1)")',
@@ -124,8 +124,8 @@ CALLS_AT_EXIT = {
 
 
 @pytest.mark.parametrize("calls", CALLS_AT_EXIT)
-def test_exit_while_daemon_threads_go_on_after_errors(run_python: RunPython, calls: str) -> None:
-    """CPython ends such threads where they stand, which must not be among frames of Rust."""
+def test_exit_while_daemon_threads_retry(run_python: RunPython, calls: str) -> None:
+    """CPython kills such threads, which must not happen inside Rust frames."""
     script = f"""
         import asyncio, collections, gc, pathlib, sys, threading, warnings, quorumlite
         node = quorumlite.open("n")
@@ -196,7 +196,7 @@ def test_exit_is_bounded(run_python: RunPython, free_port: Callable[[], int]) ->
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals are sent differently there")
-def test_ctrl_c_ends_an_opening(tmp_path: Path, free_port: Callable[[], int]) -> None:
+def test_ctrl_c_interrupts_open(tmp_path: Path, free_port: Callable[[], int]) -> None:
     script = """
         import signal, sys, quorumlite
         signal.signal(signal.SIGINT, signal.default_int_handler)  # it may be ignored
@@ -236,7 +236,7 @@ def test_ctrl_c_ends_an_opening(tmp_path: Path, free_port: Callable[[], int]) ->
     assert (child.returncode, out) == (0, "interrupted\n1\n"), err
 
 
-def test_a_sub_interpreter_is_told(run_python: RunPython) -> None:
+def test_a_sub_interpreter_is_rejected(run_python: RunPython) -> None:
     script = """
         import sys
         try:

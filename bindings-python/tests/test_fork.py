@@ -12,7 +12,7 @@ QUIET = ("-W", "ignore::DeprecationWarning")
 
 
 def test_every_call_in_the_child(run_python: RunPython) -> None:
-    said = check(
+    printed = check(
         run_python(
             """
             import os, sys, asyncio, quorumlite
@@ -55,7 +55,7 @@ def test_every_call_in_the_child(run_python: RunPython) -> None:
             options=QUIET,
         )
     )
-    assert said == "forked)> False 12\n[(2,)]\n"
+    assert printed == "forked)> False 12\n[(2,)]\n"
 
 
 def test_with_in_the_child(run_python: RunPython) -> None:
@@ -210,7 +210,7 @@ def test_fork_among_busy_threads(run_python: RunPython) -> None:
 
 
 def test_a_child_that_is_forked_during_open_can_open(run_python: RunPython) -> None:
-    """What another thread had locked at that moment is not locked for ever in the child."""
+    """Locks that other threads held during the fork do not block the child."""
     check(
         run_python(
             """
@@ -259,8 +259,8 @@ def test_a_child_that_is_forked_during_open_can_open(run_python: RunPython) -> N
     ids=["Pool", "ProcessPoolExecutor"],
 )
 def test_pools_that_fork(run_python: RunPython, workers: str) -> None:
-    """Workers refuse the parent's node, open their own, and end; the parent's goes on."""
-    said = check(
+    """Workers reject the parent's node and open their own; the parent's keeps running."""
+    printed = check(
         run_python(
             f"""
             import multiprocessing, os, quorumlite
@@ -286,4 +286,4 @@ def test_pools_that_fork(run_python: RunPython, workers: str) -> None:
             options=QUIET,
         )
     )
-    assert said == "{'FORKED'}\n-1\n"
+    assert printed == "{'FORKED'}\n-1\n"

@@ -1,4 +1,4 @@
-"""Results as columns of Apache Arrow, and what data frames make of them."""
+"""Results as Apache Arrow columns and as data frames."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_integers_among_real_numbers_are_real(node: quorumlite.Node) -> None:
         too_large.__arrow_c_stream__()
 
 
-def test_a_mixture_is_refused_with_advice(node: quorumlite.Node) -> None:
+def test_mixed_types_are_rejected_with_advice(node: quorumlite.Node) -> None:
     with pytest.raises(ValueError, match=r'"a b" holds integers and text.*CAST'):
         node.query("SELECT 1 AS \"a b\" UNION ALL SELECT 'x'").__arrow_c_stream__()
 
@@ -55,7 +55,7 @@ def test_results_without_rows_or_columns(node: quorumlite.Node) -> None:
     assert len(nanoarrow.Array(node.execute("DELETE FROM t").rows)) == 0
 
 
-def test_a_stream_that_nobody_reads_is_freed(node: quorumlite.Node) -> None:
+def test_an_unread_stream_is_freed(node: quorumlite.Node) -> None:
     rows = node.query("SELECT * FROM t")
     for _ in range(1000):
         rows.__arrow_c_stream__(None)

@@ -1,4 +1,4 @@
-"""Inside of servers and event loops that change how a process works."""
+"""Servers and event loops that patch or fork the process."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def needs(module: str) -> pytest.MarkDecorator:
 
 @needs("uvloop")
 def test_uvloop(run_python: RunPython) -> None:
-    said = check(
+    printed = check(
         run_python(
             """
             import asyncio, quorumlite, uvloop
@@ -45,12 +45,12 @@ def test_uvloop(run_python: RunPython) -> None:
             """
         )
     )
-    assert said == "500\n"
+    assert printed == "500\n"
 
 
 @needs("gevent")
 def test_gevent(run_python: RunPython) -> None:
-    said = check(
+    printed = check(
         run_python(
             """
             from gevent import monkey
@@ -63,7 +63,7 @@ def test_gevent(run_python: RunPython) -> None:
                 node.execute("INSERT INTO t VALUES (?)", [i])
 
             gevent.joinall([gevent.spawn(write, i) for i in range(100)], raise_error=True)
-            # In threads of the system the other greenlets go on meanwhile.
+            # With OS threads, the other greenlets keep running.
             for written in [gevent.get_hub().threadpool.spawn(write, i) for i in range(100)]:
                 written.get()
             thread = threading.Thread(target=write, args=[0])
@@ -73,12 +73,12 @@ def test_gevent(run_python: RunPython) -> None:
             """
         )
     )
-    assert said == "201\n"
+    assert printed == "201\n"
 
 
 @needs("eventlet")
 def test_eventlet(run_python: RunPython) -> None:
-    said = check(
+    printed = check(
         run_python(
             """
             import warnings
@@ -100,12 +100,12 @@ def test_eventlet(run_python: RunPython) -> None:
             """
         )
     )
-    assert said == "200 200\n"
+    assert printed == "200 200\n"
 
 
 @needs("gunicorn")
 def test_gunicorn_with_preload(tmp_path: Path, free_port: Callable[[], int]) -> None:
-    """What the master opened before it forked says so in each worker, which opens its own."""
+    """A node opened before the fork raises in each worker, which opens its own."""
     (tmp_path / "app.py").write_text(
         textwrap.dedent(
             """
@@ -148,17 +148,17 @@ def test_gunicorn_with_preload(tmp_path: Path, free_port: Callable[[], int]) -> 
         finally:
             server.terminate()
             try:
-                _, said = server.communicate(timeout=HANG)
+                _, printed = server.communicate(timeout=HANG)
             finally:
                 server.kill()
     assert answers == {"FORKED 1"}
-    assert server.returncode == 0, said
-    assert "SIG" not in said.replace("SIGTERM", ""), said
+    assert server.returncode == 0, printed
+    assert "SIG" not in printed.replace("SIGTERM", ""), printed
 
 
 @needs("fastapi")
 def test_fastapi_answers_with_rows(run_python: RunPython) -> None:
-    said = check(
+    printed = check(
         run_python(
             """
             import asyncio, json
@@ -206,7 +206,7 @@ def test_fastapi_answers_with_rows(run_python: RunPython) -> None:
         )
     )
     ann, bob = {"id": 1, "name": "ann"}, {"id": 2, "name": "bob"}
-    assert said == f"{[ann, bob]}\n{[ann, bob]}\n{bob}\n"
+    assert printed == f"{[ann, bob]}\n{[ann, bob]}\n{bob}\n"
 
 
 def ask(url: str) -> str:

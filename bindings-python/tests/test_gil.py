@@ -1,4 +1,4 @@
-"""Each test sees a call in its middle, which it could not if that held the GIL throughout."""
+"""Each test observes a call in progress, which requires the call to release the GIL."""
 
 from __future__ import annotations
 

@@ -56,7 +56,7 @@ def contents(connection: dbapi2.Connection | sqlite3.Connection) -> list[object]
     return [connection.execute(query).fetchall() for query in QUERIES]
 
 
-def test_a_backup_is_a_file_for_every_tool(connection: dbapi2.Connection, tmp_path: Path) -> None:
+def test_a_backup_is_a_standard_sqlite_file(connection: dbapi2.Connection, tmp_path: Path) -> None:
     with contextlib.closing(sqlite3.connect(tmp_path / "copy.db")) as copy:
         copy.execute("CREATE TABLE old(a)")
         steps: list[tuple[int, int, int]] = []
@@ -68,7 +68,7 @@ def test_a_backup_is_a_file_for_every_tool(connection: dbapi2.Connection, tmp_pa
         assert copy.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
 
 
-def test_a_backup_replaces_what_another_node_has(connection: dbapi2.Connection) -> None:
+def test_a_backup_replaces_the_target_database(connection: dbapi2.Connection) -> None:
     with contextlib.closing(dbapi2.connect(":memory:")) as copy:
         copy.executescript(
             "CREATE TABLE parent(a PRIMARY KEY); CREATE TABLE x(a REFERENCES parent);"
@@ -98,15 +98,15 @@ def test_serializing_needs_no_temporary_directory(
     assert connection.serialize().startswith(b"SQLite format 3\0")
 
 
-def test_a_dump_goes_through_tables_in_pages(
+def test_a_dump_paginates_tables(
     connection: dbapi2.Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    at_once = list(connection.iterdump())
+    unpaged = list(connection.iterdump())
     monkeypatch.setattr(_dump, "_PAGE", 2)
-    assert list(connection.iterdump()) == at_once
+    assert list(connection.iterdump()) == unpaged
 
 
-def test_a_dump_may_be_larger_than_an_answer() -> None:
+def test_a_dump_may_exceed_the_result_limit() -> None:
     with contextlib.closing(dbapi2.connect(":memory:")) as connection:
         connection.execute("CREATE TABLE t(a)")
         for _ in range(3):
@@ -115,7 +115,7 @@ def test_a_dump_may_be_larger_than_an_answer() -> None:
         assert sum(map(len, connection.iterdump())) > 2 * 36 * 2**20
 
 
-def test_a_dump_is_of_one_state_and_sees_the_own_transaction(node: quorumlite.Node) -> None:
+def test_a_dump_reads_one_snapshot_and_its_own_writes(node: quorumlite.Node) -> None:
     with contextlib.closing(dbapi2.connect(node)) as connection:
         dump = connection.iterdump()
         next(dump)

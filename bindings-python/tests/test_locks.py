@@ -1,4 +1,4 @@
-"""Locks and migrations, as Python shows them; what they guarantee is tested in the core."""
+"""The Python API for locks and migrations. The core tests their guarantees."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_a_lock_is_held_for_its_block_and_guards_writes(node: Node) -> None:
     assert list(holders) == []
 
 
-def test_migrations_are_texts_functions_or_files(node: Node, tmp_path: Path) -> None:
+def test_migrations_from_sql_functions_or_files(node: Node, tmp_path: Path) -> None:
     seen = []
 
     def fill(tx: Transaction) -> None:
@@ -62,7 +62,7 @@ def test_migrations_are_texts_functions_or_files(node: Node, tmp_path: Path) -> 
     assert node.migrate(tmp_path) == MigrationReport((), (), (1,), (2,))
 
 
-def test_both_are_awaited(tmp_path: Path) -> None:
+def test_async_api(tmp_path: Path) -> None:
     async def fill(tx: aio.AsyncTransaction) -> None:
         await tx.execute("INSERT INTO u VALUES (1)")
 
@@ -95,7 +95,7 @@ def test_a_guard_begins_the_transaction_of_a_connection() -> None:
         assert not node.query("SELECT * FROM t")
 
 
-def test_the_way_back_of_other_tools_is_not_run(tmp_path: Path) -> None:
+def test_down_migrations_are_not_run(tmp_path: Path) -> None:
     marks = ("-- +goose Down", "-- migrate:down transaction:false", "--+migrate Down")
     for i, mark in enumerate(marks, 1):
         text = f"CREATE TABLE t{i}(a DEFAULT '\n{mark}');\n{mark}\nDROP TABLE t{i};"
@@ -106,6 +106,6 @@ def test_the_way_back_of_other_tools_is_not_run(tmp_path: Path) -> None:
         assert not node.query("SELECT * FROM t1, t2, t3")
         reset = "INSERT INTO t1 VALUES (1); DELETE FROM quorumlite_migrations WHERE version = 4"
         (tmp_path / "4_reset.sql").write_text(reset)
-        with pytest.raises(quorumlite.ConfigError, match="leave that table alone"):
+        with pytest.raises(quorumlite.ConfigError, match="do not modify that table"):
             node.migrate(tmp_path)
         assert node.query("SELECT * FROM t1") == [(1,)]

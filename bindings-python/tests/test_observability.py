@@ -1,4 +1,4 @@
-"""What an operator sees of a node: status, events, figures, logs."""
+"""Status, events, metrics and logs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from conftest import HANG, RunPython, check
 from quorumlite import aio
 
 
-def test_status_says_what_waits_and_what_runs(node: quorumlite.Node) -> None:
+def test_status_reports_queued_and_running_work(node: quorumlite.Node) -> None:
     status = node.status()
     assert status.not_serving is None
     assert status.version == quorumlite.__version__
@@ -74,13 +74,13 @@ def test_a_cancelled_wait_loses_no_event(tmp_path: Path, free_port: Callable[[],
 LOG = """
     import logging, sys, threading, quorumlite
 
-    heard = {name: threading.Event() for name in ("loud", "parent", "child")}
+    logged = {name: threading.Event() for name in ("loud", "parent", "child")}
 
     class Handler(logging.Handler):
         def emit(self, record):
             print(record.name, record.levelname, record.node_id, record.getMessage(), flush=True)
             if record.getMessage().startswith("refused a peer"):
-                heard[record.node_id].set()
+                logged[record.node_id].set()
 
     logging.getLogger("quorumlite").addHandler(Handler())
     address, other = sys.argv[1:]
@@ -91,12 +91,12 @@ LOG = """
                 quorumlite.open(name + "2", listen=other, join=[address], secret="wrong")
             except quorumlite.Error:
                 pass
-            # It is logged after the other one was told, and handled on another thread.
-            assert name not in heard or heard[name].wait(30)
+            # The record is logged after the peer gets its response, and handled on another thread.
+            assert name not in logged or logged[name].wait(30)
 """
 
 
-def test_logs_go_to_logging_once_asked_for(
+def test_logs_reach_logging_once_enabled(
     run_python: RunPython, free_port: Callable[[], int]
 ) -> None:
     script = (
@@ -114,7 +114,7 @@ def test_logs_go_to_logging_once_asked_for(
         quorumlite.start_logging("loud")  # type: ignore[arg-type]
 
 
-def test_a_child_logs_when_it_asks_again(
+def test_a_forked_child_can_restart_logging(
     run_python: RunPython, free_port: Callable[[], int]
 ) -> None:
     script = (
@@ -137,7 +137,7 @@ def test_a_child_logs_when_it_asks_again(
     assert "quorumlite WARNING child refused a peer" in out
 
 
-def test_a_process_ends_though_its_handlers_take_long(run_python: RunPython) -> None:
+def test_slow_log_handlers_do_not_block_exit(run_python: RunPython) -> None:
     script = """
     import logging, time, quorumlite
 

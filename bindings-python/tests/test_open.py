@@ -16,7 +16,7 @@ import quorumlite.dbapi2
 from conftest import RunPython, check, until
 
 
-def test_first_words(run_python: RunPython) -> None:
+def test_quick_start(run_python: RunPython) -> None:
     done = run_python(
         "import quorumlite; n = quorumlite.open('d'); n.execute('create table t(a)'); "
         "n.execute('insert into t values (1)'); print(n.query('select * from t')[0][0])"
@@ -49,7 +49,7 @@ def test_execute_result(node: quorumlite.Node) -> None:
     assert node.execute("DELETE FROM t").rows == []
 
 
-def test_execute_batch_is_all_or_nothing(node: quorumlite.Node) -> None:
+def test_execute_batch_is_atomic(node: quorumlite.Node) -> None:
     results = node.execute_batch(
         [
             ("INSERT INTO t(v) VALUES (?)", ["a"]),
@@ -107,14 +107,14 @@ def test_status_reports_refused_peers(tmp_path: Path, free_port: Callable[[], in
                 secret="wrong",
             )
         assert refused.value.code == "FORBIDDEN_SECRET"
-        # It is noted after the other one was told.
+        # The refusal is recorded after the peer gets its response.
         until(lambda: a.status().last_refusal)
         refusal = a.status().last_refusal
         assert refusal is not None
         assert "secret" in refusal
 
 
-def test_status_knows_of_others_what_they_said_last(
+def test_status_shows_the_last_report_of_each_peer(
     tmp_path: Path, free_port: Callable[[], int]
 ) -> None:
     first = f"127.0.0.1:{free_port()}"
@@ -133,7 +133,7 @@ def test_status_knows_of_others_what_they_said_last(
         assert {m.node_id: m.reachable for m in a.status().members} == {"a": True, "b": True}
 
 
-def test_nodes_with_the_same_peers_make_one_cluster(
+def test_nodes_with_the_same_peers_form_one_cluster(
     tmp_path: Path, free_port: Callable[[], int]
 ) -> None:
     peers = [f"127.0.0.1:{free_port()}" for _ in range(3)]
@@ -196,7 +196,7 @@ def test_members_are_demoted_promoted_and_leave(
         assert gone.value.code == "NOT_A_MEMBER"
 
 
-def test_content_hash_is_of_the_content(tmp_path: Path) -> None:
+def test_content_hash_depends_on_content(tmp_path: Path) -> None:
     with quorumlite.open(tmp_path / "a") as a, quorumlite.open(tmp_path / "b") as b:
         for n in (a, b):
             n.execute("CREATE TABLE t(a)")
@@ -251,9 +251,9 @@ def test_a_directory_belongs_to_one_process(tmp_path: Path, run_python: RunPytho
             print(type(e).__name__, e.code, str(e))
     """
     with quorumlite.open(tmp_path / "n"):
-        said = check(run_python(script, tmp_path / "n"))
-    assert "process" in said
-    assert said.split()[1].isupper()
+        printed = check(run_python(script, tmp_path / "n"))
+    assert "process" in printed
+    assert printed.split()[1].isupper()
     assert check(run_python(script, tmp_path / "n")) == ""
 
 
@@ -297,8 +297,8 @@ def test_threads_share_a_node(node: quorumlite.Node) -> None:
     assert node.query("SELECT count(*), min(id), max(id) FROM t") == [(400, 0, 399)]
 
 
-def test_threads_share_what_a_query_gave(node: quorumlite.Node) -> None:
-    """An iterator that many threads draw from gives each row to one of them."""
+def test_threads_share_query_results(node: quorumlite.Node) -> None:
+    """A shared iterator yields each row to exactly one thread."""
     node.execute(
         "INSERT INTO t WITH RECURSIVE n(i) AS"
         " (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 19999) SELECT i, 'x' FROM n"
@@ -314,7 +314,7 @@ def test_threads_share_what_a_query_gave(node: quorumlite.Node) -> None:
             begin.wait()
             for row in iterator:
                 mine.append(row["id"])
-                # The names are made by whoever asks first.
+                # The names are created on first access.
                 assert rows.columns == tuple(row.keys()) == ("id", "v")
                 assert rows[row["id"]] == tuple(row)
         except BaseException as e:
@@ -347,9 +347,9 @@ def test_public_names_are_documented() -> None:
         for name in dir(cls):
             if not name.startswith("_"):
                 assert getattr(cls, name).__doc__, f"{cls}.{name}"
-    for said in (quorumlite.__doc__, quorumlite.aio.__doc__):
-        assert said is not None
-        assert "ancelled does not mean not written" in said
+    for printed in (quorumlite.__doc__, quorumlite.aio.__doc__):
+        assert printed is not None
+        assert "ancelled does not mean not written" in printed
     assert quorumlite.open.__doc__ is not None
     assert "another SQLite" in quorumlite.open.__doc__
 

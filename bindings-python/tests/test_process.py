@@ -1,4 +1,4 @@
-"""The process is the application's, which changes folders, closes descriptors, forks, and so on."""
+"""The host process may change directory, close descriptors, fork, and so on."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def count(where: Path) -> int:
 
 
 @pytest.mark.parametrize("how", ["os.chdir('two')", "os.unlink('link'); os.symlink('two', 'link')"])
-def test_a_path_that_leads_elsewhere(tmp_path: Path, run_python: RunPython, how: str) -> None:
+def test_a_redirected_path(tmp_path: Path, run_python: RunPython, how: str) -> None:
     """Neither another folder nor a link that is switched leads to another node's files."""
     for name in ("one", "two"):
         (tmp_path / name).mkdir()
@@ -35,7 +35,7 @@ def test_a_path_that_leads_elsewhere(tmp_path: Path, run_python: RunPython, how:
         run_python(
             f"""
             import os, quorumlite
-            # A parameter is in the log, whose files shall be many.
+            # Parameters are stored in the log, so this creates many segments.
             write = "INSERT INTO t VALUES (?)", [bytes(100_000)]
             with quorumlite.open("two/data", max_log_bytes=4 << 20) as other:
                 other.execute("CREATE TABLE t(a)")
@@ -59,7 +59,7 @@ def test_a_path_that_leads_elsewhere(tmp_path: Path, run_python: RunPython, how:
     assert (count(tmp_path / "one" / "data"), count(tmp_path / "two" / "data")) == (90, 60)
 
 
-def test_what_a_daemon_prints_is_in_no_file_of_ours(tmp_path: Path, run_python: RunPython) -> None:
+def test_daemon_output_does_not_reach_data_files(tmp_path: Path, run_python: RunPython) -> None:
     check(
         run_python(
             """
@@ -84,7 +84,7 @@ def test_what_a_daemon_prints_is_in_no_file_of_ours(tmp_path: Path, run_python: 
     assert count(tmp_path / "n") == 30
 
 
-def test_what_is_printed_reaches_no_file_that_is_being_opened(
+def test_output_does_not_reach_a_file_being_opened(
     tmp_path: Path, run_python: RunPython
 ) -> None:
     """The backup opens the database once more, and SQLite gives that another number only then."""
@@ -115,7 +115,7 @@ def test_what_is_printed_reaches_no_file_that_is_being_opened(
 
 # The debug assertions of tokio and of Rust's standard library abort in this situation.
 @pytest.mark.release
-def test_nobody_waits_for_a_node_whose_descriptors_were_closed(run_python: RunPython) -> None:
+def test_closed_descriptors_cause_no_hang(run_python: RunPython) -> None:
     done = run_python(
         """
         import os, quorumlite
@@ -139,8 +139,8 @@ def test_nobody_waits_for_a_node_whose_descriptors_were_closed(run_python: RunPy
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="asks /proc")
-def test_a_statement_without_stack_space_fails_alone(run_python: RunPython) -> None:
-    said = check(
+def test_stack_exhaustion_fails_only_the_statement(run_python: RunPython) -> None:
+    printed = check(
         run_python(
             """
             import resource, quorumlite
@@ -159,7 +159,7 @@ def test_a_statement_without_stack_space_fails_alone(run_python: RunPython) -> N
             """
         )
     )
-    assert said == "SQLITE_NOMEM True\n1\n"
+    assert printed == "SQLITE_NOMEM True\n1\n"
 
 
 def test_a_session_keeps_its_node(run_python: RunPython) -> None:
@@ -172,8 +172,8 @@ def test_a_session_keeps_its_node(run_python: RunPython) -> None:
 
 
 def test_a_blocked_signal_stays_blocked(run_python: RunPython) -> None:
-    """None of our threads takes a signal that the application has put off."""
-    said = check(
+    """No library thread receives a signal that the application has blocked."""
+    printed = check(
         run_python(
             """
             import asyncio, os, signal, quorumlite
@@ -192,16 +192,16 @@ def test_a_blocked_signal_stays_blocked(run_python: RunPython) -> None:
             """
         )
     )
-    assert said == "True SIGTERM\n"
+    assert printed == "True SIGTERM\n"
 
 
 @pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() != 0, reason="needs another user")
-def test_no_threads_to_be_had(run_python: RunPython) -> None:
-    """An error with a code, which does not last; and what is open goes on, and closes."""
+def test_thread_creation_failure(run_python: RunPython) -> None:
+    """The error is temporary and has a code; open nodes keep working and can close."""
     # pytest's own directories are closed to other users.
     with tempfile.TemporaryDirectory() as place:
         Path(place).chmod(0o777)
-        said = check(
+        printed = check(
             run_python(
                 """
                 import os, resource, sys, quorumlite
@@ -236,15 +236,15 @@ def test_no_threads_to_be_had(run_python: RunPython) -> None:
                 place,
             )
         )
-    assert said == "1\n"
+    assert printed == "1\n"
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork()")
 def test_a_child_keeps_neither_port_nor_directory(
     run_python: RunPython, free_port: Callable[[], int]
 ) -> None:
-    """Not while its parent closes and opens again, nor after somebody has killed the parent."""
-    said = check(
+    """Neither while the parent reopens its node, nor after the parent is killed."""
+    printed = check(
         run_python(
             """
             import os, signal, subprocess, sys, time, quorumlite
@@ -285,11 +285,11 @@ def test_a_child_keeps_neither_port_nor_directory(
             options=QUIET,
         )
     )
-    assert said == "1\n"
+    assert printed == "1\n"
 
 
 def test_open_after_the_directory_was_removed(tmp_path: Path) -> None:
-    """The node of the removed directory is not what is opened in its place."""
+    """Opening the same path creates a new node."""
     removed = quorumlite.open(tmp_path / "n")
     removed.execute("CREATE TABLE old(a)")
     shutil.rmtree(tmp_path / "n")
@@ -303,7 +303,7 @@ def test_open_after_the_directory_was_removed(tmp_path: Path) -> None:
 
 
 def test_a_directory_that_is_moved_stops_the_node(tmp_path: Path) -> None:
-    """Nothing is acknowledged any more that would not be there afterwards."""
+    """No write that would be lost is acknowledged."""
     written = 0
 
     def write() -> None:
@@ -317,11 +317,11 @@ def test_a_directory_that_is_moved_stops_the_node(tmp_path: Path) -> None:
         (tmp_path / "n").rename(tmp_path / "moved")
         with pytest.raises(quorumlite.Error, match="STORAGE_REPLACED"):
             write()
-    # The one that was refused may have been applied.
+    # The failed write may have been applied.
     assert count(tmp_path / "moved") - written in (0, 1)
 
 
-def test_a_wildcard_is_no_address_for_others(tmp_path: Path) -> None:
+def test_a_wildcard_address_cannot_be_advertised(tmp_path: Path) -> None:
     for advertise in ("0.0.0.0:7001", "[::]:7001"):
         with pytest.raises(quorumlite.ConfigError) as e:
             quorumlite.open(

@@ -1,4 +1,4 @@
-"""The examples of the README at the root of the repository do what they say."""
+"""Runs the examples of the top-level README."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ README = Path(__file__).resolve().parents[2] / "README.md"
 
 
 def blocks() -> tuple[str, str, str, str]:
-    """The first words, how each of three opens its node, what any may do, and a transaction."""
+    """The quick start, opening three nodes, using any of them, and a transaction."""
     first, opens, calls, transaction = re.findall(
         r"^```python\n(.*?)^```$", README.read_text("utf-8"), re.M | re.S
     )
     return first, opens, calls, transaction
 
 
-def test_first_words(
+def test_quick_start(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -45,7 +45,7 @@ def test_cluster(
         exec(opens, names)
         return cast("quorumlite.Node", names["node"])
 
-    # All at once: each waits for the others.
+    # Open concurrently: each waits for the others.
     with ThreadPoolExecutor(3) as pool:
         nodes = list(pool.map(start, (1, 2, 3)))
     try:

@@ -1,4 +1,4 @@
-"""What calls give back passes for data classes, though importing the package makes none."""
+"""Result records behave like dataclasses, although importing the package creates none."""
 
 import dataclasses
 import pickle
@@ -10,7 +10,7 @@ import quorumlite
 from quorumlite import ContentHash
 
 
-def test_they_behave_as_frozen_data_classes() -> None:
+def test_records_behave_as_frozen_dataclasses() -> None:
     class Own(ContentHash):
         pass
 
@@ -24,6 +24,6 @@ def test_they_behave_as_frozen_data_classes() -> None:
         assert dataclasses.asdict(node.status())["members"][0]["role"] == "voter"
 
 
-def test_the_import_leaves_out_what_is_slow() -> None:
+def test_import_skips_slow_modules() -> None:
     code = "import sys, quorumlite; print({'asyncio', 'dataclasses', 'inspect'} & {*sys.modules})"
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"

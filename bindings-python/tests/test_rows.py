@@ -127,14 +127,14 @@ def test_a_row(rows: quorumlite.Rows) -> None:
         row.index("eve")
 
 
-def test_a_representation_has_an_end(node: quorumlite.Node) -> None:
+def test_repr_is_truncated(node: quorumlite.Node) -> None:
     long = node.query("SELECT value AS v, hex(zeroblob(1e6)) AS w FROM json_each('[1,2,3,4,5,6]')")
     assert len(repr(long)) < 1500
     assert repr(long).endswith("…, …]>")
     assert repr(node.query("SELECT 1 AS a WHERE 0")) == "<quorumlite.Rows: 0 rows (a) []>"
 
 
-def test_columns_are_attributes_where_no_method_is(node: quorumlite.Node) -> None:
+def test_columns_are_attributes_unless_shadowed(node: quorumlite.Node) -> None:
     row: Any = node.query("SELECT 1 AS id, 2 AS count")[0]
     assert row.id == 1
     assert callable(row.count)
@@ -156,7 +156,7 @@ def test_an_unknown_column(rows: quorumlite.Rows) -> None:
         rows[0]["nmae"]
 
 
-def test_equal_names_give_the_first(node: quorumlite.Node) -> None:
+def test_duplicate_names_resolve_to_the_first(node: quorumlite.Node) -> None:
     row = node.query("SELECT 1 AS a, 2 AS a")[0]
     assert row["a"] == 1
     assert row.keys() == ("a", "a")

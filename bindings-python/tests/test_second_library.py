@@ -17,7 +17,7 @@ pytestmark = pytest.mark.skipif(
     not sys.platform.startswith(("linux", "darwin")), reason="needs locks of open file descriptions"
 )
 
-# What people do to have a look, and what a plug-in does for them.
+# Open the file as a user or plug-in would to inspect it.
 LOOKS = [
     "SELECT count(*) FROM t",
     "PRAGMA wal_checkpoint(TRUNCATE)",
@@ -29,7 +29,7 @@ LOOKS = [
 
 
 def look(file: Path, sql: str) -> None:
-    """Says "database is locked", and closes, after which stock SQLite would tidy up."""
+    """Fails with "database is locked" and closes, which would make stock SQLite clean up."""
     with (
         contextlib.closing(sqlite3.connect(file, timeout=0)) as other,
         pytest.raises(sqlite3.OperationalError, match="database is locked"),
@@ -37,7 +37,7 @@ def look(file: Path, sql: str) -> None:
         other.execute(sql).fetchall()
 
 
-def test_a_look_from_this_process_finds_the_file_locked_and_destroys_nothing(
+def test_a_second_library_finds_the_file_locked_and_does_no_damage(
     tmp_path: Path,
 ) -> None:
     file = tmp_path / "n" / FILE
@@ -59,9 +59,9 @@ def test_a_look_from_this_process_finds_the_file_locked_and_destroys_nothing(
         assert node.content_hash().hash == before
 
 
-def test_a_look_from_another_process(node: quorumlite.Node, run_python: RunPython) -> None:
+def test_access_from_another_process(node: quorumlite.Node, run_python: RunPython) -> None:
     for sql in LOOKS:
-        said = check(
+        printed = check(
             run_python(
                 """
                 import contextlib, sqlite3, sys
@@ -75,12 +75,12 @@ def test_a_look_from_another_process(node: quorumlite.Node, run_python: RunPytho
                 sql,
             )
         )
-        assert said == "database is locked\n"
+        assert printed == "database is locked\n"
         node.execute("INSERT INTO t(v) VALUES (1)")
     assert node.query("SELECT count(*) FROM t")[0][0] == len(LOOKS)
 
 
-def test_a_look_that_began_before_the_node_is_named(tmp_path: Path) -> None:
+def test_a_connection_opened_before_the_node_is_reported(tmp_path: Path) -> None:
     with quorumlite.open(tmp_path / "n") as node:
         node.execute("CREATE TABLE t(a)")
     with contextlib.closing(sqlite3.connect(tmp_path / "n" / FILE)) as other:
@@ -95,7 +95,7 @@ def test_a_look_that_began_before_the_node_is_named(tmp_path: Path) -> None:
         assert [tuple(row) for row in node.query("SELECT * FROM t")] == [(2,)]
 
 
-def test_a_closed_node_leaves_a_file_that_anybody_reads(tmp_path: Path) -> None:
+def test_a_closed_node_leaves_a_standard_sqlite_file(tmp_path: Path) -> None:
     with quorumlite.open(tmp_path / "n") as node:
         node.execute("CREATE TABLE t(a)")
         node.execute("INSERT INTO t VALUES (1)")

@@ -1,4 +1,4 @@
-"""Sessions: text in, as a connection of SQLite takes it; and scripts of many statements."""
+"""SQLite-style sessions, and multi-statement scripts."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ def test_workers_with_nodes_of_their_own(tmp_path: Path, method: str) -> None:
         node.execute("CREATE TABLE t(a)")
         with multiprocessing.get_context(method).Pool(2) as pool:
             sums = pool.starmap(write, [(str(tmp_path / f"n{i}"), i) for i in range(4)])
-            # An exception comes through whole.
+            # An exception keeps all its fields.
             with pytest.raises(quorumlite.ProgrammingError) as e:
                 pool.apply(fail, (str(tmp_path / "n0"),))
             assert (e.value.kind, e.value.code) == ("Sql", "SQLITE_ERROR")
@@ -51,7 +51,7 @@ def end_with_a_node_open(where: str, pipe: Connection) -> None:
 
 @pytest.mark.parametrize("method", ["spawn", "forkserver"])
 def test_a_worker_that_ends_closes_its_nodes(tmp_path: Path, method: str) -> None:
-    """One that is forked has no atexit; one that is spawned has, which comes later."""
+    """A forked worker skips atexit; a spawned worker runs it later."""
     if method not in multiprocessing.get_all_start_methods():
         pytest.skip(f"this system has no {method}")
     context = multiprocessing.get_context(method)

@@ -32,7 +32,7 @@ def test_an_engine_is_made_of_a_url_with_options(tmp_path: Path) -> None:
     engine.dispose()
 
 
-def test_a_conflict_is_an_operational_error_with_ours_inside(tmp_path: Path) -> None:
+def test_a_conflict_is_wrapped_in_an_operational_error(tmp_path: Path) -> None:
     engine = sqlalchemy.create_engine(f"sqlite+quorumlite:///{tmp_path}/app")
     with engine.begin() as connection:
         connection.exec_driver_sql("CREATE TABLE t(v)")

@@ -26,7 +26,7 @@ def hero() -> Any:
     return names["Hero"]
 
 
-def test_heroes_come_and_go(hero: Any, tmp_path: Path) -> None:
+def test_crud(hero: Any, tmp_path: Path) -> None:
     engine = sqlmodel.create_engine(f"sqlite+quorumlite:///{tmp_path}/heroes")
     sqlmodel.SQLModel.metadata.create_all(engine)
     with sqlmodel.Session(engine) as session:

@@ -1,4 +1,4 @@
-"""Automatic backups to a server that speaks S3, and a lost cluster that is brought back."""
+"""Automatic backups to an S3 server, and disaster recovery."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def s3() -> Iterator[Child]:
         yield Child(stack, SERVER, find_free_port())
 
 
-def test_a_lost_cluster_is_brought_back_to_a_chosen_second(s3: Child, tmp_path: Path) -> None:
+def test_point_in_time_recovery_of_a_lost_cluster(s3: Child, tmp_path: Path) -> None:
     s3.ask("s3.create_bucket('lost', 'us-east-1')")
     store: dict[str, Any] = {"url": "s3://lost/app", "options": s3.first, "key": KEY}
     addresses = [f"127.0.0.1:{find_free_port()}" for _ in range(3)]
@@ -138,7 +138,7 @@ def test_a_lost_cluster_is_brought_back_to_a_chosen_second(s3: Child, tmp_path: 
         nodes[2].execute("INSERT INTO orders DEFAULT VALUES")
 
 
-def test_wrong_credentials_are_told_and_not_repeated(s3: Child) -> None:
+def test_wrong_credentials_are_reported_and_not_repeated(s3: Child) -> None:
     s3.ask("s3.create_bucket('guarded', 'us-east-1')")
     options = s3.first | {"secret_access_key": "not the right one"}
     backups = Backups("s3://guarded", options=options)
@@ -153,7 +153,7 @@ def test_wrong_credentials_are_told_and_not_repeated(s3: Child) -> None:
         quorumlite.open(":memory:", restore=Restore("s3://guarded", options=options, or_empty=True))
 
 
-def test_a_bucket_that_is_not_there_is_waited_for(s3: Child) -> None:
+def test_waits_for_a_missing_bucket(s3: Child) -> None:
     backups = Backups("s3://late", options=s3.first, interval=0.01, keep=1)
     with quorumlite.open(":memory:", backups=backups) as node:
         until(lambda: node.status().backup_error)
@@ -197,7 +197,7 @@ def between(endpoint: str, change: Callable[[str, bytes], bytes]) -> Iterator[st
             server.shutdown()
 
 
-def test_a_restore_gets_through_a_broken_network(s3: Child) -> None:
+def test_restore_survives_network_failures(s3: Child) -> None:
     s3.ask("s3.create_bucket('far', 'us-east-1')")
     with quorumlite.open(":memory:", backups=Backups("s3://far/app", options=s3.first)) as node:
         until(lambda: node.status().backup_index)
@@ -221,7 +221,7 @@ def test_a_restore_gets_through_a_broken_network(s3: Child) -> None:
     assert next(breaks, None) is None
 
 
-def test_a_web_page_is_no_empty_store(s3: Child) -> None:
+def test_a_web_page_is_not_an_empty_store(s3: Child) -> None:
     with between(s3.first["endpoint"], lambda _, body: b"<html></html>".ljust(len(body))) as page:
         restore = Restore("s3://any/app", options=s3.first | {"endpoint": page}, or_empty=True)
         with pytest.raises(quorumlite.UnavailableError, match="does not behave like a store"):
@@ -262,7 +262,7 @@ def test_a_restored_cluster_has_no_locks(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("url", ["s3:/bucket/app", "gs:bucket", "~/backups"])
-def test_a_mistyped_store_is_no_folder(url: str) -> None:
+def test_a_mistyped_store_url_is_not_a_folder(url: str) -> None:
     with pytest.raises(quorumlite.ConfigError, match="s3://bucket/prefix"):
         quorumlite.open(":memory:", backups=quorumlite.Backups(url))
 
@@ -278,5 +278,5 @@ def test_a_backup_waits_for_a_transaction(tmp_path: Path) -> None:
         assert backup.result().bytes > 0
         link = tmp_path / "out"
         link.symlink_to("/dev/null")
-        with pytest.raises(quorumlite.ConfigError, match="no file"):
+        with pytest.raises(quorumlite.ConfigError, match="not a regular file"):
             node.backup(link, overwrite=True)

@@ -1,4 +1,4 @@
-"""Results of any size, and reads that end when nobody waits for them any more."""
+"""Row streams, and cancellation of reads."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_a_stream_gives_any_number_of_rows(node: quorumlite.Node) -> None:
     assert list(node.query_stream("SELECT * FROM t")) == []
 
 
-def test_a_stream_shows_one_state(node: quorumlite.Node) -> None:
+def test_a_stream_reads_one_snapshot(node: quorumlite.Node) -> None:
     node.execute_batch([("INSERT INTO t(v) VALUES (?)", [i]) for i in range(3000)])
     with node.query_stream("SELECT v FROM t ORDER BY id") as rows:
         assert next(rows)[0] == 0
@@ -47,7 +47,7 @@ def test_a_stream_shows_one_state(node: quorumlite.Node) -> None:
     assert node.query("SELECT count(*) FROM t")[0][0] == 0
 
 
-def test_the_streams_of_a_transaction_show_one_state(node: quorumlite.Node) -> None:
+def test_streams_of_a_transaction_share_its_snapshot(node: quorumlite.Node) -> None:
     node.execute_batch([("INSERT INTO t(v) VALUES (?)", [i]) for i in range(3000)])
     with node.transaction(read_only=True) as tx:
         with tx.query_stream("SELECT v FROM t WHERE v >= ? ORDER BY id", [0]) as rows:
@@ -60,7 +60,7 @@ def test_the_streams_of_a_transaction_show_one_state(node: quorumlite.Node) -> N
     with pytest.raises(quorumlite.ConfigError) as e:
         list(rows)
     assert e.value.code == "CONFIG_TRANSACTION_OVER"
-    # It keeps the transaction that nobody else has.
+    # The stream holds the only reference to its transaction.
     rows = node.transaction(read_only=True).query_stream(NUMBERS, [5000])
     assert sum(1 for _ in rows) == 5000
     with node.transaction() as tx, pytest.raises(quorumlite.ConfigError) as e:
@@ -82,7 +82,7 @@ def test_a_stream_ends_when_it_is_closed(node: quorumlite.Node) -> None:
     with pytest.raises(quorumlite.TimeoutError) as e:
         next(rows)
     assert e.value.code == "CANCELLED"
-    # Each holds a place while it is open, and there are not so many.
+    # Each open stream holds a read permit, and there are fewer permits than this.
     for _ in range(200):
         next(node.query_stream(NUMBERS, [10_000_000], timeout=30))
     rows = node.query_stream(NUMBERS, [10_000_000])
@@ -103,7 +103,7 @@ def test_the_errors_of_a_stream(node: quorumlite.Node) -> None:
     rows = node.query_stream(NUMBERS, [10_000_000], idle_timeout=0.05)
 
     def dawdle() -> None:
-        # Again and again, since its thread may not have run meanwhile.
+        # Poll, because the stream's thread may not have run yet.
         for i, _ in islice(rows, 300_000):
             if i % 5000 == 1:
                 time.sleep(0.5)
@@ -155,8 +155,8 @@ def test_ctrl_c_ends_a_read(tmp_path: Path, read: str) -> None:
             child.kill()
 
 
-# One row, and then one that never comes. It fills a batch by its size: where a batch of many rows
-# ends depends on the clock.
+# Returns one row, then runs forever. The row fills a batch by size, because other batch boundaries
+# depend on timing.
 STUCK = f"SELECT zeroblob(1 << 20) UNION ALL SELECT c FROM ({ENDLESS})"
 
 
@@ -271,7 +271,7 @@ def test_cancelled_reads_release_their_permits(tmp_path: Path) -> None:
                     read.cancel()
                 ends = await asyncio.gather(*reads, return_exceptions=True)
                 assert all(isinstance(e, asyncio.CancelledError) for e in ends)
-                # It needs a place, too.
+                # This also needs a read permit.
                 assert (await node.query("SELECT 1", timeout=30))[0][0] == 1
 
     asyncio.run(main())

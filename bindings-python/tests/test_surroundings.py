@@ -1,4 +1,4 @@
-"""What a process may find around it: paths, limits, modes of files, signals, many nodes."""
+"""Unusual environments: paths, limits, file modes, signals, many nodes."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_a_path_in_bytes_is_refused(tmp_path: Path) -> None:
 
 
 @unix
-def test_files_are_the_users_alone_whatever_the_umask(
+def test_files_are_private_regardless_of_umask(
     tmp_path: Path, run_python: RunPython
 ) -> None:
     check(
@@ -73,7 +73,7 @@ def test_files_are_the_users_alone_whatever_the_umask(
 
 
 @unix
-def test_files_may_not_grow(run_python: RunPython) -> None:
+def test_file_size_limit(run_python: RunPython) -> None:
     """The node stops with an error, and has all that it acknowledged."""
     check(
         run_python(
@@ -132,7 +132,7 @@ def test_small_stacks_and_no_home(run_python: RunPython) -> None:
 def test_peers_that_die_send_no_sigpipe(
     run_python: RunPython, free_port: Callable[[], int]
 ) -> None:
-    """Many programs put the signal back to what the system does with it: to end them."""
+    """Many programs restore the signal's default action, which kills the process."""
     check(
         run_python(
             """
@@ -179,7 +179,7 @@ def test_peers_that_die_send_no_sigpipe(
 def test_150_nodes_in_a_process(tmp_path: Path) -> None:
     import resource
 
-    # 11 descriptors each: more than many systems allow before one asks.
+    # 11 descriptors each, which exceeds many default limits.
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft < 4096:
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(4096, hard), hard))

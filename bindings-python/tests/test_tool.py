@@ -49,7 +49,7 @@ def test_it_is_installed_as_a_program() -> None:
     ("command", "sent", "status"),
     [("serve", signal.SIGTERM, 0), ("serve", signal.SIGINT, 0), ("shell", signal.SIGINT, 130)],
 )
-def test_signals_are_the_tools(tmp_path: Path, command: str, sent: int, status: int) -> None:
+def test_the_tool_handles_signals(tmp_path: Path, command: str, sent: int, status: int) -> None:
     pipe = subprocess.PIPE
     with subprocess.Popen([*TOOL, command, tmp_path], stdin=pipe, stdout=pipe, stderr=pipe) as run:
         assert run.stdin

@@ -1,4 +1,4 @@
-"""Interactive transactions: a block is one attempt, a function runs until it goes through."""
+"""Interactive transactions: a block is one attempt, a function is retried on conflict."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_a_block_reads_its_writes_and_commits_at_its_end(node: quorumlite.Node) 
     assert e.value.code == "CONFIG_TRANSACTION_OVER"
 
 
-def test_numbers_that_are_read_after_the_block_are_those_that_were_committed(
+def test_counters_read_after_the_block_are_the_committed_ones(
     node: quorumlite.Node,
 ) -> None:
     with node.transaction() as tx:
@@ -39,7 +39,7 @@ def test_numbers_that_are_read_after_the_block_are_those_that_were_committed(
     assert (result.rows_affected, result.last_insert_rowid, rowid) == (1, 2, 2)
 
 
-def test_an_exception_rolls_back_and_so_does_giving_up(node: quorumlite.Node) -> None:
+def test_exceptions_and_abandonment_roll_back(node: quorumlite.Node) -> None:
     def fail() -> None:
         with node.transaction() as tx:
             tx.execute("INSERT INTO t(v) VALUES (1)")
@@ -57,7 +57,7 @@ def test_an_exception_rolls_back_and_so_does_giving_up(node: quorumlite.Node) ->
     assert node.query("SELECT count(*) FROM t")[0][0] == 0
 
 
-def test_a_savepoint_is_kept_or_taken_back(node: quorumlite.Node) -> None:
+def test_savepoint_release_and_rollback(node: quorumlite.Node) -> None:
     def fail(tx: quorumlite.Transaction) -> None:
         with tx.savepoint():
             tx.execute("INSERT INTO t(v) VALUES (2)")
@@ -109,7 +109,7 @@ def test_a_block_is_one_attempt(node: quorumlite.Node) -> None:
     assert node.query("SELECT v FROM t")[0][0] == 10
 
 
-def test_a_function_runs_until_it_goes_through(node: quorumlite.Node) -> None:
+def test_a_function_is_retried_on_conflict(node: quorumlite.Node) -> None:
     node.execute("INSERT INTO t VALUES (1, 0)")
 
     def add(tx: quorumlite.Transaction) -> int:
@@ -130,7 +130,7 @@ def test_a_function_runs_until_it_goes_through(node: quorumlite.Node) -> None:
     assert node.query("SELECT v FROM t")[0][0] == 42
 
 
-def test_options_are_checked_and_do_what_they_say(node: quorumlite.Node) -> None:
+def test_options_are_validated_and_applied(node: quorumlite.Node) -> None:
     with node.transaction(read_only=True, consistency="linearizable", timeout=5) as tx:
         assert len(tx.query("SELECT * FROM t")) == 0
         node.execute("INSERT INTO t(v) VALUES (1)")
@@ -146,7 +146,7 @@ def test_options_are_checked_and_do_what_they_say(node: quorumlite.Node) -> None
         quorumlite.Transaction()
 
 
-def test_the_same_awaited(tmp_path: Path) -> None:
+def test_async_api(tmp_path: Path) -> None:
     async def main() -> None:
         async with await aio.open(tmp_path / "node") as node:
             await node.execute("CREATE TABLE t(v INTEGER)")
@@ -171,7 +171,7 @@ def test_the_same_awaited(tmp_path: Path) -> None:
             seen = await asyncio.gather(*(node.run_in_transaction(add) for _ in range(20)))
             assert sorted(seen) == list(range(20))
 
-            # Cancelled between two statements, a savepoint is taken back.
+            # Cancellation between two statements rolls the savepoint back.
             async def hang(tx: aio.AsyncTransaction, deleted: asyncio.Event) -> None:
                 async with tx.savepoint():
                     await tx.execute("DELETE FROM t")
@@ -189,7 +189,7 @@ def test_the_same_awaited(tmp_path: Path) -> None:
                     await task
                 assert await tx.query("SELECT v FROM t") == [(7,)]
 
-            # Who does not wait for a statement gives the transaction up.
+            # Cancelling a statement aborts the transaction.
             tx = node.transaction()
             endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT i FROM n"
             with pytest.raises(asyncio.TimeoutError):

@@ -41,7 +41,7 @@ def test_without_a_loop_nothing_is_sent(tmp_path: Path) -> None:
         ):
             with pytest.raises(quorumlite.InterfaceError, match="nothing was done"):
                 step(call)
-        # What had been sent before this write would be applied before it.
+        # Any earlier write would be applied before this one.
         node.execute("INSERT INTO t VALUES (2)")
         assert node.query("SELECT a FROM t") == [(2,)]
         assert not anode.closed
@@ -66,7 +66,7 @@ def test_asyncio_where_trio_is_not_imported_or_not_yet(
     asyncio.run(main())
 
 
-def test_the_same_verbs_in_trio(tmp_path: Path) -> None:
+def test_async_api_in_trio(tmp_path: Path) -> None:
     trio = pytest.importorskip("trio", reason="install the dev extra")
 
     async def write(node: aio.AsyncNode, i: int) -> None:
@@ -87,7 +87,7 @@ def test_the_same_verbs_in_trio(tmp_path: Path) -> None:
         assert node.closed
 
     trio.run(main)
-    # Another run has another way back.
+    # A second run has a different trio token.
     trio.run(main_again, tmp_path / "n")
 
 
@@ -102,19 +102,19 @@ def test_cancelled_in_trio(tmp_path: Path) -> None:
     async def main() -> None:
         async with await aio.open(tmp_path / "n") as node:
             await node.execute("CREATE TABLE t(a)")
-            # A read ends, and gives its place back: there are fewer places than this.
+            # A cancelled read releases its permit: there are fewer permits than this.
             for _ in range(50):
                 with trio.move_on_after(0.001) as scope:
                     await node.query(ENDLESS, timeout=3600)
                 assert scope.cancelled_caught
-            # In a task that is cancelled already nothing begins...
+            # A task that is already cancelled starts no call...
             with trio.CancelScope() as scope:
                 scope.cancel()
                 await node.execute("INSERT INTO t VALUES (1)")
             assert scope.cancelled_caught
             await node.execute("INSERT INTO t VALUES (2)")
             assert await node.query("SELECT a FROM t") == [(2,)]
-            # A savepoint is taken back, and the transaction goes on.
+            # The savepoint is rolled back, and the transaction continues.
             async with node.transaction() as tx:
                 with trio.CancelScope() as scope:
                     async with tx.savepoint():
@@ -126,7 +126,7 @@ def test_cancelled_in_trio(tmp_path: Path) -> None:
             with trio.CancelScope() as scope:
                 scope.cancel()
                 await node.close()
-            # ... but closing.
+            # ... except close.
             assert scope.cancelled_caught
             assert node.closed
 

@@ -1,4 +1,4 @@
-"""What type checkers are told is true, and is enough for strict users."""
+"""The type stubs are accurate and sufficient for strict checking."""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ EXACT: list[Any] = [
 
 
 @pytest.mark.parametrize("value", EXACT, ids=lambda v: repr(v)[:20])
-def test_comes_back_as_it_went_in(node: quorumlite.Node, value: Any) -> None:
+def test_round_trip(node: quorumlite.Node, value: Any) -> None:
     written = node.execute("INSERT INTO t(v) VALUES (?) RETURNING v", [value]).rows[0][0]
     by_name = node.query("SELECT :v", {"v": value})[0][0]
     stored = node.query("SELECT v FROM t")[0][0]
@@ -103,7 +103,7 @@ REFUSED: list[Any] = [
 
 
 @pytest.mark.parametrize("value", REFUSED, ids=lambda v: type(v).__name__)
-def test_nothing_else_is_guessed(node: quorumlite.Node, value: Any) -> None:
+def test_other_types_are_rejected(node: quorumlite.Node, value: Any) -> None:
     name = type(value).__name__
     with pytest.raises(TypeError, match=rf"parameter 2: a value of type [\w.]*{name} cannot"):
         node.execute("INSERT INTO t VALUES (?, ?)", [1, value])

@@ -7,14 +7,14 @@ use quorumlite::{Backup, BackupProgress, LoadOptions, Upload};
 
 use crate::cancellation::Cancellation;
 use crate::node::NativeNode;
-use crate::operation::{Result, abandonable, detachable};
+use crate::operation::{Result, cancellable, detachable};
 
-/// What a backup is.
+/// The format of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
 pub enum BackupFormat {
-    /// A database file of SQLite.
+    /// An SQLite database file.
     Sqlite,
-    /// A text of SQL statements.
+    /// An SQL script.
     Sql,
 }
 
@@ -27,12 +27,12 @@ impl From<BackupFormat> for quorumlite::BackupFormat {
     }
 }
 
-/// What a file has in it that was written or loaded.
+/// The result of a backup or load.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
 pub struct BackupSummary {
-    /// The log index at which that is the content of the database.
+    /// The log index that the content corresponds to exactly.
     pub index: u64,
-    /// Its size.
+    /// The file size.
     pub bytes: u64,
 }
 
@@ -42,18 +42,18 @@ impl From<quorumlite::BackupSummary> for BackupSummary {
     }
 }
 
-/// How a backup is made: see the core's `BackupOptions`.
+/// See the core's `BackupOptions`.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
 pub struct BackupOptions {
-    /// What it is.
+    /// The output format.
     pub format: BackupFormat,
-    /// Whether a file that has the name already is replaced.
+    /// Whether to replace an existing file.
     pub overwrite: bool,
-    /// Whether free pages are left out.
+    /// Whether to omit free pages.
     pub vacuum: bool,
     /// Whether it is compressed with gzip.
     pub compress: bool,
-    /// It has at least all up to this log index.
+    /// The lowest log index that the backup must include.
     pub after: u64,
 }
 
@@ -64,26 +64,26 @@ impl From<BackupOptions> for quorumlite::BackupOptions {
     }
 }
 
-/// What a backup has to say.
+/// An update from a running backup.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Enum)]
 pub enum BackupStep {
-    /// How far it is now.
+    /// The progress of a backup.
     Progress {
-        /// What is being done.
+        /// The current stage.
         stage: String,
-        /// Bytes of this stage that are done.
+        /// The bytes processed in this stage.
         done: u64,
-        /// Bytes that this stage reads.
+        /// The bytes to process in this stage.
         total: u64,
     },
-    /// Of a backup without a path.
+    /// Output of a backup that has no path.
     Chunk {
-        /// Its next bytes.
+        /// The next bytes.
         bytes: Vec<u8>,
     },
-    /// It is complete.
+    /// The backup is complete.
     Done {
-        /// What it has.
+        /// The result.
         summary: BackupSummary,
     },
 }
@@ -100,25 +100,25 @@ impl From<quorumlite::BackupStep> for BackupStep {
     }
 }
 
-/// The native handle of a backup under way. When it is dropped, the backup ends.
+/// The native handle of a running backup. Dropping it cancels the backup.
 #[derive(uniffi::Object)]
 pub struct NativeBackup {
     backup: Arc<Backup>,
-    /// Nobody else may hold it, and it closes where it goes.
+    /// Keeps the node open: this may be its last reference.
     _node: Arc<NativeNode>,
 }
 
-/// The native handle of a file that is handed over in chunks.
+/// The native handle of a chunked upload.
 #[derive(uniffi::Object)]
 pub struct NativeUpload {
     upload: Arc<Upload>,
-    /// As that of [`NativeBackup`].
+    /// Keeps the node open: this may be its last reference.
     _node: Arc<NativeNode>,
 }
 
 #[uniffi::export]
 impl NativeNode {
-    /// A backup into the file `path`, or else into its steps. It begins when the first one is asked for.
+    /// Backs up to `path`, or else to chunks. The first `next_step` starts the backup.
     pub fn begin_backup(
         self: Arc<Self>,
         path: Option<String>,
@@ -128,7 +128,7 @@ impl NativeNode {
         Arc::new(NativeBackup { backup: backup.into(), _node: self })
     }
 
-    /// As `load`, for a file that is handed over in chunks.
+    /// Like `load`, for a file uploaded in chunks.
     pub fn begin_load(self: Arc<Self>) -> Arc<NativeUpload> {
         Arc::new(NativeUpload { upload: self.node.begin_load().into(), _node: self })
     }
@@ -136,13 +136,13 @@ impl NativeNode {
 
 #[uniffi::export]
 impl NativeBackup {
-    /// Waits for the next step. `end` ends the waiting, too.
+    /// Waits for the next step. `end` interrupts the wait.
     pub async fn next_step(&self) -> Result<BackupStep> {
         let backup = self.backup.clone();
-        abandonable(async move { backup.next().await }).await.map(Into::into)
+        cancellable(async move { backup.next().await }).await.map(Into::into)
     }
 
-    /// Ends it, and leaves what was there. Again is harmless.
+    /// Cancels the backup, leaving any existing file unchanged. Idempotent.
     pub fn end(&self) {
         self.backup.close();
     }
@@ -150,20 +150,20 @@ impl NativeBackup {
 
 #[uniffi::export]
 impl NativeUpload {
-    /// Adds `bytes` to what has come.
+    /// Appends `bytes` to the upload.
     pub async fn add(&self, bytes: Vec<u8>) -> Result<()> {
         let upload = self.upload.clone();
         detachable(async move { upload.write(bytes).await }).await
     }
 
-    /// Loads what has come. Cancelled in time, it leaves what was there.
+    /// Loads the uploaded file. If cancelled in time, the database is unchanged.
     pub async fn finish(&self, cancellation: Arc<Cancellation>) -> Result<Option<BackupSummary>> {
         let upload = self.upload.clone();
         let work = async move { upload.finish(LoadOptions::default()).await };
-        Ok(cancellation.unless(abandonable(work)).await?.map(Into::into))
+        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
     }
 
-    /// Throws away what has come. Again is harmless.
+    /// Discards the upload. Idempotent.
     pub fn end(&self) {
         self.upload.close();
     }

@@ -9,8 +9,7 @@ use tokio::sync::Notify;
 
 use crate::operation::Result;
 
-/// Ends one opening, which then closes again what it has begun to open, or one read. (Every other
-/// call detaches, so there is nothing to tell it.)
+/// Cancels one call, such as an open or a read. Calls that do not take one run to completion.
 #[derive(Default, uniffi::Object)]
 pub struct Cancellation {
     cancelled: Notify,
@@ -18,22 +17,22 @@ pub struct Cancellation {
 
 #[uniffi::export]
 impl Cancellation {
-    /// For one call.
+    /// Creates a token for one call.
     #[uniffi::constructor]
     pub fn new() -> Arc<Self> {
         Arc::default()
     }
 
-    /// Cancels; before the call begins, too.
+    /// Cancels the call, even if it has not started.
     pub fn cancel(&self) {
-        // Kept until it is waited for.
+        // `Notify` stores the notification until it is awaited.
         self.cancelled.notify_one();
     }
 }
 
 impl Cancellation {
-    /// Drops `call` where it is cancelled before it has ended.
-    pub(crate) async fn unless<T>(
+    /// Runs `call`. On cancellation, drops it and returns `None`.
+    pub(crate) async fn run<T>(
         &self,
         call: impl Future<Output = Result<T>>,
     ) -> Result<Option<T>> {

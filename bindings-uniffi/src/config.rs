@@ -9,24 +9,24 @@ use crate::generated::Consistency;
 /// The options of `query` and `query_stream`. Durations are in seconds.
 #[derive(Debug, Clone, Default, uniffi::Record)]
 pub struct ReadOptions {
-    /// How fresh the answer must be; by default the node's level.
+    /// The read consistency level; by default the node's.
     #[uniffi(default = None)]
     pub consistency: Option<Consistency>,
-    /// No answer if the data of this node is older.
+    /// The read fails if this node's data is older than this.
     #[uniffi(default = None)]
     pub max_staleness: Option<f64>,
     /// The deadline of the call, and of each batch of a stream; by default the node's.
     #[uniffi(default = None)]
     pub timeout: Option<f64>,
-    /// How long a stream waits until rows are asked for.
+    /// How long a stream may go unread.
     #[uniffi(default = None)]
     pub idle_timeout: Option<f64>,
 }
 
-/// A duration of the core.
+/// Converts seconds to a `Duration`.
 ///
 /// # Errors
-/// `CONFIG_TIMEOUT` where `v` is negative, not a number or too large.
+/// `CONFIG_TIMEOUT` if `v` is negative, NaN or too large.
 pub(crate) fn seconds(name: &str, v: Option<f64>) -> quorumlite::Result<Option<Duration>> {
     v.map(Duration::try_from_secs_f64).transpose().map_err(|e| {
         Error::config("CONFIG_TIMEOUT", format!("{name} is not a number of seconds: {e}"))

@@ -24,7 +24,7 @@ pub async fn check_directory(dir: String) -> Result<CheckReport> {
     blocking(move || quorumlite::check(dir)).await.map(Into::into)
 }
 
-/// Makes a data directory the start of a new cluster, with all the data that it has.
+/// Turns a data directory into a new single-member cluster that keeps its data.
 ///
 /// # Errors
 /// Those of the core's `recover_lost_quorum`.

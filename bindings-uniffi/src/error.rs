@@ -4,18 +4,18 @@ use std::fmt;
 
 use quorumlite::{Error, ErrorKind};
 
-/// What every kind of error carries.
+/// The details common to all error kinds.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
 pub struct ErrorInfo {
     /// The stable code, listed in `docs/errors.md`.
     pub code: String,
-    /// What happened and how to fix it, for people.
+    /// What happened and how to fix it.
     pub message: String,
     /// Whether the same call may succeed later without any change.
     pub retryable: bool,
-    /// The id of the node that leads, where that is known.
+    /// The leader's node ID, if known.
     pub leader: Option<String>,
-    /// SQLite's extended result code, where SQLite failed.
+    /// SQLite's extended result code, for SQLite errors.
     pub sqlite_code: Option<i32>,
 }
 
@@ -25,18 +25,18 @@ macro_rules! native_error {
         #[derive(Debug, Clone, PartialEq, Eq, uniffi::Error)]
         pub enum NativeError {
             $($(#[$doc])* $kind {
-                /// What is known about it.
+                /// The error's details.
                 info: ErrorInfo,
             },)*
-            /// A bug, or threads that cannot be started: not one of the core's kinds.
+            /// A bug, such as a panic, or an error kind that this crate does not know.
             Internal {
-                /// What is known about it.
+                /// The error's details.
                 info: ErrorInfo,
             },
         }
 
         impl NativeError {
-            /// What is known about it.
+            /// The error's details.
             pub fn info(&self) -> &ErrorInfo {
                 match self {
                     $(NativeError::$kind { info })|* | NativeError::Internal { info } => info,
@@ -63,11 +63,11 @@ macro_rules! native_error {
 }
 
 native_error! {
-    /// The statement is wrong, or failed while it ran.
+    /// The statement is invalid or failed at run time: fix the statement.
     Sql,
     /// A constraint refused the write.
     Constraint,
-    /// Somebody else wrote meanwhile: run the transaction again.
+    /// A concurrent write conflicted: retry the transaction.
     Conflict,
     /// There is no leader or no quorum now, or this node has stopped.
     Unavailable,
@@ -75,13 +75,13 @@ native_error! {
     Timeout,
     /// A limit was reached.
     Busy,
-    /// An option, a parameter or the way of calling is wrong.
+    /// An option or parameter is invalid, or the API was misused.
     Config,
     /// Data on disk is damaged.
     Corruption,
     /// The node was closed.
     Closed,
-    /// The statement cannot be replicated, or the peer may not take part.
+    /// The statement cannot be replicated, or the peer is not authorized.
     Forbidden,
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorumlite::EventStream;
 
 use crate::generated::Event;
-use crate::operation::{Result, abandonable};
+use crate::operation::{Result, cancellable};
 
 /// The native handle of a stream of events.
 #[derive(uniffi::Object)]
@@ -21,15 +21,14 @@ impl NativeEvents {
 
 #[uniffi::export]
 impl NativeEvents {
-    /// Waits for the next event; none at the end. `end` ends the waiting, too.
+    /// Waits for the next event; `None` at the end. `end` interrupts the wait.
     pub async fn next(&self) -> Result<Option<Event>> {
         let events = self.events.clone();
-        let next = abandonable(async move { Ok(events.next().await) }).await?;
+        let next = cancellable(async move { Ok(events.next().await) }).await?;
         Ok(next.map(Into::into))
     }
 
-    /// Ends the stream; who waits for an event is told. Again is harmless. (`close` is UniFFI's name of the
-    /// destructor.)
+    /// Closes the stream and wakes its reader. Idempotent. (UniFFI reserves the name `close`.)
     pub fn end(&self) {
         self.events.close();
     }

@@ -7,21 +7,21 @@ use quorumlite::{Lock, LockOptions};
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
 use crate::node::NativeNode;
-use crate::operation::{Result, abandonable, detachable};
+use crate::operation::{Result, cancellable, detachable};
 
-/// Who holds a lock.
+/// The holder of a lock.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
 pub struct LockHolder {
-    /// The node on which it was taken.
+    /// The node that acquired the lock.
     pub node_id: String,
     /// Its fencing token.
     pub token: u64,
 }
 
-/// What was seen of a lock.
+/// The observed state of a lock.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
 pub struct LockState {
-    /// None where it is free.
+    /// `None` if the lock is free.
     pub holder: Option<LockHolder>,
 }
 
@@ -31,16 +31,16 @@ impl From<Option<quorumlite::LockHolder>> for LockState {
     }
 }
 
-/// What came of asking for a lock.
+/// The result of trying to acquire a lock.
 #[derive(uniffi::Record)]
 pub struct LockAttempt {
-    /// None where somebody else has it.
+    /// `None` if the lock is already held.
     pub lock: Option<Arc<NativeLock>>,
 }
 
 #[uniffi::export]
 impl NativeNode {
-    /// Takes a lock; where somebody else has it, it may `wait`. Cancelled, it gives none and holds nothing.
+    /// Acquires a lock, optionally waiting. If cancelled, returns `None` and holds nothing.
     pub async fn take_lock(
         self: Arc<Self>,
         name: String,
@@ -57,16 +57,16 @@ impl NativeNode {
             };
             Ok(LockAttempt { lock: lock.map(|lock| Arc::new(NativeLock { lock, _node: self })) })
         };
-        cancellation.unless(abandonable(work)).await
+        cancellation.run(cancellable(work)).await
     }
 
-    /// Who holds a lock.
+    /// The holder of a lock.
     pub async fn lock_holder(&self, name: String) -> Result<LockState> {
         let node = self.node.clone();
-        abandonable(async move { node.lock_holder(&name).await }).await.map(Into::into)
+        cancellable(async move { node.lock_holder(&name).await }).await.map(Into::into)
     }
 
-    /// The same, once that is another than the one with the token `known`.
+    /// Waits until the holder's token differs from `known`, and returns the new state.
     pub async fn next_lock_holder(
         &self,
         name: String,
@@ -75,7 +75,7 @@ impl NativeNode {
     ) -> Result<Option<LockState>> {
         let node = self.node.clone();
         let work = async move { node.next_lock_holder(&name, known).await };
-        Ok(cancellation.unless(abandonable(work)).await?.map(Into::into))
+        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
     }
 }
 
@@ -83,7 +83,7 @@ impl NativeNode {
 #[derive(uniffi::Object)]
 pub struct NativeLock {
     lock: Lock,
-    /// Nobody else may hold it, and it closes where it goes.
+    /// Keeps the node open: this may be its last reference.
     _node: Arc<NativeNode>,
 }
 
@@ -94,7 +94,7 @@ impl NativeLock {
         self.lock.token()
     }
 
-    /// The statement that fails once somebody else may have it. (`guard` is a word of Swift's.)
+    /// The fencing statement, which fails once the lock is lost. (`guard` is a Swift keyword.)
     pub fn guard_sql(&self) -> String {
         self.lock.guard()
     }
@@ -104,17 +104,17 @@ impl NativeLock {
         self.lock.is_held()
     }
 
-    /// Waits until it is held no longer; gives none where that is cancelled.
+    /// Waits until the lock is no longer held. Returns `None` if cancelled.
     pub async fn lost(&self, cancellation: Arc<Cancellation>) -> Result<Option<bool>> {
         let lost = self.lock.lost();
         let work = async move {
             lost.await;
             Ok(true)
         };
-        cancellation.unless(abandonable(work)).await
+        cancellation.run(cancellable(work)).await
     }
 
-    /// Releases it. Again is harmless.
+    /// Releases the lock. Idempotent.
     pub async fn release(&self) -> Result<()> {
         detachable(self.lock.release()).await
     }

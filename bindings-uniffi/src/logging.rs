@@ -2,18 +2,18 @@
 
 use crate::operation::Result;
 
-/// Something that was logged.
+/// A log record.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
 pub struct LogRecord {
     /// `error`, `warning`, `info` or `debug`.
     pub level: String,
-    /// What has happened, with the details behind it.
+    /// The message, followed by its details.
     pub message: String,
-    /// The part of the library that logs.
+    /// The module that logged it.
     pub target: String,
-    /// The node that it is about, where that is known.
+    /// The node concerned, if known.
     pub node_id: Option<String>,
-    /// The index of the log entry that was worked on, if it was one.
+    /// The index of the Raft entry being processed, if any.
     pub index: Option<u64>,
 }
 
@@ -29,17 +29,17 @@ impl From<quorumlite::host::LogRecord> for LogRecord {
     }
 }
 
-/// Takes what is logged, on a thread of its own. Must not throw.
+/// Receives log records on a dedicated thread. Must not throw.
 #[uniffi::export(callback_interface)]
 pub trait LogSink: Send + Sync {
-    /// Takes the next records.
+    /// Receives a batch of records.
     fn log(&self, records: Vec<LogRecord>);
 }
 
-/// Has what is logged at `level` and above handed to `sink`; `off` ends that.
+/// Sends records at `level` and above to `sink`; `off` stops logging.
 ///
 /// # Errors
-/// `Config` for another level.
+/// `Config` for an unknown level.
 #[uniffi::export]
 pub fn start_logging(level: String, sink: Box<dyn LogSink>) -> Result<()> {
     let sink = move |records: Vec<quorumlite::host::LogRecord>| {

@@ -1,4 +1,4 @@
-//! [`NativeMigrator`]: the core's `Migrator`. The loop that calls the functions is written in each language.
+//! [`NativeMigrator`]: the core's `Migrator`. Each language has its own loop that runs callbacks.
 
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use quorumlite::{MigrateOptions, Migrations, Migrator};
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
 use crate::node::NativeNode;
-use crate::operation::{Result, abandonable, detachable};
+use crate::operation::{Result, cancellable, detachable};
 use crate::transaction::NativeTransaction;
 
-/// One numbered change of the database.
+/// A versioned database change.
 #[derive(Debug, Clone, uniffi::Record)]
 pub struct Migration {
     /// Its position in the order of migrations.
     pub version: u64,
-    /// For people.
+    /// A descriptive name.
     pub name: String,
-    /// None where it is a function.
+    /// `None` if the migration is a callback.
     pub sql: Option<String>,
     /// Foreign keys are off while it runs, and checked at its end.
     pub foreign_keys_off: bool,
@@ -34,21 +34,21 @@ impl From<Migration> for quorumlite::Migration {
     }
 }
 
-/// What a [`NativeMigrator`] wants.
+/// The next action for the caller of a [`NativeMigrator`].
 #[derive(uniffi::Enum)]
 pub enum MigrationStep {
-    /// That a function is called.
+    /// Run a migration's callback.
     Call {
-        /// Of which migration.
+        /// The migration's version.
         version: u64,
-        /// With what.
+        /// The transaction to pass to the callback.
         transaction: Arc<NativeTransaction>,
     },
-    /// Nothing more.
+    /// No migrations remain.
     Done {
-        /// By this call.
+        /// Applied by this call.
         applied: Vec<u64>,
-        /// Tried by a dry run.
+        /// Executed and rolled back by a dry run.
         pending: Vec<u64>,
         /// Applied before.
         present: Vec<u64>,
@@ -59,7 +59,7 @@ pub enum MigrationStep {
 
 #[uniffi::export]
 impl NativeNode {
-    /// For the migrations of `folder`, or else of `list`.
+    /// Creates a migrator for `folder`, or else for `list`.
     pub fn migrator(
         self: Arc<Self>,
         folder: Option<String>,
@@ -81,16 +81,16 @@ impl NativeNode {
 #[derive(uniffi::Object)]
 pub struct NativeMigrator {
     migrator: Arc<Migrator>,
-    /// Nobody else may hold it, and it closes where it goes.
+    /// Keeps the node open: this may be its last reference.
     _node: Arc<NativeNode>,
 }
 
 #[uniffi::export]
 impl NativeMigrator {
-    /// Commits what the last function has done, and goes on to the next one. Cancelled, it gives none, and ends.
+    /// Commits the last callback's writes and advances. If cancelled, stops and returns `None`.
     pub async fn next(&self, cancellation: Arc<Cancellation>) -> Result<Option<MigrationStep>> {
         let migrator = self.migrator.clone();
-        let step = cancellation.unless(abandonable(async move { migrator.next().await })).await?;
+        let step = cancellation.run(cancellable(async move { migrator.next().await })).await?;
         Ok(step.map(|step| match step {
             quorumlite::MigrationStep::Call { version, transaction: tx } => {
                 MigrationStep::Call { version, transaction: Arc::new(NativeTransaction { tx }) }
@@ -102,13 +102,13 @@ impl NativeMigrator {
         }))
     }
 
-    /// Whether to go on after the last function has met a conflict.
+    /// Whether to retry after the last callback had a conflict.
     pub async fn again(&self) -> Result<bool> {
         let migrator = self.migrator.clone();
         detachable(async move { Ok(migrator.again().await) }).await
     }
 
-    /// Rolls back what is not committed, and releases the lock. (`close` is UniFFI's name of the destructor.)
+    /// Rolls back uncommitted work and releases the lock. (UniFFI reserves the name `close`.)
     pub async fn end(&self) -> Result<()> {
         let migrator = self.migrator.clone();
         detachable(async move {

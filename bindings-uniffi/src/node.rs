@@ -1,4 +1,4 @@
-//! [`NativeNode`]: the core's `Node`. Each verb runs as an operation of its own.
+//! [`NativeNode`]: the core's `Node`. Each async call runs in its own task.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
 use std::time::Duration;
@@ -12,9 +12,9 @@ use crate::cancellation::Cancellation;
 use crate::config::{ReadOptions, seconds};
 use crate::events::NativeEvents;
 use crate::generated::{Config, ContentHash, Member, Status};
-use crate::operation::{Result, abandonable, detachable};
+use crate::operation::{Result, cancellable, detachable};
 use crate::queue::NativeQueuedWrite;
-use crate::runtime::{forget, remember, runtime};
+use crate::runtime::{unregister, register, runtime};
 use crate::session::{NativeSession, ScriptSummary, SessionOptions};
 use crate::stream::NativeStream;
 use crate::transaction::{NativeAttempts, TransactionOptions};
@@ -25,36 +25,36 @@ use crate::value::{ExecuteResult, Rows, Statement};
 pub struct NativeNode {
     pub(crate) node: Node,
     key: u64,
-    /// Made by the first `shutdown`; its sender goes when the node is closed.
-    ending: OnceLock<watch::Receiver<()>>,
-    /// What closing had to say; told once.
-    closed: Arc<Mutex<quorumlite::Result<()>>>,
+    /// Set by the first `shutdown`. Its sender is dropped once the node has closed.
+    closing: OnceLock<watch::Receiver<()>>,
+    /// The result of closing. An error is reported only once.
+    close_result: Arc<Mutex<quorumlite::Result<()>>>,
 }
 
 /// The longest time that `close_within` may be asked to wait.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_CLOSE_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Opens a node. Cancelled, it closes again what it has begun to open, and gives none.
+/// Opens a node. If cancelled, closes the partly opened node and returns `None`.
 ///
 /// # Errors
-/// `Config` for wrong options, and those of the core's `Node::open`.
+/// `Config` for invalid options, and those of the core's `Node::open`.
 #[uniffi::export]
 pub async fn open_node(
     config: Config,
     cancellation: Arc<Cancellation>,
 ) -> Result<Option<Arc<NativeNode>>> {
     let config = quorumlite::Config::try_from(config)?;
-    let node = cancellation.unless(abandonable(Node::open(config))).await?;
+    let node = cancellation.run(cancellable(Node::open(config))).await?;
     Ok(node.map(|node| {
-        let key = remember(node.clone());
-        let closed = Arc::new(Mutex::new(Ok(())));
-        Arc::new(NativeNode { node, key, ending: OnceLock::new(), closed })
+        let key = register(node.clone());
+        let close_result = Arc::new(Mutex::new(Ok(())));
+        Arc::new(NativeNode { node, key, closing: OnceLock::new(), close_result })
     }))
 }
 
 impl Drop for NativeNode {
     fn drop(&mut self) {
-        if let Some(node) = forget(self.key)
+        if let Some(node) = unregister(self.key)
             && let Ok(runtime) = runtime()
         {
             runtime.spawn(async move { node.close().await });
@@ -66,8 +66,8 @@ fn write_options(timeout: Option<f64>, key: Option<String>) -> quorumlite::Resul
     Ok(WriteOptions { timeout: seconds("timeout", timeout)?, key })
 }
 
-/// A call of which nobody waits for the end is carried out, whole; only those that take a
-/// `Cancellation` end by it. Timeouts are in seconds, and by default the node's.
+/// A call runs to completion even if its caller stops waiting, unless it takes a `Cancellation`.
+/// Timeouts are in seconds and default to the node's.
 #[uniffi::export]
 impl NativeNode {
     /// Runs one write, and returns when it is committed and applied.
@@ -95,7 +95,7 @@ impl NativeNode {
         Ok(detachable(work).await?.into_iter().map(Into::into).collect())
     }
 
-    /// Takes a write into the queue. `timeout` limits the wait for space; after it, nothing is written.
+    /// Queues a write. If the queue stays full for `timeout`, nothing is written.
     pub async fn enqueue(
         &self,
         statement: Statement,
@@ -103,17 +103,17 @@ impl NativeNode {
         key: Option<String>,
     ) -> Result<Arc<NativeQueuedWrite>> {
         let options = write_options(timeout, key)?;
-        let taken = self.node.enqueue_with(statement.into(), options);
-        abandonable(taken).await.map(NativeQueuedWrite::new)
+        let enqueued = self.node.enqueue_with(statement.into(), options);
+        cancellable(enqueued).await.map(NativeQueuedWrite::new)
     }
 
-    /// Waits until all that was enqueued before has its result.
+    /// Waits until every write queued so far has succeeded or failed.
     pub async fn flush(&self, timeout: Option<f64>) -> Result<()> {
         let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
         detachable(async move { node.flush(timeout).await }).await
     }
 
-    /// Reads. Cancelled, the read ends at once, here or on the leader, and gives none.
+    /// Runs a query. Cancellation stops it, here or on the leader, and returns `None`.
     pub async fn query(
         &self,
         statement: Statement,
@@ -122,10 +122,10 @@ impl NativeNode {
     ) -> Result<Option<Rows>> {
         let (node, options) = (self.node.clone(), options.try_into()?);
         let work = async move { node.query_with(statement.into(), options).await };
-        Ok(cancellation.unless(abandonable(work)).await?.map(Into::into))
+        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
     }
 
-    /// Begins to read a result of any size. Cancelled, the read ends, and gives none.
+    /// Starts streaming a result of any size. Cancellation stops it and returns `None`.
     pub async fn query_stream(
         self: Arc<Self>,
         statement: Statement,
@@ -134,23 +134,23 @@ impl NativeNode {
     ) -> Result<Option<Arc<NativeStream>>> {
         let (node, options) = (self.node.clone(), options.try_into()?);
         let work = async move { node.query_stream(statement.into(), options).await };
-        let rows = cancellation.unless(abandonable(work)).await?;
+        let rows = cancellation.run(cancellable(work)).await?;
         Ok(rows.map(|rows| NativeStream::new(rows, Some(self))))
     }
 
-    /// Begins a transaction as often as it takes.
+    /// Creates the retry state of a transaction.
     pub fn attempts(self: Arc<Self>, options: TransactionOptions) -> Result<Arc<NativeAttempts>> {
         let attempts = self.node.attempts(options.try_into()?);
         Ok(NativeAttempts::new(attempts, self))
     }
 
-    /// Opens a session, in which BEGIN, COMMIT and their like are statements.
+    /// Opens a SQLite-style connection, in which BEGIN and COMMIT are statements.
     pub fn session(self: Arc<Self>, options: SessionOptions) -> Result<Arc<NativeSession>> {
         let session = self.node.session(options.try_into()?)?;
         Ok(NativeSession::new(session, self))
     }
 
-    /// Runs many statements in one text.
+    /// Runs an SQL script.
     pub async fn execute_script(
         &self,
         script: String,
@@ -160,7 +160,7 @@ impl NativeNode {
         detachable(async move { node.execute_script(script, options).await }).await.map(Into::into)
     }
 
-    /// Runs many statements from a file.
+    /// Runs an SQL script from a file.
     pub async fn execute_script_file(
         &self,
         path: String,
@@ -171,7 +171,7 @@ impl NativeNode {
         detachable(work).await.map(Into::into)
     }
 
-    /// Replaces the whole content by that of a file. Cancelled in time, it leaves what was there.
+    /// Replaces the database with a file's content. If cancelled in time, nothing changes.
     pub async fn load(
         &self,
         path: String,
@@ -179,15 +179,15 @@ impl NativeNode {
     ) -> Result<Option<BackupSummary>> {
         let (node, path) = (self.node.clone(), absolute(path.into()));
         let work = async move { node.load(path, LoadOptions::default()).await };
-        Ok(cancellation.unless(abandonable(work)).await?.map(Into::into))
+        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
     }
 
-    /// What this node knows about itself and its cluster; never waits.
+    /// Returns the state of this node and its cluster, without waiting.
     pub fn status(&self) -> Result<Status> {
         Ok(self.node.status()?.into())
     }
 
-    /// What happens on this node and in its cluster from now on; first who leads, and what is wrong.
+    /// Streams node and cluster events, starting with the current leader and failures.
     pub fn events(&self) -> Result<Arc<NativeEvents>> {
         Ok(NativeEvents::new(self.node.events()?))
     }
@@ -197,26 +197,26 @@ impl NativeNode {
         Ok(self.node.metrics_text()?)
     }
 
-    /// The members, each asked whether it answers and what it has applied.
+    /// Lists the members with their reachability and applied index.
     pub async fn members(&self) -> Result<Vec<Member>> {
         let node = self.node.clone();
         let members = detachable(async move { node.members().await }).await?;
         Ok(members.into_iter().map(Into::into).collect())
     }
 
-    /// Waits until some node leads, and returns its id.
+    /// Waits for a leader and returns its ID.
     pub async fn wait_for_leader(&self, timeout: Option<f64>) -> Result<String> {
         let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
         detachable(async move { node.wait_for_leader(timeout).await }).await
     }
 
-    /// Hands leadership to another voter, and returns when it leads.
+    /// Transfers leadership to another voter and waits until it is the leader.
     pub async fn transfer_leadership(&self, node_id: String, timeout: Option<f64>) -> Result<()> {
         let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
         detachable(async move { node.transfer_leadership(&node_id, timeout).await }).await
     }
 
-    /// Gives a learner a vote, once it has caught up.
+    /// Promotes a learner to voter once it has caught up.
     pub async fn promote(&self, node_id: String, timeout: Option<f64>) -> Result<()> {
         let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
         detachable(async move { node.promote(&node_id, timeout).await }).await
@@ -245,7 +245,7 @@ impl NativeNode {
         detachable(async move { node.leave(force, timeout).await }).await
     }
 
-    /// Has the cluster keep so many voters by itself, or with none no longer.
+    /// Sets the number of voters that the cluster maintains; `None` disables this.
     pub async fn keep_voters(
         &self,
         voters: Option<u32>,
@@ -255,28 +255,28 @@ impl NativeNode {
     ) -> Result<()> {
         let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
         let mut policy = voters.map(VoterPolicy::new);
-        if let Some(away) = seconds("replace_after", replace_after)? {
-            policy = policy.map(|policy| policy.replace_after(away));
+        if let Some(delay) = seconds("replace_after", replace_after)? {
+            policy = policy.map(|policy| policy.replace_after(delay));
         }
-        if let Some(away) = seconds("remove_after", remove_after)? {
-            policy = policy.map(|policy| policy.remove_after(away));
+        if let Some(delay) = seconds("remove_after", remove_after)? {
+            policy = policy.map(|policy| policy.remove_after(delay));
         }
         detachable(async move { node.keep_voters(policy, timeout).await }).await
     }
 
-    /// Takes back, on all nodes, the commands at a log index that no node could apply.
+    /// Voids, on all nodes, the commands at a log index that no node could apply.
     pub async fn void_command(&self, index: u64, force: bool, timeout: Option<f64>) -> Result<()> {
         let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
         detachable(async move { node.void_command(index, force, timeout).await }).await
     }
 
-    /// Tries the command before which this node has halted once more, on this node alone.
+    /// Retries the command at which this node halted. Affects only this node.
     pub async fn retry_apply(&self, timeout: Option<f64>) -> Result<()> {
         let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
         detachable(async move { node.retry_apply(timeout).await }).await
     }
 
-    /// Lets the time of commands go back to the leader's clock, which it was ahead of.
+    /// Resets command timestamps to the leader's clock if they have run ahead.
     pub async fn reset_clock(&self, timeout: Option<f64>) -> Result<()> {
         let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);
         detachable(async move { node.reset_clock(timeout).await }).await
@@ -288,53 +288,53 @@ impl NativeNode {
         detachable(async move { node.content_hash().await }).await.map(Into::into)
     }
 
-    /// Closes: stops the node, unless another handle has it open, and releases its directory.
-    /// Again is harmless, and waits for the same end. (`close` is UniFFI's name of the destructor.)
+    /// Stops the node and releases its directory, unless another handle has it open. Repeated calls
+    /// wait for the same shutdown. (UniFFI reserves the name `close`.)
     pub async fn shutdown(&self) -> Result<()> {
-        let mut ending = self.ending()?;
-        // Nothing is ever sent: it fails when the sender has gone.
-        let _ = ending.changed().await;
-        self.take_loss()
+        let mut closing = self.start_closing()?;
+        // Nothing is sent: this returns when the sender is dropped.
+        let _ = closing.changed().await;
+        self.take_close_error()
     }
 
-    /// Like `shutdown`, but blocks the calling thread, for at most so many seconds (and never more
-    /// than an hour). Tells whether the node is closed; if not, it goes on closing.
+    /// Like `shutdown`, but blocks for up to `seconds` (at most an hour). Returns whether the node
+    /// has closed; if not, closing continues in the background.
     pub fn close_within(&self, seconds: f64) -> Result<bool> {
-        let bound = Duration::try_from_secs_f64(seconds).unwrap_or_default().min(LONGEST);
-        let mut ending = self.ending()?;
-        if ending.has_changed().is_err() {
-            return self.take_loss().map(|()| true);
+        let timeout = Duration::try_from_secs_f64(seconds).unwrap_or_default().min(MAX_CLOSE_TIMEOUT);
+        let mut closing = self.start_closing()?;
+        if closing.has_changed().is_err() {
+            return self.take_close_error().map(|()| true);
         }
         let (running, ended) = mpsc::channel::<()>();
         runtime()?.spawn(async move {
-            let _ = ending.changed().await;
+            let _ = closing.changed().await;
             drop(running);
         });
-        let closed = ended.recv_timeout(bound) == Err(mpsc::RecvTimeoutError::Disconnected);
-        self.take_loss().map(|()| closed)
+        let closed = ended.recv_timeout(timeout) == Err(mpsc::RecvTimeoutError::Disconnected);
+        self.take_close_error().map(|()| closed)
     }
 }
 
 impl NativeNode {
-    /// What was lost by closing, the first time.
-    fn take_loss(&self) -> Result<()> {
-        let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(std::mem::replace(&mut *closed, Ok(()))?)
+    /// Returns any error from closing, once.
+    fn take_close_error(&self) -> Result<()> {
+        let mut result = self.close_result.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(std::mem::replace(&mut *result, Ok(()))?)
     }
 
-    /// Starts to close, the first time.
-    fn ending(&self) -> Result<watch::Receiver<()>> {
+    /// Starts closing on the first call. The channel closes when the node has closed.
+    fn start_closing(&self) -> Result<watch::Receiver<()>> {
         let runtime = runtime()?;
-        let ending = self.ending.get_or_init(|| {
+        let closing = self.closing.get_or_init(|| {
             let (running, ended) = watch::channel(());
-            let (node, key, closed) = (self.node.clone(), self.key, self.closed.clone());
+            let (node, key, result) = (self.node.clone(), self.key, self.close_result.clone());
             runtime.spawn(async move {
-                *closed.lock().unwrap_or_else(PoisonError::into_inner) = node.close().await;
-                forget(key);
+                *result.lock().unwrap_or_else(PoisonError::into_inner) = node.close().await;
+                unregister(key);
                 drop(running);
             });
             ended
         });
-        Ok(ending.clone())
+        Ok(closing.clone())
     }
 }

@@ -11,7 +11,7 @@ use crate::runtime::runtime;
 /// The outcome of every call.
 pub(crate) type Result<T> = std::result::Result<T, NativeError>;
 
-/// A task of its own, so that it survives the waiting, and a panic ends nothing else.
+/// Uses a separate task, so that `work` outlives its caller and panics are contained.
 fn spawn<T, F>(work: F) -> Result<JoinHandle<quorumlite::Result<T>>>
 where
     F: Future<Output = quorumlite::Result<T>> + Send + 'static,
@@ -20,37 +20,36 @@ where
     Ok(runtime()?.spawn(work))
 }
 
-async fn outcome<T>(call: JoinHandle<quorumlite::Result<T>>) -> Result<T> {
+async fn join<T>(call: JoinHandle<quorumlite::Result<T>>) -> Result<T> {
     match call.await {
         Ok(outcome) => outcome.map_err(Into::into),
-        // The runtime is never shut down and only `abandonable` aborts, when nobody waits.
+        // The runtime never shuts down, and `cancellable` aborts only after its caller is gone.
         Err(_) => Err(NativeError::panic()),
     }
 }
 
-/// Runs `work`; it goes on by itself where the future is dropped.
+/// Runs `work` to completion, even if this future is dropped.
 pub(crate) async fn detachable<T, F>(work: F) -> Result<T>
 where
     F: Future<Output = quorumlite::Result<T>> + Send + 'static,
     T: Send + 'static,
 {
-    outcome(spawn(work)?).await
+    join(spawn(work)?).await
 }
 
-/// Runs `work`, which is given up where the future is dropped: for opening, which closes what it
-/// has begun, and for reading, which the core ends.
-pub(crate) async fn abandonable<T, F>(work: F) -> Result<T>
+/// Runs `work`, and aborts it if this future is dropped. For opens and reads, which clean up.
+pub(crate) async fn cancellable<T, F>(work: F) -> Result<T>
 where
     F: Future<Output = quorumlite::Result<T>> + Send + 'static,
     T: Send + 'static,
 {
-    struct Abort(AbortHandle);
-    impl Drop for Abort {
+    struct AbortOnDrop(AbortHandle);
+    impl Drop for AbortOnDrop {
         fn drop(&mut self) {
             self.0.abort();
         }
     }
     let call = spawn(work)?;
-    let _abort = Abort(call.abort_handle());
-    outcome(call).await
+    let _abort = AbortOnDrop(call.abort_handle());
+    join(call).await
 }

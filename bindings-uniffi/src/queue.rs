@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use quorumlite::QueuedWrite;
 
-use crate::operation::{Result, abandonable};
+use crate::operation::{Result, cancellable};
 use crate::value::ExecuteResult;
 
-/// The native handle of a write that was enqueued. It is carried out whether this is kept or not.
+/// The native handle of a queued write. The write runs even if this is dropped.
 #[derive(uniffi::Object)]
 pub struct NativeQueuedWrite {
     write: QueuedWrite,
@@ -21,9 +21,9 @@ impl NativeQueuedWrite {
 
 #[uniffi::export]
 impl NativeQueuedWrite {
-    /// Waits until it is written, and tells what it did. Again, it tells the same.
+    /// Waits for the write's result. Repeated calls return the same result.
     pub async fn result(&self) -> Result<ExecuteResult> {
         let write = self.write.clone();
-        abandonable(async move { write.wait().await }).await.map(Into::into)
+        cancellable(async move { write.wait().await }).await.map(Into::into)
     }
 }

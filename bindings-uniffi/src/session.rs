@@ -8,14 +8,14 @@ use crate::cancellation::Cancellation;
 use crate::config::seconds;
 use crate::generated::Consistency;
 use crate::node::NativeNode;
-use crate::operation::{Result, abandonable, detachable};
+use crate::operation::{Result, cancellable, detachable};
 use crate::transaction::NativeTransactionResult;
 use crate::value::Statement;
 
 /// The options of `session`. Durations are in seconds.
 #[derive(Debug, Clone, Default, uniffi::Record)]
 pub struct SessionOptions {
-    /// How fresh its reads are, and the state at which a transaction begins; by default the node's level.
+    /// The read consistency level; by default the node's.
     #[uniffi(default = None)]
     pub consistency: Option<Consistency>,
     /// The deadline of each statement; by default the node's.
@@ -27,7 +27,7 @@ pub struct SessionOptions {
     /// How long a transaction may take from its first statement on.
     #[uniffi(default = None)]
     pub total_timeout: Option<f64>,
-    /// It sees at least this log index.
+    /// The lowest log index that the session must see.
     #[uniffi(default = 0)]
     pub after: u64,
 }
@@ -49,12 +49,12 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
     }
 }
 
-/// The native handle of a session. When it is dropped, what is open is rolled back. A statement that is cancelled ends,
-/// gives none, and ends the transaction that it belongs to.
+/// The native handle of a session. Dropping it rolls back any open transaction. A cancelled
+/// statement returns `None` and aborts its transaction.
 #[derive(uniffi::Object)]
 pub struct NativeSession {
     session: Session,
-    /// Nobody else may hold it, and it closes where it goes.
+    /// Keeps the node open: this may be its last reference.
     _node: Arc<NativeNode>,
 }
 
@@ -66,7 +66,7 @@ impl NativeSession {
 
 #[uniffi::export]
 impl NativeSession {
-    /// Carries out one statement, whatever it is.
+    /// Runs any statement.
     pub async fn execute(
         &self,
         statement: Statement,
@@ -74,10 +74,10 @@ impl NativeSession {
     ) -> Result<Option<Arc<NativeTransactionResult>>> {
         let (session, s) = (self.session.clone(), quorumlite::Statement::from(statement));
         let work = async move { session.execute(s.sql, s.params).await };
-        Ok(cancellation.unless(abandonable(work)).await?.map(NativeTransactionResult::new))
+        Ok(cancellation.run(cancellable(work)).await?.map(NativeTransactionResult::new))
     }
 
-    /// Writes with several statements, all or none of them, with a result for each.
+    /// Runs several statements atomically and returns a result for each.
     pub async fn execute_batch(
         &self,
         statements: Vec<Statement>,
@@ -85,11 +85,11 @@ impl NativeSession {
     ) -> Result<Option<Vec<Arc<NativeTransactionResult>>>> {
         let session = self.session.clone();
         let work = async move { session.execute_batch(statements).await };
-        let results = cancellation.unless(abandonable(work)).await?;
+        let results = cancellation.run(cancellable(work)).await?;
         Ok(results.map(|all| all.into_iter().map(NativeTransactionResult::new).collect()))
     }
 
-    /// What a statement takes and gives, without running it.
+    /// Returns a statement's parameters and columns without running it.
     pub async fn describe(
         &self,
         sql: String,
@@ -97,7 +97,7 @@ impl NativeSession {
     ) -> Result<Option<StatementInfo>> {
         let session = self.session.clone();
         let work = async move { session.describe(sql).await };
-        Ok(cancellation.unless(abandonable(work)).await?.map(Into::into))
+        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
     }
 
     /// Whether a transaction is open.
@@ -115,17 +115,17 @@ impl NativeSession {
         self.session.changes()
     }
 
-    /// The rows that all of them changed.
+    /// The total number of rows that this session changed.
     pub fn total_changes(&self) -> u64 {
         self.session.total_changes()
     }
 
-    /// A log index that covers all that was written and read through the node.
+    /// A log index that covers every write and read through this node.
     pub fn index(&self) -> u64 {
         self.session.index()
     }
 
-    /// Rolls back what is open. Again is harmless. (`close` is UniFFI's name of the destructor.)
+    /// Rolls back any open transaction. Idempotent. (UniFFI reserves the name `close`.)
     pub async fn end(&self) -> Result<()> {
         let session = self.session.clone();
         detachable(async move {
@@ -136,16 +136,16 @@ impl NativeSession {
     }
 }
 
-/// What a statement takes and gives.
+/// A statement's parameters and result columns.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
 pub struct StatementInfo {
-    /// One for each parameter: its name with its prefix, if it has one.
+    /// Each parameter's name with its prefix, if it is named.
     pub parameters: Vec<Option<String>>,
-    /// Those of the rows that it gives; none where it gives no rows.
+    /// The result columns; empty if the statement returns no rows.
     pub columns: Vec<ColumnInfo>,
-    /// Whether it leaves the database as it is.
+    /// Whether the statement leaves the database unchanged.
     pub read_only: bool,
-    /// What comes after the first statement of the text, and was not looked at.
+    /// The unparsed text after the first statement.
     pub tail: String,
 }
 
@@ -160,18 +160,18 @@ impl From<quorumlite::StatementInfo> for StatementInfo {
     }
 }
 
-/// A column of the rows that a statement gives; an expression has only a name.
+/// A result column. An expression has only a name.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
 pub struct ColumnInfo {
-    /// As in the rows.
+    /// The column's name in the result.
     pub name: String,
-    /// The type as CREATE TABLE has it.
+    /// The type declared in CREATE TABLE.
     pub declared_type: Option<String>,
-    /// Its name in the table that it comes from.
+    /// The column's name in its source table.
     pub origin: Option<String>,
-    /// That table.
+    /// The source table.
     pub table: Option<String>,
-    /// And its database.
+    /// The source table's database.
     pub database: Option<String>,
 }
 
@@ -187,7 +187,7 @@ impl From<quorumlite::ColumnInfo> for ColumnInfo {
     }
 }
 
-/// What a script did.
+/// The result of a script.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
 pub struct ScriptSummary {
     /// The statements that were run.
@@ -196,7 +196,7 @@ pub struct ScriptSummary {
     pub rows_affected: u64,
     /// The log index of the last write.
     pub index: u64,
-    /// In how many writes it went.
+    /// The number of writes: one per transaction, unless it had to be split.
     pub commands: u64,
 }
 

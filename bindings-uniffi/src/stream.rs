@@ -5,17 +5,17 @@ use std::sync::Arc;
 use quorumlite::RowStream;
 
 use crate::node::NativeNode;
-use crate::operation::{Result, abandonable};
+use crate::operation::{Result, cancellable};
 use crate::value::Rows;
 
-/// As many rows as are handed over at once: enough that a call for each batch costs little.
-const BATCH: usize = 256;
+/// Rows per batch: enough to amortize the cost of an FFI call.
+const BATCH_ROWS: usize = 256;
 
 /// The native handle of a stream of rows. When it is dropped, the read ends.
 #[derive(uniffi::Object)]
 pub struct NativeStream {
     rows: Arc<RowStream>,
-    /// Nobody else may hold it, and it closes where it goes. None within a transaction, whose attempts hold it.
+    /// Keeps the node open. `None` in a transaction, where `NativeAttempts` does that.
     _node: Option<Arc<NativeNode>>,
 }
 
@@ -27,15 +27,14 @@ impl NativeStream {
 
 #[uniffi::export]
 impl NativeStream {
-    /// The next rows, at least one; none at the end. `end` ends the waiting for them, too.
+    /// The next non-empty batch; `None` at the end. `end` interrupts the wait.
     pub async fn next_rows(&self) -> Result<Option<Rows>> {
         let rows = self.rows.clone();
-        let next = abandonable(async move { rows.next_rows(BATCH).await }).await?;
+        let next = cancellable(async move { rows.next_rows(BATCH_ROWS).await }).await?;
         Ok(next.map(Into::into))
     }
 
-    /// Ends the read; who waits for rows is told. Again is harmless. (`close` is UniFFI's name of the
-    /// destructor.)
+    /// Closes the stream and wakes its reader. Idempotent. (UniFFI reserves the name `close`.)
     pub fn end(&self) {
         self.rows.close();
     }

@@ -22,7 +22,7 @@ impl Wake for Unpark {
     }
 }
 
-/// Drives a future as UniFFI does: from a thread that knows nothing of tokio.
+/// Polls a future as UniFFI does: on a thread outside tokio.
 fn wait<T>(future: impl Future<Output = T>) -> T {
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let mut future = pin!(future);
@@ -34,12 +34,12 @@ fn wait<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
-/// Waits for what another task does.
+/// Waits until a condition holds.
 #[track_caller]
-fn until(holds: impl Fn() -> bool) {
+fn wait_until(condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "it did not happen within a minute");
+    while !condition() {
+        assert!(Instant::now() < deadline, "the condition was not met within a minute");
         thread::sleep(Duration::from_millis(1));
     }
 }
@@ -58,7 +58,7 @@ fn open(config: Config) -> crate::operation::Result<Option<Arc<NativeNode>>> {
 
 fn read(node: &NativeNode, statement: Statement, options: ReadOptions) -> Rows {
     let rows = wait(node.query(statement, options, Cancellation::new()));
-    rows.expect("rows").expect("nobody has cancelled it")
+    rows.expect("rows").expect("not cancelled")
 }
 
 fn count(node: &NativeNode) -> Value {
@@ -67,9 +67,9 @@ fn count(node: &NativeNode) -> Value {
 }
 
 #[test]
-fn values_go_through_and_a_dropped_call_goes_on() {
+fn values_round_trip_and_a_dropped_write_completes() {
     let dir = tempfile::tempdir().expect("a directory");
-    let node = open(config(dir.path())).expect("a node").expect("nobody has cancelled it");
+    let node = open(config(dir.path())).expect("a node").expect("not cancelled");
     wait(node.execute(sql("CREATE TABLE t(a)", Vec::new()), None, None)).expect("a table");
     let values = [
         Value::Null,
@@ -89,13 +89,13 @@ fn values_go_through_and_a_dropped_call_goes_on() {
             Box::pin(node.execute(sql("INSERT INTO t VALUES (1)", Vec::new()), None, None));
         let _ = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     }
-    until(|| count(&node) == Value::Integer { value: 1 });
+    wait_until(|| count(&node) == Value::Integer { value: 1 });
 
     let status = node.status().expect("it is open");
     assert_eq!((status.not_serving, status.waiting_entries), (None, 0));
     let written = format!("quorumlite_writes_total{{node=\"{}\"}} 2\n", status.node_id);
-    // The dropped call counts its write when it has the answer, which a read may have overtaken.
-    until(|| node.metrics_text().expect("it is open").contains(&written));
+    // The dropped call updates the metric on completion, possibly after the read saw its row.
+    wait_until(|| node.metrics_text().expect("it is open").contains(&written));
     let events = node.events().expect("it is open");
     let first = wait(events.next()).expect("an event").expect("it is open");
     assert_eq!((first.kind.as_str(), first.node_id), ("leader_changed", Some(status.node_id)));
@@ -112,7 +112,7 @@ fn values_go_through_and_a_dropped_call_goes_on() {
 }
 
 #[test]
-fn wrong_options_are_errors_of_their_kind() {
+fn invalid_options_are_config_errors() {
     let dir = tempfile::tempdir().expect("a directory");
     let good = config(&dir.path().join("n"));
     let wrong = [
@@ -138,7 +138,7 @@ fn wrong_options_are_errors_of_their_kind() {
 fn a_panic_becomes_an_error() {
     let outcome = wait(detachable(async {
         if true {
-            panic!("of this test");
+            panic!("deliberate failure");
         }
         Ok(())
     }));

@@ -9,14 +9,14 @@ use crate::cancellation::Cancellation;
 use crate::config::seconds;
 use crate::generated::Consistency;
 use crate::node::NativeNode;
-use crate::operation::{Result, abandonable, detachable};
+use crate::operation::{Result, cancellable, detachable};
 use crate::stream::NativeStream;
 use crate::value::{Rows, Statement};
 
-/// What a transaction does about others who write at the same time.
+/// How a transaction handles concurrent writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
 pub enum TransactionMode {
-    /// Nobody waits; its commit fails where others came first.
+    /// Blocks no one. The commit fails if a concurrent write changed what was read.
     Optimistic,
     /// Takes a write reservation, which holds back other writes.
     Immediate,
@@ -25,16 +25,16 @@ pub enum TransactionMode {
 /// The options of `attempts`. Durations are in seconds.
 #[derive(Debug, Clone, Default, uniffi::Record)]
 pub struct TransactionOptions {
-    /// How often it may run again after conflicts.
+    /// The maximum number of retries after conflicts.
     #[uniffi(default = None)]
     pub retries: Option<u32>,
-    /// What is done about others who write at the same time.
+    /// How concurrent writes are handled.
     #[uniffi(default = None)]
     pub mode: Option<TransactionMode>,
-    /// It only reads.
+    /// Allows only reads, all from one snapshot.
     #[uniffi(default = false)]
     pub read_only: bool,
-    /// How fresh the state is that it reads; by default the node's level.
+    /// The read consistency level; by default the node's.
     #[uniffi(default = None)]
     pub consistency: Option<Consistency>,
     /// The deadline of each call; by default the node's.
@@ -78,7 +78,7 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
 #[derive(uniffi::Object)]
 pub struct NativeAttempts {
     attempts: Arc<Attempts>,
-    /// Nobody else may hold it, and it closes where it goes.
+    /// Keeps the node open: this may be its last reference.
     _node: Arc<NativeNode>,
 }
 
@@ -95,15 +95,15 @@ impl NativeAttempts {
         Ok(Arc::new(NativeTransaction { tx: self.attempts.begin()? }))
     }
 
-    /// Whether to run it again after that transaction, which was the last. Waits a moment.
+    /// Whether to retry after the attempt `last`. Backs off briefly.
     pub async fn again(&self, last: Arc<NativeTransaction>) -> Result<bool> {
         let attempts = self.attempts.clone();
         detachable(async move { Ok(attempts.again(&last.tx).await) }).await
     }
 }
 
-/// The native handle of a transaction. When it is dropped, it is rolled back. A statement that is cancelled ends,
-/// gives none, and ends the transaction.
+/// The native handle of a transaction. Dropping it rolls back. A cancelled statement returns `None`
+/// and aborts the transaction.
 #[derive(uniffi::Object)]
 pub struct NativeTransaction {
     pub(crate) tx: Transaction,
@@ -111,7 +111,7 @@ pub struct NativeTransaction {
 
 #[uniffi::export]
 impl NativeTransaction {
-    /// Reads, with what this transaction has written.
+    /// Runs a query that sees this transaction's writes.
     pub async fn query(
         &self,
         statement: Statement,
@@ -119,10 +119,10 @@ impl NativeTransaction {
     ) -> Result<Option<Rows>> {
         let (tx, s) = (self.tx.clone(), quorumlite::Statement::from(statement));
         let work = async move { tx.query(s.sql, s.params).await };
-        Ok(cancellation.unless(abandonable(work)).await?.map(Into::into))
+        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
     }
 
-    /// Reads a result of any size, in a transaction that only reads.
+    /// Streams a result of any size, in a read-only transaction.
     pub async fn query_stream(
         &self,
         statement: Statement,
@@ -130,10 +130,10 @@ impl NativeTransaction {
     ) -> Result<Option<Arc<NativeStream>>> {
         let (tx, s) = (self.tx.clone(), quorumlite::Statement::from(statement));
         let work = async move { tx.query_stream(s.sql, s.params).await };
-        Ok(cancellation.unless(abandonable(work)).await?.map(|rows| NativeStream::new(rows, None)))
+        Ok(cancellation.run(cancellable(work)).await?.map(|rows| NativeStream::new(rows, None)))
     }
 
-    /// Writes.
+    /// Runs a write.
     pub async fn execute(
         &self,
         statement: Statement,
@@ -141,10 +141,10 @@ impl NativeTransaction {
     ) -> Result<Option<Arc<NativeTransactionResult>>> {
         let (tx, s) = (self.tx.clone(), quorumlite::Statement::from(statement));
         let work = async move { tx.execute(s.sql, s.params).await };
-        Ok(cancellation.unless(abandonable(work)).await?.map(NativeTransactionResult::new))
+        Ok(cancellation.run(cancellable(work)).await?.map(NativeTransactionResult::new))
     }
 
-    /// Writes with several statements, all or none of them, with a result for each.
+    /// Runs several statements atomically and returns a result for each.
     pub async fn execute_batch(
         &self,
         statements: Vec<Statement>,
@@ -152,18 +152,17 @@ impl NativeTransaction {
     ) -> Result<Option<Vec<Arc<NativeTransactionResult>>>> {
         let tx = self.tx.clone();
         let work = async move { tx.execute_batch(statements).await };
-        let results = cancellation.unless(abandonable(work)).await?;
+        let results = cancellation.run(cancellable(work)).await?;
         Ok(results.map(|all| all.into_iter().map(NativeTransactionResult::new).collect()))
     }
 
     /// Creates a savepoint for `end_savepoint`, and returns its number.
     pub async fn begin_savepoint(&self, cancellation: Arc<Cancellation>) -> Result<Option<u64>> {
         let tx = self.tx.clone();
-        cancellation.unless(abandonable(async move { tx.begin_savepoint().await })).await
+        cancellation.run(cancellable(async move { tx.begin_savepoint().await })).await
     }
 
-    /// Keeps what was written since the savepoint with this number, or takes it back. After an error the transaction
-    /// cannot be committed.
+    /// Releases or rolls back a savepoint. After an error the transaction cannot commit.
     pub async fn end_savepoint(&self, number: u64, keep: bool) -> Result<()> {
         let tx = self.tx.clone();
         detachable(async move { tx.end_savepoint(number, keep).await }).await
@@ -180,7 +179,7 @@ impl NativeTransaction {
         self.tx.index()
     }
 
-    /// Ends it without any effect. Again, and after a commit, is harmless.
+    /// Rolls back. A no-op if the transaction has ended.
     pub async fn rollback(&self) -> Result<()> {
         let tx = self.tx.clone();
         detachable(async move {
@@ -191,7 +190,7 @@ impl NativeTransaction {
     }
 }
 
-/// What one write of a transaction did. What is read of it has to be the same when the transaction commits.
+/// The result of a write in a transaction. Each value read from it must be the same at commit.
 #[derive(uniffi::Object)]
 pub struct NativeTransactionResult {
     result: TransactionResult,
@@ -210,7 +209,7 @@ impl NativeTransactionResult {
         self.result.rows_affected()
     }
 
-    /// The rowid of the last row that the statement inserted; 0 where it inserted none.
+    /// The rowid of the last row that the statement inserted, or 0.
     pub fn last_insert_rowid(&self) -> i64 {
         self.result.last_insert_rowid()
     }

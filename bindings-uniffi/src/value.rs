@@ -58,7 +58,7 @@ impl From<quorumlite::Value> for Value {
 pub enum Params {
     /// Bound in order to `?`, `?NNN`.
     Positional {
-        /// As many as the statement has.
+        /// One value per parameter.
         values: Vec<Value>,
     },
     /// Bound by name to `:name`, `@name` or `$name`, the name without its prefix.
@@ -91,12 +91,12 @@ impl From<Statement> for quorumlite::Statement {
     }
 }
 
-/// The rows that a query or a RETURNING clause gave.
+/// The rows of a query or RETURNING clause.
 #[derive(Debug, Clone, PartialEq, uniffi::Record)]
 pub struct Rows {
     /// The names of the columns, in order; a name may occur twice.
     pub columns: Vec<String>,
-    /// The type of each column as CREATE TABLE has it; none for an expression, and where it is not known.
+    /// Each column's type from CREATE TABLE; `None` for expressions or if unknown.
     pub declared_types: Vec<Option<String>>,
     /// The rows, each with a value for each column.
     pub rows: Vec<Vec<Value>>,
@@ -116,12 +116,12 @@ impl From<quorumlite::Rows> for Rows {
     }
 }
 
-/// What one write did.
+/// The result of a write.
 #[derive(Debug, Clone, PartialEq, uniffi::Record)]
 pub struct ExecuteResult {
     /// Rows that the statement itself inserted, updated or deleted.
     pub rows_affected: u64,
-    /// The rowid of the last row that this command inserted; 0 where it inserted none.
+    /// The rowid of the last row that this command inserted, or 0.
     pub last_insert_rowid: i64,
     /// The log index at which the write was applied.
     pub index: u64,

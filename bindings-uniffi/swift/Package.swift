@@ -22,7 +22,7 @@ let framework = "QuorumliteFFIFFI.xcframework"
     let binary: String? = hasFramework ? framework : nil
 #else
     let triple = "\(machine)-unknown-linux-gnu"
-    // Before, a binary target could not be a library on Linux.
+    // Older compilers do not support binary library targets on Linux.
     #if compiler(>=6.2)
         let binary: String? = bundle
     #else
@@ -35,7 +35,7 @@ var linking: [LinkerSetting] = []
 if let binary {
     native = .binaryTarget(name: "QuorumliteFFIFFI", path: binary)
 } else {
-    // The linker is told where the library is, which SwiftPM allows only to a dependency by path.
+    // Needs linker flags, which SwiftPM allows only for path dependencies.
     native = .systemLibrary(name: "QuorumliteFFIFFI", path: "\(bundle)/include")
     linking = [
         .unsafeFlags(["-L\(Context.packageDirectory)/\(bundle)/\(triple)"]),

@@ -55,8 +55,8 @@ Examples:
     Dump(NodeArgs),
     /// Load an SQLite file, or run a script such as a dump.
     ///
-    /// A database file replaces all content. A script adds to it, atomically unless the script has its own
-    /// transactions.
+    /// A database file replaces all content. A script adds to it, atomically unless the script has
+    /// its own transactions.
     #[command(after_help = "\
 Examples:
   quorumlite load data/new old.db
@@ -78,8 +78,8 @@ Examples:
     Status(NodeArgs),
     /// List the members of the node's cluster.
     ///
-    /// A running node, or one opened with --listen, contacts each member. Otherwise the list comes from the data
-    /// directory.
+    /// A running node, or one opened with --listen, contacts each member. Otherwise the list comes
+    /// from the data directory.
     #[command(after_help = "Example:\n  quorumlite members data/n1")]
     Members(NodeArgs),
     /// Remove a member from the cluster of the node.
@@ -96,7 +96,8 @@ Examples:
     Transfer(MemberArgs),
     /// Measure how fast the node and its cluster read and write, without changing any data.
     ///
-    /// The writes are replicated to all members but touch no table. They compete with the application's load.
+    /// The writes are replicated to all members but touch no table. They compete with the
+    /// application's load.
     #[command(
         after_help = "Example:\n  quorumlite bench data/n1 --clients 64 --consistency linearizable"
     )]
@@ -109,7 +110,8 @@ Examples:
     },
     /// Start a new cluster from this directory after the old one has permanently lost its majority.
     ///
-    /// Writes that only the lost nodes had are lost. A damaged directory is refused. Read docs/operations.md first.
+    /// Writes that only the lost nodes had are lost. A damaged directory is refused. Read
+    /// docs/operations.md first.
     #[command(after_help = "Example:\n  quorumlite recover data/n3")]
     Recover {
         /// The most up-to-date data directory, according to `quorumlite check`.
@@ -228,7 +230,7 @@ pub struct BackupArgs {
     /// Leave free pages out.
     #[arg(long)]
     pub vacuum: bool,
-    /// `sqlite` for a database file, `sql` for a text of statements.
+    /// `sqlite` for a database file, `sql` for a SQL script.
     #[arg(long, default_value = "sqlite")]
     pub format: BackupFormat,
     /// Compress with gzip. `load` accepts compressed files.

@@ -41,7 +41,7 @@ pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
     writeln!(
         out,
         "{:6} {:>10} {:>10} {:>9} {:>9} {:>9}",
-        "", "count", "a second", "p50 ms", "p99 ms", "max ms"
+        "", "count", "per second", "p50 ms", "p99 ms", "max ms"
     )?;
     for (name, latencies) in [("reads", reads), ("writes", writes)] {
         let (count, rate) = (latencies.times.len(), latencies.rate());
@@ -70,12 +70,12 @@ async fn measure(
         clients.spawn(async move {
             let mut times = Vec::new();
             while times.is_empty() || begun.elapsed() < time {
-                let asked = Instant::now();
+                let requested = Instant::now();
                 match work {
                     Work::Write => session.execute_batch(std::slice::from_ref(&statement)).await?,
                     Work::Read => drop(session.read(&statement, timeout).await?),
                 }
-                times.push(asked.elapsed());
+                times.push(requested.elapsed());
             }
             Ok::<_, Failure>(times)
         });

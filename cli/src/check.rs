@@ -11,7 +11,7 @@ use crate::generated;
 use crate::overview::write_members;
 use crate::shell::output::Output;
 
-/// Checks the directory `dir`, and says what was found.
+/// Checks the directory `dir` and prints the report.
 pub fn check(dir: &Path, json: bool) -> Result<(), Failure> {
     let report = quorumlite::check(dir)?;
     let mut out = Output::standard();

@@ -1,4 +1,5 @@
-//! [`NodeConnection`]: access to a directory's node, which runs in another process or is opened for this command.
+//! [`NodeConnection`]: access to a directory's node, which runs in another process or is opened for
+//! this command.
 
 use std::path::Path;
 
@@ -13,7 +14,7 @@ use crate::run::{Opened, threads, unless_interrupted};
 pub struct NodeConnection {
     pub client: Client,
     pub threads: &'static Runtime,
-    /// None where it runs in another process.
+    /// `None` if the node runs in another process.
     opened: Option<Opened>,
 }
 
@@ -25,12 +26,12 @@ impl NodeConnection {
                 let client = Client::of(opened.node.clone(), options.timeout);
                 Ok(NodeConnection { client, threads: opened.threads, opened: Some(opened) })
             }
-            Err(failure) => NodeConnection::instead(failure, dir, options),
+            Err(failure) => NodeConnection::attach_if_in_use(failure, dir, options),
         }
     }
 
-    /// Attaches, where `failure` says that `dir` is in use.
-    pub fn instead(
+    /// Attaches if `failure` means that `dir` is in use.
+    pub fn attach_if_in_use(
         failure: Failure,
         dir: &Path,
         options: &NodeOptions,
@@ -40,33 +41,30 @@ impl NodeConnection {
             failure => return Err(failure),
         };
         if options.are_for_opening() {
-            let why = "to attach to the running node, pass no node options except --timeout and --consistency";
-            return Err(in_use.context(why).into());
+            let reason = "to attach to the running node, pass no node options except --timeout and --consistency";
+            return Err(in_use.context(reason).into());
         }
         let threads = threads()?;
         let attach = async { Ok(Client::attach(dir, options.timeout).await?) };
         let Some(client) = threads.block_on(unless_interrupted(attach))? else {
-            let why = "cannot attach (the node is still starting, was opened without a socket, or runs in a \
+            let reason = "cannot attach (the node is still starting, was opened without a socket, or runs in a \
                        container with a network of its own: run the tool there)";
-            return Err(in_use.context(why).into());
+            return Err(in_use.context(reason).into());
         };
         Ok(NodeConnection { client, threads, opened: None })
     }
 
-    /// Whether the node is another process's.
+    /// Whether the node runs in another process.
     pub fn is_attached(&self) -> bool {
         self.opened.is_none()
     }
 
-    /// Closes the node, where it was opened for this command.
+    /// Closes the node if this command opened it.
     pub fn close(self) -> Result<(), Failure> {
         self.opened.map_or(Ok(()), Opened::close)
     }
 
-    /// Runs `work`, then closes the node even on failure.
-    ///
-    /// # Errors
-    /// Those of the work and of closing, and Ctrl-C at any time.
+    /// Runs `work` until it ends or Ctrl-C is pressed, then closes the node even on failure.
     pub fn once<T>(
         self,
         work: impl AsyncFnOnce(&Client) -> Result<T, Failure>,

@@ -18,7 +18,7 @@ use crate::shell::output::Output;
 
 /// The magic bytes of a SQLite file.
 const DATABASE: &[u8] = b"SQLite format 3\0";
-/// Stands for standard input, or output.
+/// The file name for standard input or output.
 const STANDARD: &str = "-";
 /// The minimum time between progress lines for the same stage.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,12 +31,12 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     let BackupArgs { overwrite, vacuum, format, compress, after, ref file, .. } = args;
     let options =
         BackupOptions { overwrite, vacuum, format, compress, after, ..Default::default() };
-    let mut told = ("", Instant::now());
+    let mut last_report = ("", Instant::now());
     let progress = |BackupProgress { stage, done, total }| {
         if args.progress
-            && (stage != told.0 || done == total || told.1.elapsed() >= PROGRESS_INTERVAL)
+            && (stage != last_report.0 || done == total || last_report.1.elapsed() >= PROGRESS_INTERVAL)
         {
-            told = (stage, Instant::now());
+            last_report = (stage, Instant::now());
             match json {
                 true => print_error(json!({ "stage": stage, "done": done, "total": total })),
                 false => print_error(format_args!("{stage}: {done} of {total} bytes")),
@@ -44,8 +44,8 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
         }
     };
     if file != Path::new(STANDARD) {
-        let reached = NodeConnection::new(&args.dir, &args.node)?;
-        let made = reached.once(async |node| Ok(node.backup(file, options, progress).await?))?;
+        let connection = NodeConnection::new(&args.dir, &args.node)?;
+        let made = connection.once(async |node| Ok(node.backup(file, options, progress).await?))?;
         return report(file, made, json, io::stdout());
     }
     if io::stdout().is_terminal() {
@@ -58,8 +58,8 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
         let write = move || io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush());
         Ok(tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??)
     };
-    let reached = NodeConnection::new(&args.dir, &args.node)?;
-    let made = reached.once(async |node| node.backup_to(&options, progress, write).await)?;
+    let connection = NodeConnection::new(&args.dir, &args.node)?;
+    let made = connection.once(async |node| node.backup_to(&options, progress, write).await)?;
     report(file, made, json, io::stderr())
 }
 
@@ -126,13 +126,14 @@ async fn copy(dump: File, out: &mut Output) -> Result<(), Failure> {
 fn unusable(error: io::Error) -> Failure {
     let folder = std::env::temp_dir();
     Failure::usage(format!(
-        "no temporary file can be used in {}: {error}; {} names another directory",
+        "cannot use a temporary file in {}: {error}; set {} to another directory",
         folder.display(),
         if cfg!(windows) { "TMP" } else { "TMPDIR" }
     ))
 }
 
-/// Dumps into a temporary file that is deleted however the process exits. Also returns the log index.
+/// Dumps into a temporary file that is deleted however the process exits. Also returns the log
+/// index.
 async fn make_dump(node: &Client, tables: Vec<String>) -> Result<(File, u64), Failure> {
     let folder = tempfile::tempdir().map_err(unusable)?;
     let file = folder.path().join("dump.sql");
@@ -145,7 +146,7 @@ async fn make_dump(node: &Client, tables: Vec<String>) -> Result<(File, u64), Fa
 
 /// Runs `quorumlite load`.
 pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
-    // Before the node is opened, which makes a directory.
+    // Open the file first, because opening the node creates a directory.
     let (is_database, content) = open_content(&args.file)?;
     if is_database {
         // A pipe cannot be read again.
@@ -159,8 +160,8 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
         );
         return Err(Failure::usage(message));
     }
-    let reached = NodeConnection::new(&args.dir, &args.node)?;
-    let done = reached.once(async |node| Ok(node.execute_script(content).await?))?;
+    let connection = NodeConnection::new(&args.dir, &args.node)?;
+    let done = connection.once(async |node| Ok(node.execute_script(content).await?))?;
     let mut out = io::stdout();
     if json {
         let done = json!({
@@ -176,7 +177,8 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Loads a database from `stream` or else the file. Replacing existing content requires `--replace`.
+/// Loads a database from `stream` or else the file. Replacing existing content requires
+/// `--replace`.
 fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Result<(), Failure> {
     let is_new = require_database(&args.dir).is_err() && args.node.flags.listen.is_none();
     if is_new && stream.is_none() {
@@ -192,7 +194,7 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
         let (file, dir) = (file.display(), dir.display());
         let message = format!(
             "{file} is a database: loading it replaces all data in {dir} and its cluster. Pass --replace if that \
-             is intended; `sqlite3 {file} .dump | quorumlite load {dir} -` adds to what is there"
+             is intended; `sqlite3 {file} .dump | quorumlite load {dir} -` adds to the existing data"
         );
         return Err(Failure::usage(message));
     }

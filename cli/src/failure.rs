@@ -15,7 +15,7 @@ pub enum Failure {
     Node(Error),
     /// The output cannot be written.
     Output(io::Error),
-    /// By Ctrl-C.
+    /// Ctrl-C was pressed.
     Interrupted,
     /// Exit with this status and print nothing more.
     Ended(i32),
@@ -25,7 +25,7 @@ pub enum Failure {
 const COMMAND: &str = "CONFIG_COMMAND";
 /// The exit status if a retry may succeed.
 pub const RETRY_LATER: i32 = 3;
-/// The exit status where data is damaged.
+/// The exit status for damaged data.
 pub const DAMAGED: i32 = 4;
 
 impl Failure {

@@ -1,7 +1,7 @@
 //! Quorumlite's command line tool. See `quorumlite --help` and `docs/shell.md`.
 //!
-//! `args` parses the command line, `connect` opens or attaches to the node, and `failure` maps errors
-//! to exit statuses. The other modules implement the commands.
+//! `args` parses the command line, `connect` opens or attaches to the node, and `failure` maps
+//! errors to exit statuses. The other modules implement the commands.
 
 mod args;
 mod bench;
@@ -31,8 +31,8 @@ use failure::Failure;
 
 /// Runs the tool with `arguments` (without the program name) and returns the exit status.
 ///
-/// It takes the process for its own: call it on the main thread, with SIGPIPE ignored and no handler for SIGINT or SIGTERM,
-/// and exit afterwards.
+/// It assumes that it owns the process: call it on the main thread, with SIGPIPE ignored and no
+/// handler for SIGINT or SIGTERM, and exit afterwards.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> i32 {
     let arguments: Vec<_> = std::iter::once("quorumlite".into()).chain(arguments).collect();
     let json = arguments.iter().take_while(|a| *a != "--").any(|a| a == "--json");
@@ -42,9 +42,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> i32 {
             Err(wrong) if json && wrong.use_stderr() => {
                 Err(Failure::usage(wrong.to_string().trim_start_matches("error: ").trim_end()))
             }
-            Err(said) => {
-                _ = said.print();
-                Err(Failure::Ended(said.exit_code()))
+            Err(text) => {
+                _ = text.print();
+                Err(Failure::Ended(text.exit_code()))
             }
         }
     });
@@ -57,7 +57,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> i32 {
     }
 }
 
-/// The exit status of a program in Rust that has panicked.
+/// Rust's exit status after a panic.
 const PANIC: i32 = 101;
 
 fn dispatch(cli: Cli) -> Result<(), Failure> {

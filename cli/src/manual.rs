@@ -30,12 +30,12 @@ pub fn man(dir: Option<&Path>, json: bool) -> Result<(), Failure> {
         std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(command, dir));
     let dir = dir.display().to_string();
     written.map_err(|e| Failure::usage(format!("{dir} cannot be written: {e}")))?;
-    let said = if json {
+    let text = if json {
         json!({ "directory": dir }).to_string()
     } else {
         format!("the pages are in {dir}")
     };
-    Ok(writeln!(io::stdout(), "{said}")?)
+    Ok(writeln!(io::stdout(), "{text}")?)
 }
 
 fn print(text: &[u8], json: bool) -> Result<(), Failure> {

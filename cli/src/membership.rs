@@ -14,16 +14,16 @@ use crate::run::require_database;
 pub fn remove(args: MemberArgs, force: bool, json: bool) -> Result<(), Failure> {
     let id = &args.member;
     admin("remove_member", &args, force)?;
-    let said = if json { json!({ "removed": id }).to_string() } else { format!("{id} is removed") };
-    Ok(writeln!(io::stdout(), "{said}")?)
+    let text = if json { json!({ "removed": id }).to_string() } else { format!("{id} is removed") };
+    Ok(writeln!(io::stdout(), "{text}")?)
 }
 
 /// Transfers leadership to another voter.
 pub fn transfer(args: MemberArgs, json: bool) -> Result<(), Failure> {
     let id = &args.member;
     admin("transfer_leadership", &args, false)?;
-    let said = if json { json!({ "leader_id": id }).to_string() } else { format!("{id} leads") };
-    Ok(writeln!(io::stdout(), "{said}")?)
+    let text = if json { json!({ "leader_id": id }).to_string() } else { format!("{id} is now the leader") };
+    Ok(writeln!(io::stdout(), "{text}")?)
 }
 
 fn admin(name: &str, args: &MemberArgs, force: bool) -> Result<(), Failure> {

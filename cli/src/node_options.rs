@@ -13,11 +13,12 @@ const SECRET: &str = "QUORUMLITE_SECRET";
 
 /// The options of [`Config`], under the names that they have in every language.
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Options of the node")]
+#[command(next_help_heading = "Node options")]
 pub struct NodeOptions {
     #[command(flatten)]
     pub flags: Flags,
-    /// A file with the secret that all nodes share. Otherwise it is taken from the environment: QUORUMLITE_SECRET.
+    /// A file with the secret that all nodes share. Otherwise it is taken from the environment:
+    /// QUORUMLITE_SECRET.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     secret_file: Option<PathBuf>,
     /// The certificate authority (PEM), to use certificates instead of a secret.
@@ -47,7 +48,7 @@ impl NodeOptions {
     /// Builds the library's configuration.
     ///
     /// # Errors
-    /// `Config` for a file with a secret that cannot be read. The rest is checked when the node is opened.
+    /// `Config` if the secret file is unreadable. Other options are checked when the node opens.
     pub fn config(&self, dir: &Path) -> Result<Config> {
         let mut config = self.flags.add_to(Config::new(dir));
         if let Some(secret) = self.secret()? {

@@ -26,10 +26,10 @@ pub fn status(args: NodeArgs, json: bool) -> Result<(), Failure> {
 /// Runs `quorumlite members`.
 pub fn members(args: NodeArgs, json: bool) -> Result<(), Failure> {
     require_database(&args.dir)?;
-    let ask = |reached: NodeConnection| reached.once(async |node| Ok(node.members().await?));
+    let ask = |connection: NodeConnection| connection.once(async |node| Ok(node.members().await?));
     let members = match args.node.flags.listen.is_none().then(|| quorumlite::check(&args.dir)) {
         None => ask(NodeConnection::new(&args.dir, &args.node)?)?,
-        Some(Err(error)) => ask(NodeConnection::instead(error.into(), &args.dir, &args.node)?)?,
+        Some(Err(error)) => ask(NodeConnection::attach_if_in_use(error.into(), &args.dir, &args.node)?)?,
         Some(Ok(report)) => {
             refuse_damage(&report, &[])?;
             report.members
@@ -40,7 +40,7 @@ pub fn members(args: NodeArgs, json: bool) -> Result<(), Failure> {
     Ok(out.flush()?)
 }
 
-/// Writes what `status` says.
+/// Prints `status` as text or JSON.
 pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<(), Failure> {
     if json {
         return Ok(writeln!(out, "{}", json!(generated::Status::from(status.clone())))?);
@@ -75,8 +75,8 @@ pub fn write_members(members: &[Member], json: bool, out: &mut dyn Write) -> Res
     for member in members {
         let address = if member.address.is_empty() { "standalone" } else { &member.address };
         let answers = match member.reachable {
-            Some(true) => ", answers",
-            Some(false) => ", does not answer",
+            Some(true) => ", reachable",
+            Some(false) => ", unreachable",
             None => "",
         };
         let applied = member.applied_index.map(|index| format!(", applied {index}"));

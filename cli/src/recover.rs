@@ -14,7 +14,7 @@ use crate::shell::output::Output;
 const QUESTION: &str = "\
 This directory will become a new single-node cluster. Writes that only other nodes had are lost, even if acknowledged.
 Are all other nodes of the old cluster stopped permanently, do you have a copy of this directory, and is no other
-one more recent (a higher term, or in the same term a higher index, above)? Type yes to go on: ";
+one more recent (a higher term, or in the same term a higher index, above)? Type yes to continue: ";
 
 /// The findings of `check` that recovery fixes.
 const FIXED_BY_RECOVERY: [&str; 2] = ["CONFIG_RECOVERY", "CORRUPTION_HISTORY"];
@@ -28,7 +28,7 @@ pub fn recover(dir: &Path, yes: bool, json: bool) -> Result<(), Failure> {
     let report = quorumlite::check(dir)?;
     refuse_damage(&report, &FIXED_BY_RECOVERY).map_err(|error| {
         error.context(
-            "nothing was changed: a new cluster needs a sound copy, and this one is damaged",
+            "nothing was changed: a new cluster needs an intact copy, and this one is damaged",
         )
     })?;
     if !yes {
@@ -40,9 +40,9 @@ pub fn recover(dir: &Path, yes: bool, json: bool) -> Result<(), Failure> {
         let done = json!(generated::Recovery::from(done));
         return Ok(writeln!(out, "{done}")?);
     }
-    writeln!(out, "{} is now alone in the cluster {}", done.node_id, done.cluster_id)?;
+    writeln!(out, "{} is now the only member of cluster {}", done.node_id, done.cluster_id)?;
     if !done.removed.is_empty() {
-        writeln!(out, "gone: {}", done.removed.join(", "))?;
+        writeln!(out, "removed: {}", done.removed.join(", "))?;
     }
     Ok(writeln!(out, "Open it without join, and let empty directories join it.")?)
 }

@@ -35,7 +35,7 @@ impl Opened {
             let file = dir.display();
             let message = format!(
                 "{file} is a file, and Quorumlite keeps a database in a directory: \
-                 `quorumlite load DIR {file}` makes one with what is in an SQLite file"
+                 `quorumlite load DIR {file}` creates one from an SQLite file"
             );
             return Err(Failure::usage(message));
         }
@@ -50,10 +50,7 @@ impl Opened {
     }
 }
 
-/// Opens the node in `dir`, runs `work`, and closes the node even on failure.
-///
-/// # Errors
-/// Those of opening, of the work and of closing, and Ctrl-C at any time.
+/// Opens the node in `dir`, runs `work` (Ctrl-C cancels it), and closes the node even on failure.
 pub fn with_node<T>(
     dir: &Path,
     options: &NodeOptions,
@@ -73,7 +70,7 @@ pub fn require_database(dir: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!(
-        "{} holds no database of Quorumlite: is the path right? `quorumlite shell` makes one",
+        "{} holds no database: check the path, or create one with `quorumlite shell`",
         dir.display()
     );
     Err(Error::config("CONFIG_DIRECTORY", message).into())
@@ -85,8 +82,8 @@ pub async fn unless_interrupted<T>(
 ) -> Result<T, Failure> {
     tokio::select! {
         done = work => done,
-        heard = tokio::signal::ctrl_c() => {
-            heard?;
+        received = tokio::signal::ctrl_c() => {
+            received?;
             Err(Failure::Interrupted)
         }
     }

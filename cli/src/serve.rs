@@ -19,7 +19,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of buffered output lines. Further lines are dropped.
 const LINES: usize = 1000;
 /// How long to wait at exit for buffered lines to be written.
-const LAST_LINES: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the node and prints its events until a shutdown signal arrives.
 pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
@@ -72,12 +72,12 @@ impl Lines {
 
     fn end(self) {
         drop(self.waiting);
-        // Always an error: that the thread has ended, or that it took too long.
-        _ = self.written.recv_timeout(LAST_LINES);
+        // Nothing is ever sent: this returns when the thread exits or on timeout.
+        _ = self.written.recv_timeout(FLUSH_TIMEOUT);
     }
 }
 
-/// Ends when the node does.
+/// Prints events until the node stops.
 async fn report_events(node: &Node, lines: &Lines, json: bool) -> Result<(), Failure> {
     let events: EventStream = node.events()?;
     let status = node.status()?;

@@ -42,8 +42,8 @@ pub struct StoreOptions {
     /// Do not compress.
     #[arg(long, requires = "backups", hide_short_help = true)]
     backup_uncompressed: bool,
-    /// A file with the key that backups are encrypted with. Otherwise it is taken from the environment:
-    /// QUORUMLITE_BACKUP_KEY.
+    /// A file with the key that backups are encrypted with. Otherwise it is taken from the
+    /// environment: QUORUMLITE_BACKUP_KEY.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     backup_key_file: Option<PathBuf>,
     /// A store option, such as `endpoint=http://127.0.0.1:9000`. Put credentials in the
@@ -56,9 +56,9 @@ pub struct StoreOptions {
     /// Start with an empty database if there is no backup.
     #[arg(long, requires = "restore", hide_short_help = true)]
     or_empty: bool,
-    /// What `quorumlite restore` has asked for.
+    /// Set by `quorumlite restore`.
     #[arg(skip)]
-    asked: Option<Restore>,
+    requested: Option<Restore>,
 }
 
 #[derive(Debug, Args)]
@@ -67,13 +67,13 @@ pub struct RestoreArgs {
     url: String,
     /// The data directory to create. If omitted, the backups are listed.
     dir: Option<PathBuf>,
-    /// The content at this time, such as 2027-03-01T12:00:00Z or '2027-03-01 13:00+01:00'.
+    /// Restore to this time, such as 2027-03-01T12:00:00Z or '2027-03-01 13:00+01:00'.
     #[arg(long, value_name = "TIME", requires = "dir", conflicts_with = "to_index")]
     to_time: Option<Timestamp>,
-    /// The content at this index of the log.
+    /// Restore to this log index.
     #[arg(long, value_name = "INDEX", requires = "dir")]
     to_index: Option<u64>,
-    /// The id of the cluster, where several have written there.
+    /// The cluster ID, if the store has backups of several clusters.
     #[arg(long, value_name = "ID")]
     cluster: Option<String>,
     #[command(flatten)]
@@ -83,30 +83,30 @@ pub struct RestoreArgs {
 impl StoreOptions {
     /// Whether a backup or restore is requested.
     pub fn are_given(&self) -> bool {
-        self.backups.is_some() || self.restore.is_some() || self.asked.is_some()
+        self.backups.is_some() || self.restore.is_some() || self.requested.is_some()
     }
 
     /// Adds these options to `config`.
     ///
     /// # Errors
-    /// `Config` for a file with a key that cannot be read.
+    /// `Config` if the key file is unreadable.
     pub fn add_to(&self, mut config: Config) -> Result<Config> {
         if let Some(url) = &self.backups {
-            let usual = Backups::new(url);
+            let defaults = Backups::new(url);
             config = config.backups(Backups {
                 options: self.options()?,
                 key: self.key()?,
-                interval: self.backup_interval.unwrap_or(usual.interval),
-                continuous: self.backup_continuous.unwrap_or(usual.continuous),
-                keep: self.backup_keep.unwrap_or(usual.keep),
+                interval: self.backup_interval.unwrap_or(defaults.interval),
+                continuous: self.backup_continuous.unwrap_or(defaults.continuous),
+                keep: self.backup_keep.unwrap_or(defaults.keep),
                 only_if_changed: !self.backup_always,
                 timestamped: !self.backup_one_name,
                 compress: !self.backup_uncompressed,
-                url: usual.url,
+                url: defaults.url,
             });
         }
         let latest = self.restore.as_deref().map(|url| self.latest(url)).transpose()?;
-        Ok(self.asked.clone().or(latest).into_iter().fold(config, Config::restore))
+        Ok(self.requested.clone().or(latest).into_iter().fold(config, Config::restore))
     }
 
     fn latest(&self, url: &str) -> Result<Restore> {
@@ -156,7 +156,7 @@ pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
         let dir = dir.display();
         return Err(Failure::usage(format!("{dir} has a database already: name a new directory")));
     }
-    node.stores.asked = Some(restore);
+    node.stores.requested = Some(restore);
     let opened = async |node: &Node| Ok((node.restored()?, node.status()?.cluster_id));
     let (restored, cluster_id) = with_node(&dir, &node, opened)?;
     let (mut out, dir) = (io::stdout(), dir.display());
@@ -169,7 +169,7 @@ pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
         }
         Some(r) => {
             let (index, time) = (r.index, shown(r.time));
-            writeln!(out, "{dir} has the content at index {index}; its last write is of {time}")?;
+            writeln!(out, "{dir} has the content at index {index}; its last write was at {time}")?;
         }
         None => writeln!(out, "{dir} has the content of {url}")?,
     }
@@ -200,13 +200,13 @@ fn list(all: &[StoredBackup], json: bool) -> Result<(), Failure> {
         for b in of_one {
             let (time, last) = (shown(b.time), shown(b.last_time));
             let (index, bytes, end) = (b.index, b.bytes, b.last_index);
-            writeln!(out, "  {time}  index {index}, {bytes} bytes; leads to {last}, index {end}")?;
+            writeln!(out, "  {time}  index {index}, {bytes} bytes; restorable up to {last}, index {end}")?;
         }
     }
     Ok(())
 }
 
-/// As `--to-time` takes it.
+/// Formats a time as `--to-time` accepts it.
 fn shown(time: SystemTime) -> String {
     format!("{:.6}", Timestamp::try_from(time).unwrap_or(Timestamp::MAX))
 }

@@ -44,7 +44,7 @@ pub fn discard_input() {
 /// A command that runs `line` in the system shell.
 pub fn shell(line: &str) -> Command {
     let mut shell = Command::new("cmd");
-    // With /S it takes the outer quotes away, and leaves all else as it is.
+    // With /S, cmd strips only the outer quotes.
     shell.raw_arg(format!("/S /C \"{line}\""));
     shell
 }

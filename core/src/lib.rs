@@ -1,8 +1,9 @@
 //! SQLite that lives inside the application and keeps a quorum of copies.
 //!
 //! A [`Node`] runs Raft and SQLite in this process. Alone, it is an embedded database that needs no
-//! network. With [`Config::listen`] it is a member of a cluster: every write is on disk on a majority
-//! of the voters when [`Node::execute`] returns, and every node has a full copy to read from.
+//! network. With [`Config::listen`] it is a member of a cluster: every write is on disk on a
+//! majority of the voters when [`Node::execute`] returns, and every node has a full copy to read
+//! from.
 //!
 //! ```
 //! use quorumlite::{Config, Node, params};
@@ -38,12 +39,12 @@
 //!
 //! [`Node::transaction`] reads, decides and writes, on any node, and holds nobody up.
 //!
-//! The database file belongs to the node: another SQLite library that opens it meanwhile, in this process or
-//! another one, finds it locked. What else the crate does in a process is in `docs/embedding.md`; see also
-//! [`host`].
+//! The database file belongs to the node: another SQLite library that opens it meanwhile, in this
+//! process or another one, finds it locked. What else the crate does in a process is in
+//! `docs/embedding.md`; see also [`host`].
 //!
-//! A write that is cancelled (its future dropped) is not undone: it may still be applied. A read ends, here
-//! or on the node that carries it out; see also [`Cancel`].
+//! A write that is cancelled (its future dropped) is not undone: it may still be applied. A read
+//! ends, here or on the node that carries it out; see also [`Cancel`].
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), forbid(unsafe_code))]

@@ -12,19 +12,17 @@ use crate::node::Node;
 
 impl Node {
     /// Opens a data directory: a standalone database, the first node of a cluster, or a node that
-    /// joins one. `:memory:` stands for a standalone database without files, which is gone with its last
-    /// handle. Returns when the node can serve. Must be called on a tokio runtime, which has to
-    /// live as long as the node.
+    /// joins one. `:memory:` stands for a standalone database without files, which is gone with its
+    /// last handle. Returns when the node can serve. Must be called on a tokio runtime, which has
+    /// to live as long as the node.
     ///
     /// # Errors
-    /// `Config` for options that are wrong or a directory that cannot be used, `Forbidden` where
-    /// the cluster refuses this node, `Unavailable` where it cannot be reached in time,
-    /// `Corruption` where the directory is damaged.
+    /// `Config` for invalid options or an unusable directory, `Forbidden` if the cluster rejects
+    /// this node, `Unavailable` if it is unreachable, `Corruption` if the directory is damaged.
     pub fn open(config: Config) -> impl Future<Output = Result<Node>> + Send {
         boxed(async move {
             config.validate()?;
-            // A task of its own: a half-opened directory must be closed again even where the caller
-            // does not wait any longer.
+            // Spawn a task, so that a half-opened directory is closed even if the caller cancels.
             let (_waiting, waits) = tokio::sync::oneshot::channel::<()>();
             let abandoned = async move { _ = waits.await };
             let opening = env::spawn(async move {
@@ -37,7 +35,7 @@ impl Node {
                 Err(Error::new(
                     ErrorKind::Unavailable,
                     "START_FAILED",
-                    format!("opening the node did not end: {e}"),
+                    format!("opening the node did not complete: {e}"),
                 ))
             })
         })

@@ -17,21 +17,21 @@ use tokio::sync::Mutex;
 /// Concurrent callers get different rows. Dropping it or calling [`RowStream::close`] ends the
 /// read.
 pub struct RowStream {
-    /// None of them, with their columns.
+    /// The columns, without rows.
     head: Rows,
     cancel: Cancel,
     state: Mutex<State>,
 }
 
 struct State {
-    /// None once it has ended.
+    /// `None` once the stream has ended.
     source: Option<RowSource>,
-    /// Read, and not asked for yet.
+    /// Rows that were read but not yet returned.
     rest: std::vec::IntoIter<Vec<Value>>,
-    /// What ended it, unless that was its last row.
+    /// The error that ended the stream, if any.
     error: Option<Error>,
-    /// As a [`Stream`], it has given that error: whoever goes on after it must come to an end.
-    told: bool,
+    /// The [`Stream`] has yielded the error. It then ends, so loops that ignore errors terminate.
+    error_returned: bool,
 }
 
 impl RowStream {
@@ -43,7 +43,7 @@ impl RowStream {
                 source: Some(rows),
                 rest: Vec::new().into_iter(),
                 error: None,
-                told: false,
+                error_returned: false,
             }),
         }
     }
@@ -62,9 +62,9 @@ impl RowStream {
     /// An error repeats on later calls, so no caller mistakes it for the end. Cancel safe.
     ///
     /// # Errors
-    /// `Timeout` where they do not come in time (`TIMEOUT`) or the read was cancelled (`CANCELLED`),
-    /// `Busy` where the state that is read could not be held any longer (`BUSY_READ_INTERRUPTED`,
-    /// `BUSY_STREAM_IDLE`), `Closed`, and what SQLite says. The rows so far are sound.
+    /// `Timeout` on a timeout (`TIMEOUT`) or cancellation (`CANCELLED`), `Busy` if the snapshot had
+    /// to be released (`BUSY_READ_INTERRUPTED`, `BUSY_STREAM_IDLE`), `Closed`, and SQLite's errors.
+    /// Rows that were already returned remain valid.
     pub async fn next_rows(&self, max: usize) -> Result<Option<Rows>> {
         let mut state = self.state.lock().await;
         let next = std::future::poll_fn(|cx| state.poll(&self.head, &self.cancel, max, cx));
@@ -83,9 +83,9 @@ impl RowStream {
     /// rows were already returned. Idempotent.
     pub fn close(&self) {
         self.cancel.cancel();
-        // Somebody who has it locked waits for rows, and is told.
+        // If the lock is taken, its holder is waiting for rows and sees the cancellation.
         if let Ok(mut state) = self.state.try_lock() {
-            state.end(self.cancel.why());
+            state.end(self.cancel.reason());
         }
     }
 }
@@ -99,8 +99,8 @@ impl State {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Rows>>> {
         if cancel.ended() {
-            // Though rows are left: nobody wants them.
-            self.end(cancel.why());
+            // Cancellation also discards buffered rows.
+            self.end(cancel.reason());
         }
         let Some(source) = &mut self.source else {
             return Poll::Ready(self.error.clone().map(Err));
@@ -120,7 +120,7 @@ impl State {
         Poll::Ready(Some(Ok(head.like(rows))))
     }
 
-    /// Lets go of everything.
+    /// Releases the source and the buffered rows.
     fn end(&mut self, error: Option<Error>) {
         if self.source.take().is_some() {
             self.rest = Vec::new().into_iter();
@@ -135,11 +135,11 @@ impl Stream for RowStream {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let RowStream { head, cancel, state } = &mut *self;
         let state = state.get_mut();
-        if state.told {
+        if state.error_returned {
             return Poll::Ready(None);
         }
         let next = state.poll(head, cancel, usize::MAX, cx);
-        state.told = matches!(next, Poll::Ready(Some(Err(_))));
+        state.error_returned = matches!(next, Poll::Ready(Some(Err(_))));
         next
     }
 }

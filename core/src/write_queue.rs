@@ -22,11 +22,11 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-/// Writes that may be under way; more wait outside.
-const WRITES: usize = 16_384;
-/// Their bytes. One write may have more.
-const BYTES: usize = 16 << 20;
-/// How long closing waits until all are written.
+/// The queue's capacity in writes. Further writes wait for admission.
+const CAPACITY: usize = 16_384;
+/// The capacity in bytes. A single write may exceed it.
+const CAPACITY_BYTES: usize = 16 << 20;
+/// How long closing waits for the queue to drain.
 const CLOSE_WAIT: Duration = Duration::from_secs(5);
 
 type Outcome = Option<Result<ExecuteResult>>;
@@ -43,8 +43,8 @@ impl QueuedWrite {
     /// be called repeatedly.
     ///
     /// # Errors
-    /// As [`Node::execute`](crate::Node::execute), of this write alone. It is tried until there is an answer, so there is no `Timeout`;
-    /// `Closed` and `STOPPED_MAYBE_APPLIED` where the node is closed or stops before.
+    /// As [`Node::execute`](crate::Node::execute), but the write is retried without a timeout.
+    /// `Closed` or `STOPPED_MAYBE_APPLIED` if the node closes or stops first.
     pub async fn wait(&self) -> Result<ExecuteResult> {
         match self.outcome.clone().wait_for(Option::is_some).await {
             Ok(outcome) => outcome.clone().unwrap_or_else(|| Err(Error::closed())),
@@ -52,7 +52,7 @@ impl QueuedWrite {
         }
     }
 
-    /// What it did, if that is known by now.
+    /// The write's result, if it is already known.
     pub fn outcome(&self) -> Option<Result<ExecuteResult>> {
         self.outcome.borrow().clone()
     }
@@ -68,28 +68,28 @@ impl fmt::Debug for QueuedWrite {
 #[derive(Default)]
 pub(crate) struct WriteQueue {
     state: Mutex<State>,
-    /// All writes whose numbers are below this have their outcomes.
+    /// All writes numbered below this have finished.
     settled: watch::Sender<u64>,
-    /// Nobody waits any longer for what is under way.
-    given_up: CancellationToken,
+    /// Cancelled when closing stops waiting for the group in flight.
+    abandoned: CancellationToken,
 }
 
 #[derive(Default)]
 struct State {
-    /// In the order of their numbers.
+    /// Sorted by number.
     waiting: VecDeque<Waiting>,
     next_number: u64,
-    /// So many of `waiting`, the first ones, have been let in.
+    /// The length of the admitted prefix of `waiting`.
     let_in: usize,
-    /// Those that were let in and have no outcome yet, and their bytes.
+    /// The number of admitted, unfinished writes.
     open: usize,
     open_bytes: usize,
     /// The number of the first write that was sent and has no outcome yet.
     sent: Option<u64>,
-    /// Somebody sends them.
+    /// The sender task is running.
     running: bool,
     closed: bool,
-    /// What was lost by closing; told once.
+    /// The error for writes lost on closing; reported once.
     loss: Option<Error>,
 }
 
@@ -97,7 +97,7 @@ struct Waiting {
     number: u64,
     write: GroupedWrite,
     outcome: watch::Sender<Outcome>,
-    /// Told when it is let in.
+    /// Notified on admission.
     entered: Option<oneshot::Sender<()>>,
 }
 
@@ -108,23 +108,24 @@ impl Waiting {
 }
 
 impl WriteQueue {
-    /// Appends a write, and starts the sender if it is idle. `session` advances as writes are applied.
+    /// Appends a write, and starts the sender if it is idle. `session` advances as writes are
+    /// applied.
     pub(crate) fn enter(
         self: &Arc<Self>,
         write: GroupedWrite,
         core: &Arc<ClusterCore>,
         session: &Arc<AtomicU64>,
         runtime: &env::Spawner,
-    ) -> Result<Entering> {
+    ) -> Result<PendingAdmission> {
         let (outcome, receiver) = watch::channel(None);
-        let (tell, entered) = oneshot::channel();
+        let (notify, entered) = oneshot::channel();
         let mut state = self.state.lock();
         if state.closed {
             return Err(Error::closed());
         }
         let number = state.next_number;
         state.next_number += 1;
-        state.waiting.push_back(Waiting { number, write, outcome, entered: Some(tell) });
+        state.waiting.push_back(Waiting { number, write, outcome, entered: Some(notify) });
         state.let_in();
         if !state.running {
             state.running = true;
@@ -132,8 +133,8 @@ impl WriteQueue {
             runtime.spawn(async move { queue.send_all(&core, &session).await });
         }
         drop(state);
-        let place = QueueSlot { queue: self.clone(), number: Some(number) };
-        Ok(Entering { write: QueuedWrite { outcome: receiver }, entered, place })
+        let slot = QueueSlot { queue: self.clone(), number: Some(number) };
+        Ok(PendingAdmission { write: QueuedWrite { outcome: receiver }, entered, slot })
     }
 
     /// Waits until every write that is queued now has its result.
@@ -146,44 +147,44 @@ impl WriteQueue {
             Err(_) => Err(Error::new(
                 ErrorKind::Timeout,
                 "TIMEOUT_QUEUE",
-                "not all enqueued writes were written before the deadline; they go on: wait again",
+                "not all enqueued writes were written before the deadline; they remain queued: wait again",
             )),
         }
     }
 }
 
-impl Entering {
+impl PendingAdmission {
     /// Waits until the queue has capacity for the write.
     pub(crate) async fn admitted(self, deadline: Instant) -> Result<QueuedWrite> {
-        let Entering { write, mut entered, mut place } = self;
+        let PendingAdmission { write, mut entered, mut slot } = self;
         let let_in = match entered.try_recv() {
             Ok(()) => Some(true),
             Err(TryRecvError::Closed) => Some(false),
             Err(TryRecvError::Empty) => {
                 let entered = env::timeout_at(deadline, entered).await;
-                entered.ok().map(|told| told.is_ok())
+                entered.ok().map(|received| received.is_ok())
             }
         };
         match let_in {
             Some(true) => {}
             Some(false) => return Err(Error::closed()),
-            // It may have been let in just now.
-            None if place.leave() => return Err(queue_full()),
+            // The write may have been admitted just now.
+            None if slot.leave() => return Err(queue_full()),
             None => {}
         }
-        place.keep();
+        slot.keep();
         Ok(write)
     }
 }
 
-/// A write that has its place in the queue, and waits to be let in.
-pub(crate) struct Entering {
+/// A write that has its position in the queue and waits for admission.
+pub(crate) struct PendingAdmission {
     write: QueuedWrite,
     entered: oneshot::Receiver<()>,
-    place: QueueSlot,
+    slot: QueueSlot,
 }
 
-/// Leaves the queue when it is dropped, if it was not let in.
+/// Removes the write from the queue on drop, unless it was admitted.
 struct QueueSlot {
     queue: Arc<WriteQueue>,
     number: Option<u64>,
@@ -194,7 +195,7 @@ impl QueueSlot {
         self.number = None;
     }
 
-    /// Whether the write has left the queue; not where it was let in.
+    /// Removes the write unless it was admitted. Returns whether it did.
     fn leave(&mut self) -> bool {
         let Some(number) = self.number.take() else { return false };
         let mut state = self.queue.state.lock();
@@ -205,7 +206,7 @@ impl QueueSlot {
             return false;
         }
         state.waiting.remove(at);
-        // A smaller one may be next now.
+        // The next write may be small enough to fit.
         state.let_in();
         self.queue.publish(&state);
         true
@@ -219,15 +220,15 @@ impl Drop for QueueSlot {
 }
 
 impl State {
-    /// Lets in what there is space for, in order.
+    /// Admits writes in order while they fit.
     fn let_in(&mut self) {
         while let Some(next) = self.waiting.get_mut(self.let_in) {
             let size = next.size();
-            if self.open > 0 && (self.open >= WRITES || self.open_bytes + size > BYTES) {
+            if self.open > 0 && (self.open >= CAPACITY || self.open_bytes + size > CAPACITY_BYTES) {
                 return;
             }
             if let Some(entered) = next.entered.take() {
-                // Who does not wait any more has left the queue, or is just about to see that he cannot.
+                // A caller that has just stopped waiting will find that the write was admitted.
                 _ = entered.send(());
             }
             self.let_in += 1;
@@ -236,7 +237,7 @@ impl State {
         }
     }
 
-    /// Takes the writes that go together next.
+    /// Takes the next group to send.
     fn take_group(&mut self) -> Vec<Waiting> {
         let mut bytes = 0;
         let next = self.waiting.iter().take(self.let_in.min(MAX_COMMANDS));
@@ -271,7 +272,7 @@ impl WriteQueue {
             let results = tokio::select! {
                 biased;
                 results = core.writes.execute_group(&writes, env::now() + FOREVER) => results,
-                () = self.given_up.cancelled() => {
+                () = self.abandoned.cancelled() => {
                     vec![Err(stopped_maybe_applied(&Error::closed())); writes.len()]
                 }
             };
@@ -288,18 +289,18 @@ impl WriteQueue {
         }
     }
 
-    /// Says up to where all have their outcomes.
+    /// Publishes the number of the first unfinished write.
     fn publish(&self, state: &State) {
         let first = state.waiting.front().map(|waiting| waiting.number);
         self.settled.send_replace(state.sent.or(first).unwrap_or(state.next_number));
     }
 
-    /// Takes no more writes, and gives those that it has some time.
+    /// Rejects new writes and waits a limited time for admitted ones.
     pub(crate) async fn close(&self) {
         let upto = {
             let mut state = self.state.lock();
             state.closed = true;
-            // Their callers are told so.
+            // Writes that are not yet admitted fail with `Closed`.
             let let_in = state.let_in;
             state.waiting.truncate(let_in);
             self.publish(&state);
@@ -319,17 +320,17 @@ impl WriteQueue {
         (state.let_in, state.open) = (0, sent);
         state.open_bytes -= unsent.iter().map(Waiting::size).sum::<usize>();
         let error = lost(unsent.len(), sent);
-        tracing::warn!(%error, "closing does not wait for enqueued writes any longer");
+        tracing::warn!(%error, "timed out waiting for enqueued writes while closing");
         state.loss = Some(error);
         self.publish(&state);
         drop(state);
-        self.given_up.cancel();
+        self.abandoned.cancel();
         for waiting in unsent {
             waiting.outcome.send_replace(Some(Err(Error::closed())));
         }
     }
 
-    /// What was lost by closing, if that was not told before.
+    /// Returns the error for writes lost on closing, once.
     pub(crate) fn take_loss(&self) -> Option<Error> {
         self.state.lock().loss.take()
     }
@@ -345,7 +346,7 @@ fn settle(outcome: &watch::Sender<Outcome>, result: CommandResult, session: &Ato
     if let Err(error) = &result
         && outcome.receiver_count() == 0
     {
-        tracing::warn!(%error, code = error.code(), "an enqueued write failed, and nobody waits for it");
+        tracing::warn!(%error, code = error.code(), "an enqueued write failed with no caller waiting");
     }
     outcome.send_replace(Some(result));
 }
@@ -355,9 +356,9 @@ fn queue_full() -> Error {
         ErrorKind::Busy,
         "BUSY_QUEUE",
         format!(
-            "{WRITES} writes or {} MiB are in the queue of this handle, which is the most, and there was no room \
-             before the deadline: this one was not taken. Enqueue it later",
-            BYTES >> 20
+            "the write queue stayed full ({CAPACITY} writes or {} MiB) until the deadline, so this \
+             write was not queued: enqueue it later",
+            CAPACITY_BYTES >> 20
         ),
     )
 }
@@ -368,7 +369,7 @@ fn lost(unsent: usize, sent: usize) -> Error {
         "QUEUE_NOT_WRITTEN",
         format!(
             "the node is closed, but not all enqueued writes were written in time: {unsent} were not sent, and \
-             {sent} were on their way and may be applied"
+             {sent} were in flight and may be applied"
         ),
     )
 }

@@ -108,7 +108,7 @@ async fn write(node: Node, writer: String, seen: Arc<Mutex<Seen>>) {
                 seen.acknowledged.insert(writer.clone(), seq);
             }
             Err(e) if e.code() == "CLOSED" => return,
-            // The same one again: it may have been applied.
+            // Retry the same write, which may have been applied.
             Err(e) => seen.failed.push(e.code().to_owned()),
         }
     }
@@ -135,7 +135,7 @@ struct Process {
 
 impl Process {
     /// # Errors
-    /// What the node says where it cannot open, or not write.
+    /// The node's error if it cannot open or write.
     fn start(build: &Path, setup: &str) -> Result<Process, String> {
         let mut child = Command::new(build)
             .args(["child_node", "--exact", "--nocapture", "--test-threads=1"])
@@ -177,7 +177,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nothing may outlive a failed test.
+        // Kill the child even if the test fails.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -263,7 +263,7 @@ impl Mixed {
         }
     }
 
-    /// Nothing that was acknowledged is missing anywhere, and the members are equal.
+    /// Checks that all members are identical and have every acknowledged write.
     fn check(mut self) {
         for i in 0..3 {
             let process = self.members[i].as_mut().expect("it runs");
@@ -307,7 +307,7 @@ fn members_are_upgraded_and_downgraded_one_after_the_other_under_load() {
         let new = all.members[first].as_ref().expect("it runs").feature_version;
         all.replace(second, Build::New);
         if new > old {
-            // Once the last member knows it too, the newer feature version is in force, and there is no way back.
+            // Once all members support the newer feature version, it takes effect irreversibly.
             all.replace(first, Build::Old);
             all.replace(second, Build::Old);
             all.replace(first, Build::New);

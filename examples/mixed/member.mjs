@@ -1,4 +1,4 @@
-// One member of the mixed cluster, in Node.js; mixed.py starts it and says what to do.
+// The Node.js member of the mixed cluster, started and controlled by mixed.py.
 //
 //   member.mjs DIR ID LISTEN [JOIN]      then lines on standard input, each answered by one line
 

@@ -1,4 +1,4 @@
-"""One member of the mixed cluster, in Python; mixed.py starts it and says what to do.
+"""The Python member of the mixed cluster, started and controlled by mixed.py.
 
 member.py DIR ID LISTEN [JOIN]      then lines on standard input, each answered by one line
 """

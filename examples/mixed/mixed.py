@@ -33,7 +33,7 @@ class GoneError(Exception):
 
 
 class Member:
-    """A process of one language, and what it was told to do."""
+    """A member process in one language."""
 
     def __init__(self, name: str, language: str, command: list[str], arguments: list[str]):
         self.name, self.language = name, language
@@ -50,7 +50,7 @@ class Member:
         self._answer()
 
     def ask(self, line: str) -> str:
-        """What it answers; GoneError where it died, RuntimeError where the node said no."""
+        """Returns the response. Raises GoneError on exit and RuntimeError on a node error."""
         assert self.process is not None
         assert self.process.stdin is not None
         try:
@@ -108,7 +108,7 @@ class Story:
                 enough.release()
 
     def check_read(self, member: Member) -> int:
-        """Every acknowledged write is there once, and nothing that nobody wrote."""
+        """Checks that every acknowledged write is present once, with no unexpected rows."""
         seen = Counter(member.ask("read").split())
         lost = self.acknowledged.keys() - seen.keys()
         alien = seen.keys() - self.acknowledged.keys() - self.unknown
@@ -118,7 +118,7 @@ class Story:
         return sum(seen.values())
 
     def leader(self) -> Member:
-        """The one that leads now."""
+        """The current leader."""
         while True:
             leading = []
             for member in self.members:
@@ -191,7 +191,7 @@ class Story:
 
 
 def free_addresses(count: int) -> list[str]:
-    """Below the ports that systems give to outgoing connections, which might take them first."""
+    """Stay below the ephemeral port range, which outgoing connections use."""
     addresses: list[str] = []
     candidates = itertools.count(os.getpid() * 61)
     while len(addresses) < count:

@@ -1,4 +1,4 @@
-// Runs the examples as their first lines say: `npm test`.
+// Runs the examples as their header comments describe: `npm test`.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -1,4 +1,4 @@
-// A queue of jobs in the database, and workers for it: here on one node, and the same on the members of a cluster.
+// A job queue with workers. This uses one node; the same code works in a cluster.
 //
 //   npm install && node queue.mjs
 

@@ -1,11 +1,11 @@
-// A web server of which each process has the whole database. Start it in three terminals:
+// A web server with a full replica in each process. Start it in three terminals:
 //
 //   npm install
 //   node server.mjs 1        # and 2, and 3
 //   curl localhost:3001/notes --json '{"text": "hello"}'
 //   curl localhost:3002/notes
 //
-// Kill any one: the other two go on. Start it again: it catches up.
+// Kill any one and the other two continue. Restart it and it catches up.
 
 import Fastify from "fastify";
 import { QuorumliteError, open, sql } from "quorumlite";
@@ -34,14 +34,14 @@ app.addHook("onClose", () => node.close());
 const body = { type: "object", required: ["text"], properties: { text: { type: "string" } } };
 app.post("/notes", { schema: { body } }, async (request, reply) => {
   const insert = sql`INSERT INTO note(text) VALUES (${request.body.text}) RETURNING *`;
-  // A client that got no answer asks again with the same key, at any of the three: it is written once.
+  // A client can retry with the same key on any server; the note is written once.
   const key = request.headers["idempotency-key"];
   const { rows } = await node.execute(insert, null, { key, timeoutMs: 5000 });
   return reply.code(201).send(rows[0]);
 });
 
 app.get("/notes", () =>
-  // With all that was acknowledged by any process. Without this option: what this one has, in microseconds.
+  // Sees all acknowledged writes. The default reads the local replica, in microseconds.
   node.query("SELECT * FROM note ORDER BY id DESC LIMIT 100", [], { consistency: "linearizable" }),
 );
 
@@ -50,6 +50,6 @@ app.setErrorHandler((error, _request, reply) => {
   return later ? reply.code(503).send({ code: error.code }) : reply.send(error);
 });
 
-// A leader that closes hands over first.
+// A closing leader transfers leadership first.
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => app.close());
 console.log(await app.listen({ host: "127.0.0.1", port: Number(PORT) }));

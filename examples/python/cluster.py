@@ -104,7 +104,7 @@ def read_batches(flights: int | None):
 
 
 def survey(flights: int | None) -> tuple[Counter, list]:
-    """What the database must say in the end, worked out without any database."""
+    """The expected final results, computed without a database."""
     counts, landed, late = Counter(), Counter(), Counter()
     names = dict(read_table("airlines"))
     columns = TABLES["flights"].split(",")
@@ -127,7 +127,7 @@ def survey(flights: int | None) -> tuple[Counter, list]:
 
 
 def run_node() -> None:
-    """A process with a node inside. Obeys JSON lines on stdin until that ends."""
+    """Runs a node and handles JSON commands from stdin."""
     import quorumlite
 
     say_lock = threading.Lock()
@@ -289,7 +289,7 @@ class NodeProcess:
         self.process.wait()
 
     def stop(self) -> None:
-        """Lets the node close its database and leave."""
+        """Closes the node and lets its process exit."""
         try:
             self.process.stdin.close()
             self.process.wait(20)
@@ -343,7 +343,7 @@ class Progress:
 
 
 def free_addresses(count: int) -> list[str]:
-    """Below the ports that systems give to outgoing connections, which might take them first."""
+    """Stay below the ephemeral port range, which outgoing connections use."""
     addresses: list[str] = []
     candidates = itertools.count(os.getpid() * 61)
     while len(addresses) < count:
@@ -421,7 +421,7 @@ def load_through(loader: NodeProcess, children: list[NodeProcess], total: int, f
 
 
 def kill_leader(loader: NodeProcess, children: list[NodeProcess]) -> tuple[NodeProcess, float]:
-    """Kills the leader without a warning; says which process it was, and when."""
+    """Kills the leader and returns its process and the time of the kill."""
     if loader.call("leader") == loader.name:  # elected meanwhile; but a follower is to load
         other = next(child.name for child in children if child is not loader)
         loader.call("hand_over", to=other)
@@ -476,7 +476,7 @@ def check_node(node: NodeProcess, counts: Counter, lateness: list, acknowledged:
 
 
 def run(directory: Path, flights: int | None, children: list[NodeProcess]) -> bool:
-    """Plays the story; True if nothing was lost and nothing was applied twice."""
+    """Runs the demo. Returns True if no write was lost or applied twice."""
     counts, lateness = survey(flights)
     total = counts.total()
     loader = start_cluster(directory, children)

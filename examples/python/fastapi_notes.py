@@ -1,4 +1,4 @@
-"""Notes behind an HTTP interface, in three processes that keep one database: each may fail.
+"""A highly available notes API: three processes with one replicated database.
 
     pip install quorumlite fastapi uvicorn
     python fastapi_notes.py 1          # and 2, and 3, each in a terminal of its own
@@ -53,7 +53,7 @@ app = FastAPI(lifespan=lifespan)
 
 
 def opened(request: Request) -> aio.AsyncNode:
-    """The node, for those who ask for it."""
+    """The FastAPI dependency that provides the node."""
     node: aio.AsyncNode = request.app.state.node
     return node
 
@@ -63,15 +63,15 @@ Node = Annotated[aio.AsyncNode, Depends(opened)]
 
 @app.get("/notes")
 async def notes(node: Node) -> list[dict[str, Any]]:
-    """All notes, whoever has taken them."""
-    # Another process may have written a moment ago. Without this the local copy answers at once.
+    """List the notes from all processes."""
+    # See other processes' latest writes. The default reads the local replica immediately.
     rows = await node.query("SELECT * FROM note ORDER BY id", consistency="linearizable")
     return [dict(row) for row in rows]
 
 
 @app.post("/notes", status_code=201)
 async def add(request: Request, node: Node) -> dict[str, Any]:
-    """Take a note: the body of the request."""
+    """Create a note from the request body."""
     text = (await request.body()).decode().removeprefix("text=")
     written = await node.execute("INSERT INTO note(text) VALUES (?) RETURNING *", [text])
     return dict(written.rows[0])
@@ -79,7 +79,7 @@ async def add(request: Request, node: Node) -> dict[str, Any]:
 
 @app.delete("/notes/{number}", status_code=204)
 async def remove(number: int, node: Node) -> None:
-    """Throw a note away."""
+    """Delete a note."""
     if not (await node.execute("DELETE FROM note WHERE id = ?", [number])).rows_affected:
         raise HTTPException(404)
 

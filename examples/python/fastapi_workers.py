@@ -63,14 +63,14 @@ app = FastAPI(lifespan=lifespan)
 
 @app.get("/notes")
 async def notes(request: Request) -> list[dict[str, Any]]:
-    """All notes, whichever worker has taken them."""
+    """List the notes from all processes."""
     node: aio.AsyncNode = request.app.state.node
     return [dict(row) for row in await node.query("SELECT * FROM note", consistency="linearizable")]
 
 
 @app.post("/notes", status_code=201)
 async def add(request: Request) -> dict[str, int]:
-    """Take a note: the body of the request."""
+    """Create a note from the request body."""
     text = (await request.body()).decode().removeprefix("text=")
     written = await request.app.state.node.execute("INSERT INTO note(text) VALUES (?)", [text])
     return {"id": written.last_insert_rowid, "worker": os.getpid()}

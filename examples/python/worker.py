@@ -1,4 +1,4 @@
-"""A queue of jobs that several processes work off: each is done by one of them, and none is lost.
+"""A job queue shared by several processes. One worker completes each job, and none is lost.
 
     pip install quorumlite
     python worker.py 1                 # and 2, and 3, each in a terminal of its own
@@ -22,13 +22,13 @@ import quorumlite
 RAFT = int(os.environ.get("RAFT_PORT", "7200"))
 PEERS = [f"127.0.0.1:{RAFT + number}" for number in (1, 2, 3)]
 LEASE = float(os.environ.get("LEASE", "10"))
-"""Seconds after which a job that somebody took and did not finish is anybody's."""
+"""Seconds after which another worker may claim an unfinished job."""
 
 
 def claim(node: quorumlite.Node, worker: str) -> quorumlite.Row | None:
-    """Take the oldest job that nobody works on, if there is one."""
+    """Claim the oldest available job, if any."""
 
-    # It reads and then decides: if another worker takes the same job meanwhile, this runs again.
+    # The transaction is retried if another worker claims the same job first.
     def work(transaction: quorumlite.Transaction) -> quorumlite.Row | None:
         jobs = transaction.query(
             """SELECT id, number FROM job
@@ -72,7 +72,7 @@ def main() -> None:
         while node.query("SELECT 1 FROM job WHERE result IS NULL LIMIT 1"):
             if job := claim(node, worker):
                 result = job["number"] ** 2
-                # Only while it is still this worker's: it may have been too slow.
+                # Store the result only if this worker still owns the job.
                 node.execute(
                     "UPDATE job SET result = ? WHERE id = ? AND worker = ?",
                     [result, job["id"], worker],

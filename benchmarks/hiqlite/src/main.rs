@@ -1,5 +1,5 @@
-//! hiqlite, as the benchmarks measure it: 1 or 3 nodes in this process, without TLS, which costs it
-//! nothing that Quorumlite does not pay.
+//! The hiqlite benchmark subject: 1 or 3 nodes in this process. It runs without TLS, so it has no
+//! overhead that Quorumlite lacks.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -9,10 +9,10 @@ use load::{Arguments, CREATE, Caller, Error, INSERT, MAX_ID, Result, SELECT, Sub
 use serde_json::json;
 use tokio::sync::Mutex;
 
-/// How often a node that is not ready yet is asked again.
+/// The readiness polling interval.
 const POLL: Duration = Duration::from_millis(5);
-/// How long a start may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The startup timeout.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::main(flavor = "multi_thread")]
 async fn main() -> Result<()> {
@@ -58,7 +58,7 @@ async fn main() -> Result<()> {
                 first.get_or_insert((id, started.elapsed().as_secs_f64()));
                 max_id = id;
             }
-            Err(e) if started.elapsed() > PATIENCE => return Err(e),
+            Err(e) if started.elapsed() > TIMEOUT => return Err(e),
             Err(_) => {}
         }
         if max_id < expected {
@@ -104,10 +104,10 @@ impl Cluster {
     async fn create(&self) -> Result<()> {
         let started = Instant::now();
         for node in 0..self.nodes.len() {
-            self.client(node).await?.wait_until_healthy_db_timeout(PATIENCE).await?;
+            self.client(node).await?.wait_until_healthy_db_timeout(TIMEOUT).await?;
         }
         while let Err(e) = self.client(0).await?.execute(CREATE, Vec::new()).await {
-            if started.elapsed() > PATIENCE {
+            if started.elapsed() > TIMEOUT {
                 return Err(e.into());
             }
             tokio::time::sleep(POLL).await;
@@ -171,13 +171,13 @@ impl Subject for Cluster {
             if applied(metrics.last_applied.map(|id| id.index)) >= target {
                 break;
             }
-            if started.elapsed() > PATIENCE {
+            if started.elapsed() > TIMEOUT {
                 return Err("the node did not catch up".into());
             }
             tokio::time::sleep(POLL).await;
         }
-        if let Some(place) = self.clients.lock().await.get_mut(node) {
-            *place = client;
+        if let Some(location) = self.clients.lock().await.get_mut(node) {
+            *location = client;
         }
         Ok(())
     }

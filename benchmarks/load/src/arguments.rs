@@ -10,10 +10,10 @@ use crate::Result;
 pub struct Arguments(BTreeMap<String, String>);
 
 impl Arguments {
-    /// Takes a command line apart.
+    /// Parses a command line.
     ///
     /// # Errors
-    /// For a word that is no option, and for one that is not in `known`.
+    /// An argument is not an option in `known`.
     pub fn parse(words: impl IntoIterator<Item = String>, known: &[&str]) -> Result<Arguments> {
         let mut given = BTreeMap::new();
         let mut words = words.into_iter().peekable();
@@ -42,7 +42,7 @@ impl Arguments {
     /// An option of some type, or its default.
     ///
     /// # Errors
-    /// Where the value is none of that type.
+    /// A value cannot be parsed.
     pub fn get<T: FromStr>(&self, name: &str, default: T) -> Result<T> {
         match self.0.get(name) {
             None => Ok(default),
@@ -55,7 +55,7 @@ impl Arguments {
     /// A comma-separated list; empty where the option was not given.
     ///
     /// # Errors
-    /// Where a value is none of that type.
+    /// A value cannot be parsed.
     pub fn list<T: FromStr>(&self, name: &str) -> Result<Vec<T>> {
         let text = self.0.get(name).map_or("", String::as_str);
         text.split(',')

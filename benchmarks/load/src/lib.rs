@@ -1,8 +1,8 @@
-//! What every database of the benchmarks is asked to do, and how it is timed.
+//! The workloads and timing code shared by all benchmarked databases.
 //!
-//! Each database runs in a process of its own, so that it can be killed and its memory measured, and
-//! obeys lines of JSON on its standard input ([`serve()`]). The load is made in that process, since the
-//! databases are libraries.
+//! Each database runs in its own process, so that it can be killed and its memory measured. It
+//! reads JSON commands from standard input ([`serve()`]) and generates the load in-process, since
+//! the databases are libraries.
 
 mod arguments;
 mod measure;
@@ -18,13 +18,13 @@ pub use measure::{Measured, closed_loop, closed_loop_during};
 pub use serve::serve;
 pub use usage::{Meter, Usage, status_field};
 
-/// What can go wrong in a database under test, as text.
+/// An error from a database under test.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 /// The result of one operation.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Makes the only table. Ids are given out in order and nothing is deleted, so the largest id counts
-/// the rows.
+/// Creates the table. IDs are sequential and rows are never deleted, so the largest ID is the row
+/// count.
 pub const CREATE: &str = "CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, v BLOB)";
 /// Writes one row.
 pub const INSERT: &str = "INSERT INTO t(v) VALUES (?)";
@@ -32,10 +32,10 @@ pub const INSERT: &str = "INSERT INTO t(v) VALUES (?)";
 pub const SELECT: &str = "SELECT v FROM t WHERE id = ?";
 /// Reads how many rows there are.
 pub const MAX_ID: &str = "SELECT coalesce(max(id), 0) AS n FROM t";
-/// Makes the table of counters, each of which transactions read and add one to.
+/// Creates the table of counters that transactions increment.
 pub const CREATE_COUNTERS: &str =
     "CREATE TABLE IF NOT EXISTS counter(id INTEGER PRIMARY KEY, n INTEGER NOT NULL)";
-/// Makes one counter.
+/// Creates one counter.
 pub const INSERT_COUNTER: &str = "INSERT OR IGNORE INTO counter VALUES (?, 0)";
 /// Reads one counter.
 pub const SELECT_COUNTER: &str = "SELECT n FROM counter WHERE id = ?";
@@ -43,7 +43,7 @@ pub const SELECT_COUNTER: &str = "SELECT n FROM counter WHERE id = ?";
 pub const ADD: &str = "UPDATE counter SET n = n + 1 WHERE id = ?";
 /// Writes one counter.
 pub const UPDATE_COUNTER: &str = "UPDATE counter SET n = ? WHERE id = ?";
-/// Bytes of one row of the yardstick.
+/// The row size of the baseline workload, in bytes.
 pub const ROW_BYTES: usize = 200;
 
 /// A row that does not compress to nothing.
@@ -61,7 +61,7 @@ pub fn row(bytes: usize, seed: u64) -> Vec<u8> {
 pub struct Random(u64);
 
 impl Random {
-    /// A generator; every seed is good.
+    /// Creates a generator. Any seed is valid.
     pub fn new(seed: u64) -> Random {
         Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1)
     }
@@ -78,16 +78,16 @@ impl Random {
 
 /// A database under test: one node, or several in this process.
 pub trait Subject: Send + Sync + 'static {
-    /// What one caller holds.
+    /// The per-caller state.
     type Caller: Caller;
 
     /// A caller of the given node.
     fn caller(&self, node: usize) -> impl Future<Output = Result<Self::Caller>> + Send;
-    /// The processes that hold its nodes, where it is a server and this one only asks.
+    /// The server process IDs, if this process is only a client.
     fn servers(&self) -> Vec<u32> {
         Vec::new()
     }
-    /// Whether a node leads now; none where there is no such thing.
+    /// Whether a node is the leader, or `None` if the system has no leader.
     fn leads(&self, _node: usize) -> impl Future<Output = Result<Option<bool>>> + Send {
         async { Ok(None) }
     }
@@ -99,17 +99,16 @@ pub trait Subject: Send + Sync + 'static {
     fn stop(&self, node: usize) -> impl Future<Output = Result<()>> + Send {
         async move { Err(format!("node {node} cannot be stopped here").into()) }
     }
-    /// Starts it again; returns when it has applied what the others had when it began.
+    /// Restarts a node and waits until it has caught up.
     fn start(&self, node: usize) -> impl Future<Output = Result<()>> + Send {
         async move { Err(format!("node {node} cannot be started here").into()) }
     }
-    /// Stops one node, removes what it has, and starts it empty; returns when it has applied what the
-    /// others had when it began.
+    /// Restarts a node with an empty directory and waits until it has caught up.
     fn replace(&self, node: usize) -> impl Future<Output = Result<()>> + Send {
         async move { Err(format!("node {node} cannot be replaced here").into()) }
     }
-    /// Carries out a command that [`serve()`] does not know.
-    fn obey(&self, command: &Value) -> impl Future<Output = Result<Value>> + Send {
+    /// Handles a command that [`serve()`] does not recognize.
+    fn handle_command(&self, command: &Value) -> impl Future<Output = Result<Value>> + Send {
         async move { Err(format!("{command}: no such command").into()) }
     }
 }

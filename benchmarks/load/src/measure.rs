@@ -1,4 +1,4 @@
-//! A closed loop of callers, and what it saw.
+//! A closed-loop load generator and its measurements.
 
 use std::future::Future;
 use std::ops::Range;
@@ -10,30 +10,30 @@ use serde_json::{Value, json};
 
 use crate::{Meter, Result, Usage};
 
-/// Which part of a run is not counted: caches fill, batches find their size.
+/// The fraction of a run excluded while caches and batch sizes settle.
 const WARM_UP: f64 = 0.25;
-const LONGEST_WARM_UP: Duration = Duration::from_secs(1);
-/// Operations that never wait let the other callers run after so many.
+const MAX_WARM_UP: Duration = Duration::from_secs(1);
+/// Non-blocking operations yield to other callers after this many calls.
 const YIELD_EVERY: u64 = 64;
-/// Longer than anything that is waited for.
+/// An effectively infinite duration.
 const NEVER: Duration = Duration::from_secs(86_400);
 
 /// One operation that ended within the window.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Sample {
     nanoseconds: u64,
-    /// From the window's begin to its answer.
+    /// The completion time, relative to the start of the window.
     at_ms: u32,
 }
 
-/// What a loop has measured.
+/// The measurements of one run.
 pub struct Measured {
     /// The fastest first.
     samples: Vec<Sample>,
     window: Duration,
-    /// Of the whole run with its warm-up: at its two ends nothing is under way.
+    /// Includes the warm-up, so that no operation is in flight at either end.
     usage: Usage,
-    /// The operations that `usage` is of.
+    /// The number of operations that `usage` covers.
     all: u64,
 }
 
@@ -44,7 +44,7 @@ fn percentile(samples: &[Sample], share: f64) -> f64 {
 }
 
 impl Measured {
-    /// Throughput, latency and what the machine gave; `rows` of each operation count.
+    /// Reports throughput, latency and resource use, counting `rows` per operation.
     pub fn report(&self, rows: usize) -> Value {
         let counted = self.all as f64 * rows as f64;
         let mut report = self.usage.each(counted);
@@ -57,8 +57,8 @@ impl Measured {
         report
     }
 
-    /// The same with p99.9, and for each of so many slices of the window its middle in seconds, the
-    /// operations a second, p50, p99 and p99.9.
+    /// Also reports p99.9 and, for each time slice, its midpoint in seconds, operations per second,
+    /// p50, p99 and p99.9.
     pub fn report_over_time(&self, slices: usize) -> Value {
         let seconds = self.window.as_secs_f64() / slices as f64;
         let mut sliced = vec![Vec::new(); slices];
@@ -81,8 +81,8 @@ impl Measured {
     }
 }
 
-/// Runs every caller's operation again and again for `duration` after a warm-up, each waiting for its
-/// answer. What is used is that of the `servers`, or of this process where there are none.
+/// Runs each caller in a closed loop for `duration` after a warm-up. Measures the resource use of
+/// `servers`, or of this process if there are none.
 ///
 /// # Errors
 /// The first error of any caller.
@@ -97,7 +97,7 @@ where
     F: Fn(C, u64) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = Result<C>> + Send,
 {
-    let begin = Instant::now() + duration.mul_f64(WARM_UP).min(LONGEST_WARM_UP);
+    let begin = Instant::now() + duration.mul_f64(WARM_UP).min(MAX_WARM_UP);
     run(callers, servers, begin..begin + duration, Arc::default(), act).await
 }
 
@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stall_shows_in_its_slice_and_usage_is_of_all_operations() {
+    fn stalls_appear_in_their_slice_and_usage_covers_all_operations() {
         let sample = |n: u32| Sample {
             nanoseconds: if n < 990 { 1000 } else { 50_000 },
             at_ms: if n < 990 { n } else { 2500 },

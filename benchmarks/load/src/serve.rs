@@ -1,4 +1,4 @@
-//! [`serve()`]: the commands that a database under test obeys.
+//! [`serve()`]: the command loop of a database under test.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use crate::{
     Caller, Error, ROW_BYTES, Random, Result, Subject, Usage, closed_loop, closed_loop_during, row,
 };
 
-/// Rows and bytes a row of one transaction while filling.
+/// Rows per transaction and bytes per row while filling.
 const FILL_ROWS: usize = 250;
 
-/// Says that the database is ready, then obeys one command a line until the input ends.
+/// Reports readiness, then handles one command per input line.
 ///
 /// # Errors
-/// Where standard input or output fail.
+/// Standard input or output fails.
 pub async fn serve<S: Subject>(subject: S, mut ready: Value) -> Result<()> {
     ready["ready"] = true.into();
     ready["servers"] = subject.servers().into();
-    say(&ready)?;
+    send_reply(&ready)?;
     let (sender, mut lines) = tokio::sync::mpsc::unbounded_channel();
     std::thread::spawn(move || {
         for line in std::io::stdin().lines().map_while(std::result::Result::ok) {
@@ -32,23 +32,22 @@ pub async fn serve<S: Subject>(subject: S, mut ready: Value) -> Result<()> {
     });
     while let Some(line) = lines.recv().await {
         let reply = match serde_json::from_str(&line).map_err(Error::from) {
-            Ok(command) => obey_in_role(&subject, &command).await,
+            Ok(command) => handle_in_role(&subject, &command).await,
             Err(e) => Err(e),
         };
-        say(&reply.unwrap_or_else(|e| json!({"error": e.to_string()})))?;
+        send_reply(&reply.unwrap_or_else(|e| json!({"error": e.to_string()})))?;
     }
     Ok(())
 }
 
-fn say(reply: &Value) -> Result<()> {
+fn send_reply(reply: &Value) -> Result<()> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{reply}")?;
     Ok(out.flush()?)
 }
 
-/// A load that is meant for the leader, or for a follower (`leads`), counts only where its node was that
-/// before and after.
-async fn obey_in_role<S: Subject>(subject: &S, command: &Value) -> Result<Value> {
+/// Checks that the node has the role required by `leads` before and after the workload.
+async fn handle_in_role<S: Subject>(subject: &S, command: &Value) -> Result<Value> {
     let check = || async {
         let Some(wanted) = command["leads"].as_bool() else { return Ok(()) };
         let node = command["node"].as_u64().unwrap_or(0) as usize;
@@ -59,12 +58,12 @@ async fn obey_in_role<S: Subject>(subject: &S, command: &Value) -> Result<Value>
         }
     };
     check().await?;
-    let reply = obey(subject, command).await?;
+    let reply = handle_command(subject, command).await?;
     check().await?;
     Ok(reply)
 }
 
-async fn obey<S: Subject>(subject: &S, command: &Value) -> Result<Value> {
+async fn handle_command<S: Subject>(subject: &S, command: &Value) -> Result<Value> {
     let number = |name: &str, default: u64| command[name].as_u64().unwrap_or(default);
     let node = number("node", 0) as usize;
     let callers = number("callers", 1) as usize;
@@ -131,12 +130,12 @@ async fn obey<S: Subject>(subject: &S, command: &Value) -> Result<Value> {
             Ok(json!({"seconds": started.elapsed().as_secs_f64()}))
         }
         "storm" => storm(subject, callers).await,
-        _ => subject.obey(command).await,
+        _ => subject.handle_command(command).await,
     }
 }
 
-/// Callers on all nodes add to counters: to one, or each to its own (`own`); by one statement or in a
-/// transaction (`transaction`); beside so many transactions that are open and do nothing (`idle`).
+/// Callers on all nodes increment a shared counter or their `own`, with one statement or a
+/// `transaction`, while `idle` other transactions stay open.
 async fn count<S: Subject>(
     subject: &S,
     command: &Value,
@@ -148,7 +147,7 @@ async fn count<S: Subject>(
     let (own, transaction) = (flag("own"), flag("transaction"));
     let (nodes, idle) = (number("nodes", 1).max(1), number("idle", 0));
     subject.caller(0).await?.make_counters(callers as i64 + 1).await?;
-    // All at once: past a node's limit each waits a while before an older one gives way.
+    // Open them concurrently: above the node's limit, each waits before evicting an older one.
     let mut opening = tokio::task::JoinSet::new();
     for number in 0..idle {
         let mut caller = subject.caller(number % nodes).await?;
@@ -181,7 +180,7 @@ fn some_rows(rows: usize, bytes: usize, seed: u64) -> Vec<Vec<u8>> {
     (0..rows as u64).map(|i| row(bytes, seed.wrapping_mul(rows as u64).wrapping_add(i))).collect()
 }
 
-/// Writes until the rows hold so many bytes more.
+/// Adds the given number of bytes of rows.
 async fn fill<S: Subject>(subject: &S, bytes: u64, row_bytes: usize) -> Result<Value> {
     let started = Instant::now();
     let mut caller = subject.caller(0).await?;
@@ -196,7 +195,7 @@ async fn fill<S: Subject>(subject: &S, bytes: u64, row_bytes: usize) -> Result<V
     Ok(json!({"seconds": started.elapsed().as_secs_f64()}))
 }
 
-/// Writes so many rows one by one, and keeps no latencies, which would count as the database's memory.
+/// Writes single rows without recording latencies, which would count as the database's memory.
 async fn writes<S: Subject>(subject: &S, callers: usize, count: u64) -> Result<Value> {
     let mut tasks = tokio::task::JoinSet::new();
     for (number, mut caller) in all(subject, 0, callers).await?.into_iter().enumerate() {
@@ -211,7 +210,7 @@ async fn writes<S: Subject>(subject: &S, callers: usize, count: u64) -> Result<V
     Ok(json!({}))
 }
 
-/// Writes until the process is killed, and says of every acknowledged row how many there are.
+/// Writes until killed, printing the row count after each acknowledgement.
 async fn storm<S: Subject>(subject: &S, callers: usize) -> Result<Value> {
     let acknowledged = Arc::new(AtomicU64::new(0));
     for mut caller in all(subject, 0, callers).await? {
@@ -221,7 +220,7 @@ async fn storm<S: Subject>(subject: &S, callers: usize) -> Result<Value> {
             while caller.write(row(ROW_BYTES, turn)).await.is_ok() {
                 turn += 1;
                 let now = acknowledged.fetch_add(1, Ordering::AcqRel) + 1;
-                if say(&json!({"acknowledged": now})).is_err() {
+                if send_reply(&json!({"acknowledged": now})).is_err() {
                     return;
                 }
             }

@@ -1,5 +1,4 @@
-//! [`Usage`]: what processes have taken of the machine. On a busy machine these figures hold still where
-//! throughput does not.
+//! [`Usage`]: process resource use, which is more stable than throughput on a busy machine.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -8,18 +7,18 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use serde_json::{Value, json};
 
-/// Amounts by their names in the results. What cannot be known of a process is not there.
+/// Metrics keyed by their names in the results. Unavailable ones are omitted.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub struct Usage(BTreeMap<String, f64>);
 
 impl Usage {
-    /// As [`Usage::each`] has written it.
+    /// Parses the output of [`Usage::each`].
     pub fn from_json(json: &Value) -> Usage {
         let amounts = json.as_object().into_iter().flatten();
         Usage(amounts.filter_map(|(name, n)| Some((name.clone(), n.as_f64()?))).collect())
     }
 
-    /// The share of one among so many operations.
+    /// The average per operation.
     pub fn each(&self, operations: f64) -> Value {
         self.0.iter().map(|(name, n)| (name.clone(), json!(n / operations))).collect()
     }
@@ -33,7 +32,7 @@ impl Usage {
         self.add("system_us", system_us);
     }
 
-    /// All that this process has taken so far, with its threads that have ended.
+    /// This process's total usage, including threads that have exited.
     pub fn of_this_process() -> Usage {
         // SAFETY: `rusage` consists of numbers, and the call only writes to it.
         let own = unsafe {
@@ -50,14 +49,14 @@ impl Usage {
         usage
     }
 
-    /// What has been added since `earlier`.
+    /// The increase since `earlier`.
     pub fn since(mut self, earlier: &Usage) -> Usage {
         earlier.0.iter().for_each(|(name, n)| self.add(name, -n));
         self
     }
 }
 
-/// Measures from its start on.
+/// Measures resource use over an interval.
 pub struct Meter {
     /// None for this process.
     others: Vec<u32>,
@@ -66,14 +65,14 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// Begins to measure some other processes, which do not notice it; this one where there are none.
+    /// Starts measuring the given processes externally, or this process if there are none.
     pub fn start(others: &[u32]) -> Meter {
         let start = if others.is_empty() { Usage::of_this_process() } else { time_of(others) };
         Meter { others: others.to_vec(), start, threads: switches_of(others) }
     }
 
-    /// What they have taken since. Linux keeps the switches of other processes by thread, so those of
-    /// a thread that has ended meanwhile are missing.
+    /// The usage since the start. Linux reports other processes' context switches per thread, so
+    /// those of exited threads are missing.
     pub fn read(&self) -> Usage {
         if self.others.is_empty() {
             return Usage::of_this_process().since(&self.start);
@@ -121,7 +120,7 @@ pub fn status_field(status: &str, name: &str) -> Option<f64> {
     rest.split_whitespace().next()?.parse().ok()
 }
 
-/// A cache line of its own, and its neighbour, which processors fetch with it.
+/// Padded to two cache lines, since processors prefetch the adjacent one.
 #[repr(align(128))]
 struct Counter(AtomicU64);
 
@@ -132,7 +131,7 @@ thread_local! {
     static COUNTER: Cell<Option<&'static Counter>> = const { Cell::new(None) };
 }
 
-/// The system's allocator, counted. What C code such as SQLite allocates does not pass here.
+/// Counts calls to the system allocator. Excludes C code such as SQLite.
 struct Counting;
 
 #[global_allocator]
@@ -144,11 +143,11 @@ fn count() {
         COUNTER.set(Some(counter));
         counter
     });
-    // No atomic addition, whose cost would show: threads share a counter only past the 256th.
+    // An atomic add would skew the results. Counters are shared only above 256 threads.
     counter.0.store(counter.0.load(Relaxed) + 1, Relaxed);
 }
 
-// SAFETY: every call is handed on as it is, and counting does not allocate.
+// SAFETY: every call is forwarded unchanged, and counting does not allocate.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count();
@@ -175,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn inside_and_outside_see_the_same_work() {
+    fn internal_and_external_measurements_agree() {
         let (inside, outside) = (Meter::start(&[]), Meter::start(&[std::process::id()]));
         for _ in 0..100 {
             std::thread::sleep(std::time::Duration::from_micros(200));

@@ -1,4 +1,4 @@
-// Compiled with tsc --strict, never run: what must compile does, and what must not does not.
+// Type tests: compiled with tsc --strict, never run.
 
 import {
   AbortError,
@@ -119,7 +119,7 @@ const options: OpenOptions = {
     })(),
   );
   await node.query(sql`SELECT ${1} FROM ${sql.identifier("t")}`, null, { timeoutMs: 1 });
-  node.queryNow<{ n: number }>("SELECT ?", [new Date()], { consistency: "none" })[0]?.n.toFixed();
+  node.querySync<{ n: number }>("SELECT ?", [new Date()], { consistency: "none" })[0]?.n.toFixed();
   // @ts-expect-error not a value
   await node.execute("x", { ...ann, born: new Map() });
   // @ts-expect-error not a value

@@ -32,8 +32,8 @@ export function sqliteError(code: string, sqliteCode: number, message: string): 
 }
 
 /** The path is missing or is not a database. */
-export function cannotOpen(why: string): QuorumliteError {
-  return sqliteError("SQLITE_CANTOPEN", SQLITE_CANTOPEN, `unable to open database file: ${why}`);
+export function cannotOpen(reason: string): QuorumliteError {
+  return sqliteError("SQLITE_CANTOPEN", SQLITE_CANTOPEN, `unable to open database file: ${reason}`);
 }
 
 /** A blocking session. */
@@ -66,7 +66,7 @@ export class Connection {
       throw this.translate(
         cannotOpen(
           `${dir} is a file, and a node lives in a directory; name a new one, and the option ` +
-            `{ node: { boot: ${JSON.stringify(dir)} } } begins it with what is in the file`,
+            `{ node: { boot: ${JSON.stringify(dir)} } } initializes it from the file`,
         ),
       );
     }
@@ -151,7 +151,7 @@ export class Connection {
   script(text: string, before?: (sql: string) => void): void {
     for (const sql of native.splitScript(text)) {
       before?.(sql);
-      // As a write, for it may change the last rowid.
+      // Treated as a write, because it may change the last rowid.
       this.execute(sql, null, [], true);
     }
   }

@@ -51,7 +51,7 @@ export class Functions {
     return [this.#all.map((f) => [kind(f), f.name, f.arity ?? -1]), this.#all.map((f) => f.bigint)];
   }
 
-  /** Calls the application; throws what that throws. */
+  /** Calls the user-defined function and propagates its exception. */
   answer([number, method, group, given]: NativeCall): Plain {
     const callee = this.#all[number] as UserFunction;
     const args = given.map(callee.shown);

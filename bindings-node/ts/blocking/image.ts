@@ -62,7 +62,7 @@ export async function backup(
   progress: ((pages: number) => void) | undefined,
 ): Promise<number> {
   if (isOtherFile(path)) {
-    const message = `file is not a database: ${path} is left as it is`;
+    const message = `file is not a database: ${path} was not modified`;
     throw connection.translate(sqliteError("SQLITE_NOTADB", SQLITE_NOTADB, message));
   }
   const { node } = connection;

@@ -29,7 +29,7 @@ export interface ColumnDefinition {
 
 /** Rows that are fetched on demand. */
 export interface Cursor {
-  /** The next one; undefined at the end. */
+  /** The next row; undefined at the end. */
   next(): unknown;
   close(): void;
 }

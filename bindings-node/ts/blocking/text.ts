@@ -18,7 +18,7 @@ export function literal(value: Plain, limit = Infinity): string {
   }
   const bytes = Buffer.from(value);
   let end = Math.min(limit, bytes.length);
-  // Not within a character.
+  // Do not split a character.
   while (typeof value === "string" && ((bytes[end] ?? 0) & 0xc0) === 0x80) end += 1;
   const shown =
     typeof value === "string"

@@ -7,7 +7,7 @@ import { inspect } from "node:util";
 import type { NativeConnection } from "../native.js";
 import type { Count } from "./connection.js";
 
-/** What `run()` returns. */
+/** The result of `run()`. */
 export interface RunResult {
   changes: number | bigint;
   lastInsertRowid: number | bigint;

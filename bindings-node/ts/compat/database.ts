@@ -23,7 +23,7 @@ import type {
 } from "./types.js";
 import * as check from "./values.js";
 
-/** What `new Database` opens: a directory, `":memory:"`, the bytes of `serialize()`, or a node that is open. */
+/** A directory, `":memory:"`, the bytes of `serialize()`, or an open node. */
 export type Source = string | Uint8Array | Node | null | undefined;
 
 function isMemory(name: string): boolean {
@@ -161,7 +161,7 @@ export class Database {
   ): this;
   function(name: string, ...rest: unknown[]): this {
     const defined = scalar(name, rest, this.#state.safeIntegers);
-    this.#checkAlone();
+    this.#checkExclusive();
     this.#state.connection.define(defined);
     return this;
   }
@@ -169,7 +169,7 @@ export class Database {
   /** Defines an aggregate or window function, likewise. */
   aggregate<T>(name: string, options: AggregateOptions<T>): this {
     const defined = aggregate(name, options, this.#state.safeIntegers);
-    this.#checkAlone();
+    this.#checkExclusive();
     this.#state.connection.define(defined);
     return this;
   }
@@ -183,7 +183,7 @@ export class Database {
 
   /** Not supported: throws. */
   loadExtension(_path: string): never {
-    throw new TypeError("Quorumlite loads no extensions: every node has to compute the same");
+    throw new TypeError("Quorumlite loads no extensions: all nodes must compute the same results");
   }
 
   /** Writes an online backup of the committed data to a standard SQLite file. */
@@ -198,20 +198,20 @@ export class Database {
     }
     checkParent(path);
     this.#state.checkOpen();
-    const tell = (pages: number) => {
+    const onProgress = (pages: number) => {
       const next: unknown = progress?.({ totalPages: pages, remainingPages: pages });
       if (next !== undefined && (typeof next !== "number" || Number.isNaN(next))) {
         throw new TypeError(`progress must return a number or nothing, not ${describe(next)}`);
       }
     };
-    const totalPages = await backup(this.#state.connection, path, progress && tell);
+    const totalPages = await backup(this.#state.connection, path, progress && onProgress);
     return { totalPages, remainingPages: 0 };
   }
 
   /** Returns the committed data as the bytes of a standard SQLite file. */
   serialize(options?: { attached?: string }): Bytes {
     checkMain(check.options(options, "serialize"));
-    this.#checkAlone();
+    this.#checkExclusive();
     return serialize(this.#state.connection);
   }
 
@@ -229,7 +229,7 @@ export class Database {
 
   /** Rolls back any open transaction, and closes the node if this was its last handle. Further calls do nothing. */
   close(): this {
-    if (this.open) this.#checkAlone();
+    if (this.open) this.#checkExclusive();
     this.#state.connection.close();
     return this;
   }
@@ -239,7 +239,7 @@ export class Database {
     this.close();
   }
 
-  #checkAlone(): void {
+  #checkExclusive(): void {
     this.#state.checkMayRead();
     this.#state.checkNoIterators();
   }

@@ -20,7 +20,7 @@ const Database = function Database(...args: unknown[]): unknown {
 Database.prototype = database.Database.prototype;
 Database.prototype.constructor = Database;
 Database.SqliteError = error.SqliteError;
-// Node.js looks for such a line to learn what `import { SqliteError }` may take from a package that hands this one on.
+// Node.js needs this line to detect the named export when another package re-exports this one.
 exports.SqliteError = error.SqliteError;
 
 type Database = database.Database;

@@ -18,7 +18,7 @@ const TAKES_LOCK = /^\s*BEGIN\s+(IMMEDIATE|EXCLUSIVE)\b/i;
 // Only this package can make a Statement.
 const MADE_BY_PREPARE = Symbol("made by prepare");
 
-/** Compiles one. `lax`: it may be asked for rows though it has no columns, and needs no parameters. */
+/** Compiles a statement. `lax` allows fetching rows without columns, and omitting parameters. */
 export let prepare: (database: Database, state: State, sql: string, lax?: boolean) => Statement;
 
 /** A statement that can be run any number of times; created by `database.prepare`. */
@@ -62,7 +62,7 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     if (lax) this.#bound = parameters.map(() => null);
   }
 
-  /** Whether an iterator of it is open. */
+  /** Whether the statement has an open iterator. */
   get busy(): boolean {
     return this.#isIterating;
   }

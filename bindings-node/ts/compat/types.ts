@@ -22,7 +22,7 @@ export interface Options {
   node?: NodeOptions;
 }
 
-/** What `statement.run` did. */
+/** The result of `statement.run`. */
 export interface RunResult {
   /** Rows that the statement itself inserted, updated or deleted. */
   readonly changes: number;

@@ -62,7 +62,7 @@ function parameter(value: unknown, { booleans, dates }: Mapped): Plain {
   );
 }
 
-/** Also one of another realm, whose `Object.prototype` is another one. */
+/** Also accepts objects from another realm, which have a different `Object.prototype`. */
 function isPlainObject(value: object): value is Record<string, unknown> {
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === null || Object.getPrototypeOf(prototype) === null;
@@ -130,7 +130,7 @@ export function options(value: unknown, call: string): Record<string, unknown> {
   throw new TypeError(`the options of ${call} must be an object, not ${describe(value)}`);
 }
 
-/** An option that is true or false if it is there. */
+/** An optional boolean option. */
 export function flag(from: Record<string, unknown>, name: string, otherwise = false): boolean {
   const value = name in from ? from[name] : otherwise;
   if (typeof value === "boolean") return value;
@@ -141,5 +141,5 @@ export function flag(from: Record<string, unknown>, name: string, otherwise = fa
 export function toggle(args: readonly unknown[]): boolean {
   const on = args.length === 0 ? true : args[0];
   if (typeof on === "boolean") return on;
-  throw new TypeError(`give true, false or nothing, not ${describe(on)}`);
+  throw new TypeError(`pass true, false or nothing, not ${describe(on)}`);
 }

@@ -3,7 +3,7 @@
  * run concurrently.
  */
 
-import { checkInTransaction, refuseTemporary, waitInLine } from "../driven.js";
+import { checkInTransaction, refuseTemporary, acquireTransactionLock } from "../driven.js";
 import type { Node } from "../node.js";
 import { inOrder } from "../order.js";
 import type { Session } from "../session.js";
@@ -44,7 +44,7 @@ export class Connection {
   async transaction<T>(waits: boolean, work: (connection: Connection) => Promise<T>): Promise<T> {
     const session = this.#node.session(this.#options);
     const inside = new Connection(this.#node, this.#options, session);
-    const leave = waits ? await waitInLine(this.#node) : undefined;
+    const leave = waits ? await acquireTransactionLock(this.#node) : undefined;
     try {
       await session.execute(waits ? "begin immediate" : "begin");
       const result = await work(inside);

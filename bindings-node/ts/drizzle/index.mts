@@ -24,7 +24,7 @@ export interface QuorumliteDrizzleConfig<S extends Schema> extends DrizzleConfig
   session?: SessionOptions;
 }
 
-/** What `drizzle` returns. */
+/** The database returned by `drizzle`. */
 export class QuorumliteDatabase<
   S extends Schema = Record<string, never>,
 > extends BaseSQLiteDatabase<"async", RunResult, S> {
@@ -35,7 +35,7 @@ export class QuorumliteDatabase<
 
   constructor(node: Node, config: QuorumliteDrizzleConfig<S> = {}) {
     if (typeof node?.session !== "function") {
-      throw new TypeError("drizzle takes a node that is open: drizzle(await open(dir), options)");
+      throw new TypeError("drizzle takes an open node: drizzle(await open(dir), options)");
     }
     const { casing, cache, schema: fullSchema } = config;
     const dialect = new SQLiteAsyncDialect(casing === undefined ? {} : { casing });

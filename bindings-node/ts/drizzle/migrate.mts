@@ -34,7 +34,7 @@ export async function migrate(db: { $client: Node }, config: MigrationConfig): P
   await session.execute(
     sql`CREATE TABLE IF NOT EXISTS ${history} (id SERIAL PRIMARY KEY, hash text NOT NULL, created_at numeric)`,
   );
-  // Should the lock be lost, this read is what lets only one of two commit.
+  // If the lock is lost, this read ensures that only one of two runs commits.
   const { rows } = await session.execute(sql`SELECT max(created_at) AS last FROM ${history}`);
   const due = migrations.filter(({ folderMillis }) => folderMillis > Number(rows[0]?.last ?? -1));
   if (due.length === 0) return;

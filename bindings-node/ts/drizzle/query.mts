@@ -7,7 +7,7 @@ import type { Cache } from "drizzle-orm/cache/core";
 import type { Param, Row, Rows } from "../types.js";
 import type { Connection, Executed } from "./connection.mjs";
 
-/** What a query without `returning()` returns, in the shape that Drizzle's users know from libSQL. */
+/** The result of a query without `returning()`, in libSQL's format. */
 export interface RunResult {
   readonly columns: readonly string[];
   /** As CREATE TABLE has them; empty for an expression. */
@@ -22,10 +22,10 @@ export interface RunResult {
   readonly lastInsertRowid: bigint;
 }
 
-/** What Drizzle gives a session to prepare a query. */
-export type Recipe = Parameters<SQLiteSession<"async", RunResult, {}, {}>["prepareQuery"]>;
+/** The arguments of Drizzle's `prepareQuery`. */
+export type PrepareArguments = Parameters<SQLiteSession<"async", RunResult, {}, {}>["prepareQuery"]>;
 
-/** What all queries of a database share. */
+/** Settings shared by all queries of a database. */
 export interface Settings {
   logger: orm.Logger | undefined;
   cache: Cache | undefined;
@@ -64,12 +64,12 @@ export class Query extends SQLitePreparedQuery<PreparedQueryConfig & { type: "as
   static override readonly [orm.entityKind]: string = "QuorumliteQuery";
   readonly #connection: Connection;
   readonly #logger: orm.Logger | undefined;
-  readonly #fields: Recipe[1];
+  readonly #fields: PrepareArguments[1];
   readonly #isInArrayMode: boolean;
-  readonly #mapper: Recipe[4];
+  readonly #mapper: PrepareArguments[4];
 
-  constructor(connection: Connection, { logger, cache }: Settings, recipe: Recipe) {
-    const [query, fields, method, isInArrayMode, mapper, metadata, cacheConfig] = recipe;
+  constructor(connection: Connection, { logger, cache }: Settings, args: PrepareArguments) {
+    const [query, fields, method, isInArrayMode, mapper, metadata, cacheConfig] = args;
     super("async", method, query, cache, metadata, cacheConfig);
     this.#connection = connection;
     this.#logger = logger;
@@ -110,16 +110,16 @@ export class Query extends SQLitePreparedQuery<PreparedQueryConfig & { type: "as
     return this.#isInArrayMode;
   }
 
-  /** What `kept` returns may come from the application's cache the next time. */
-  async #execute<T>(values: Record<string, unknown> = {}, kept: (from: Executed) => T): Promise<T> {
+  /** The application's cache may store the result of `convert`. */
+  async #execute<T>(values: Record<string, unknown> = {}, convert: (from: Executed) => T): Promise<T> {
     const { sql } = this.query;
     const params = orm.fillPlaceholders(this.query.params, values);
     this.#logger?.logQuery(sql, params);
-    const run = async () => kept(await this.#connection.execute(sql, params as Param[]));
+    const run = async () => convert(await this.#connection.execute(sql, params as Param[]));
     return (this as unknown as Undeclared).queryWithCache(sql, params, run);
   }
 
-  /** Arrays where Drizzle makes the objects: two tables of a join may have columns of one name. */
+  /** Use arrays if Drizzle builds the objects: a join may have duplicate column names. */
   #plain(rows: Rows): readonly unknown[] {
     return (this.#fields ?? this.#mapper) ? rows.arrays : rows;
   }

@@ -6,17 +6,17 @@ import { type SQLiteAsyncDialect, SQLiteSession, SQLiteTransaction } from "drizz
 import type { SQLiteTransactionConfig } from "drizzle-orm/sqlite-core";
 import { inOrder } from "../order.js";
 import type { Connection, Executed } from "./connection.mjs";
-import { type Settings, Query, type Recipe, type RunResult, runResult } from "./query.mjs";
+import { type Settings, Query, type PrepareArguments, type RunResult, runResult } from "./query.mjs";
 
 type Schema = Record<string, unknown>;
 
-/** What all sessions of a database share. */
-export interface Setting<T extends TablesRelationalConfig> extends Settings {
+/** Settings shared by all sessions of a database. */
+export interface SessionSettings<T extends TablesRelationalConfig> extends Settings {
   dialect: SQLiteAsyncDialect;
   schema: RelationalSchemaConfig<T> | undefined;
 }
 
-/** What an item of a batch has, though its declaration leaves it out. */
+/** Members of a batch item that Drizzle's types omit. */
 interface Preparable {
   _prepare(): {
     getQuery(): { sql: string; params: unknown[] };
@@ -31,16 +31,16 @@ export class QuorumliteSession<
 > extends SQLiteSession<"async", RunResult, S, T> {
   static override readonly [entityKind]: string = "QuorumliteSession";
   readonly #connection: Connection;
-  readonly #setting: Setting<T>;
+  readonly #setting: SessionSettings<T>;
 
-  constructor(connection: Connection, setting: Setting<T>) {
+  constructor(connection: Connection, setting: SessionSettings<T>) {
     super(setting.dialect);
     this.#connection = connection;
     this.#setting = setting;
   }
 
-  prepareQuery(...recipe: Recipe): Query {
-    return new Query(this.#connection, this.#setting, recipe);
+  prepareQuery(...args: PrepareArguments): Query {
+    return new Query(this.#connection, this.#setting, args);
   }
 
   /** Drizzle does not retry, so this takes a write reservation unless `behavior` is `deferred`. */
@@ -64,7 +64,7 @@ export class QuorumliteSession<
     return prepared.map((query, i) => query.mapResult(results[i] as Executed, true));
   }
 
-  // What `db.run(sql)` and its like give in a batch.
+  // The result of `db.run(sql)` and similar calls in a batch.
 
   extractRawRunValueFromBatchResult(executed: Executed): unknown {
     return runResult(executed);
@@ -83,17 +83,17 @@ export class QuorumliteSession<
   }
 }
 
-/** What the callback of `db.transaction` is given. */
+/** The transaction passed to the callback of `db.transaction`. */
 export class QuorumliteTransaction<
   S extends Schema,
   T extends TablesRelationalConfig,
 > extends SQLiteTransaction<"async", RunResult, S, T> {
   static override readonly [entityKind]: string = "QuorumliteTransaction";
   readonly #connection: Connection;
-  readonly #setting: Setting<T>;
+  readonly #setting: SessionSettings<T>;
   readonly #inOrder = inOrder();
 
-  constructor(connection: Connection, setting: Setting<T>, depth: number) {
+  constructor(connection: Connection, setting: SessionSettings<T>, depth: number) {
     const session = new QuorumliteSession<S, T>(connection, setting);
     super("async", setting.dialect, session, setting.schema, depth);
     this.#connection = connection;

@@ -14,7 +14,7 @@ import { quoted } from "./driver.mjs";
 
 const LEASE_SECONDS = 60;
 const RENEW_MS = 10_000;
-const ASK_MS = 200;
+const POLL_MS = 200;
 
 interface Lock {
   lockTable: string;
@@ -38,7 +38,7 @@ class Lease {
   async take(): Promise<void> {
     const later = `unixepoch() + ${LEASE_SECONDS}`;
     while ((this.#end = await this.#set(later, "is_locked < unixepoch()")) === undefined) {
-      await sleep(ASK_MS);
+      await sleep(POLL_MS);
     }
     this.#renewing = this.#renew(later);
   }
@@ -58,11 +58,11 @@ class Lease {
     if (this.#end !== undefined && (await this.#set("0", `is_locked = ${this.#end}`)) === 0) return;
     throw new Error(
       `the lock for migrations could not be renewed for ${LEASE_SECONDS} seconds, and another ` +
-        "process may have migrated at the same time: look at the schema",
+        "process may have migrated at the same time: check the schema",
     );
   }
 
-  /** Returns what was written; undefined if the condition did not hold. */
+  /** Returns the written value; undefined if the condition did not hold. */
   async #set(value: string, condition: string): Promise<number | undefined> {
     const { rows } = await this.#node.execute(
       `UPDATE ${quoted(this.#lock.lockTable)} SET is_locked = ${value} ` +
@@ -94,7 +94,7 @@ export class QuorumliteAdapter extends SqliteAdapter {
     this.#leases.set(db, lease);
   }
 
-  /** Kysely calls it also where the lock was not taken. */
+  /** Kysely calls this even if the lock was not acquired. */
   override async releaseMigrationLock(db: object): Promise<void> {
     await this.#leases.get(db)?.release();
   }

@@ -1,4 +1,4 @@
-/** `QuorumliteDriver`: Kysely's connections are sessions, of which there may be any number at once. */
+/** `QuorumliteDriver`: each Kysely connection is a session. Their number is unlimited. */
 
 import {
   CompiledQuery,
@@ -7,7 +7,7 @@ import {
   type QueryResult,
   type TransactionSettings,
 } from "kysely";
-import { checkInTransaction, refuseTemporary, waitInLine } from "../driven.js";
+import { checkInTransaction, refuseTemporary, acquireTransactionLock } from "../driven.js";
 import { QuorumliteError } from "../errors.js";
 import type { Node } from "../node.js";
 import type { Session } from "../session.js";
@@ -49,7 +49,7 @@ class Connection implements DatabaseConnection {
   }
 
   async begin(waits: boolean): Promise<void> {
-    const leave = waits ? await waitInLine(this.#node) : () => {};
+    const leave = waits ? await acquireTransactionLock(this.#node) : () => {};
     try {
       await send(this, waits ? "begin immediate" : "begin");
     } catch (e) {
@@ -90,7 +90,7 @@ class Connection implements DatabaseConnection {
     chunkSize = 100,
     options?: SignalOptions,
   ): AsyncIterableIterator<QueryResult<R>> {
-    // Neither what a transaction has written, nor temporary tables, nor the rows of a write come as a stream.
+    // Uncommitted writes, temporary tables and RETURNING rows cannot be streamed.
     if (
       this.#leave !== undefined ||
       this.session.inTransaction ||
@@ -192,7 +192,7 @@ export class QuorumliteDriver implements Driver {
     connection.ended();
     const { session } = connection;
     if (this.#only === connection) this.#only = undefined;
-    // The next one's writes must not end up in a transaction that nobody commits.
+    // The next user's writes must not join an abandoned transaction.
     const isKept = !session.inTransaction && !(session.hasTemporary && this.#only !== undefined);
     if (isKept && session.hasTemporary) this.#only = connection;
     if (isKept) this.#idle.push(connection);

@@ -8,7 +8,7 @@ export function adapterError(message: string, cause: object): Error {
   return Object.assign(new Error(message, { cause }), { name: "DriverAdapterError" });
 }
 
-/** What `UNIQUE constraint failed: t.a, t.b` and its like name. */
+/** Parses the names in messages such as `UNIQUE constraint failed: t.a, t.b`. */
 function violated(message: string): object {
   const named = [...message.matchAll(/(?:failed:|,) ([^,]+)\.([^,.]+)/g)];
   // An index on an expression is named itself.

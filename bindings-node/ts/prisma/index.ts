@@ -1,7 +1,7 @@
 /** `quorumlite/prisma`: a driver adapter for Prisma 7, whose calls leave the event loop free. */
 
 import * as check from "../arguments.js";
-import { checkInTransaction, refuseTemporary, waitInLine } from "../driven.js";
+import { checkInTransaction, refuseTemporary, acquireTransactionLock } from "../driven.js";
 import { native } from "../native.js";
 import { type Node, open } from "../node.js";
 import { inOrder } from "../order.js";
@@ -21,7 +21,7 @@ export type { PrismaQuorumliteConfig };
 
 const NAMES = { provider: "sqlite", adapterName: "quorumlite" } as const;
 
-/** Gives `work` a session. */
+/** Runs `work` with a session. */
 type Within = <T>(work: (session: Session) => Promise<T>) => Promise<T>;
 
 function queryable(within: Within, timesAsNumbers: boolean): Queryable {
@@ -39,7 +39,7 @@ function queryable(within: Within, timesAsNumbers: boolean): Queryable {
 async function transaction(node: Node, timesAsNumbers: boolean): Promise<AdapterTransaction> {
   const session = node.session();
   // Prisma opens a transaction for every nested write.
-  const leave = await waitInLine(node);
+  const leave = await acquireTransactionLock(node);
   const close = () => session.close().finally(leave);
   await session.execute("BEGIN IMMEDIATE").catch(async (e: unknown) => {
     await close();
@@ -114,7 +114,7 @@ export class PrismaQuorumlite {
     this.#timesAsNumbers = format === "unixepoch-ms";
   }
 
-  /** Opens the node, which `dispose()` of what it returns closes. */
+  /** Opens the node. The adapter's `dispose()` closes it. */
   async connect(): Promise<Adapter> {
     const node = await open(this.#dir, { ...this.#options, bigint: true });
     return adapter(node, this.#timesAsNumbers);

@@ -2,7 +2,7 @@
 
 import type { NodeOptions } from "../types.js";
 
-/** What `PrismaQuorumlite` opens. */
+/** The configuration of `PrismaQuorumlite`. */
 export interface PrismaQuorumliteConfig {
   /** The data directory, or `":memory:"`. */
   dir: string | URL;
@@ -44,7 +44,7 @@ export interface AdapterTransaction extends Queryable {
 }
 
 export interface Adapter extends Queryable {
-  /** Runs the statements of a text in turn, such as those of a migration. */
+  /** Runs a script, such as a migration. */
   executeScript(script: string): Promise<void>;
   startTransaction(isolationLevel?: string): Promise<AdapterTransaction>;
   dispose(): Promise<void>;

@@ -1,4 +1,4 @@
-/** Values between Prisma and SQLite. What is stored is what Prisma's own adapters store, so that a database can move. */
+/** Converts values as Prisma's own adapters do, so that databases are portable. */
 
 import { real } from "../arguments.js";
 import type { Param, Rows, Value } from "../types.js";

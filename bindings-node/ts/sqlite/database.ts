@@ -126,7 +126,7 @@ export class DatabaseSync {
     return prepare(connection, check.string(sql, "sql"), settings);
   }
 
-  /** For statements as tagged templates, of which it keeps `maxSize`. */
+  /** Creates a cache of up to `maxSize` statements, used as tagged templates. */
   createTagStore(maxSize = 1000): SQLTagStore {
     this.#open();
     if (!Number.isInteger(maxSize)) throw invalidType("maxSize", "an integer", maxSize);
@@ -167,7 +167,7 @@ export class DatabaseSync {
     if (this.#source !== ":memory:") {
       throw unsupported("deserialize() but into :memory:", "node.load(file) replaces the content");
     }
-    if (bytes.length === 0) throw invalidType("buffer", "one with bytes in it", bytes);
+    if (bytes.length === 0) throw invalidType("buffer", "non-empty", bytes);
     if (connection.inTransaction) throw invalidState("a transaction is open");
     image.deserialize(connection, bytes);
   }
@@ -179,7 +179,7 @@ export class DatabaseSync {
 
   /** Not supported: this and the following methods throw. */
   loadExtension(_path: string): never {
-    throw unsupported("extensions", "every node has to compute the same");
+    throw unsupported("extensions", "all nodes must compute the same results");
   }
 
   enableLoadExtension(_allow: boolean): never {
@@ -187,7 +187,7 @@ export class DatabaseSync {
   }
 
   createSession(): never {
-    throw unsupported("changesets", "writes reach the other nodes by themselves");
+    throw unsupported("changesets", "writes are replicated automatically");
   }
 
   applyChangeset(_changeset: Uint8Array): never {
@@ -224,6 +224,6 @@ export function backup(source: DatabaseSync, to: Path, options?: BackupOptions):
   if (progress !== undefined && typeof progress !== "function") {
     throw invalidType("options.progress", "a function", progress);
   }
-  const tell = (pages: number) => void progress?.({ totalPages: pages, remainingPages: pages });
-  return image.backup(connectionOf(source), path(to), progress && tell);
+  const onProgress = (pages: number) => void progress?.({ totalPages: pages, remainingPages: pages });
+  return image.backup(connectionOf(source), path(to), progress && onProgress);
 }

@@ -4,8 +4,8 @@ import { describe } from "../arguments.js";
 import { resultCode } from "../blocking/codes.js";
 import type { QuorumliteError } from "../errors.js";
 
-/** What `sqlite3_errstr` says of the primary codes that can come here. */
-const MEANINGS: Record<number, string> = {
+/** The `sqlite3_errstr` text of each primary code that can occur. */
+const DESCRIPTIONS: Record<number, string> = {
   1: "SQL logic error",
   4: "query aborted",
   5: "database is locked",
@@ -40,7 +40,7 @@ export function invalidType(name: string, expected: string, value: unknown): Typ
 
 /** An error of SQLite's with this extended code. */
 export function sqlError(errcode: number, cause?: QuorumliteError): Error {
-  const errstr = MEANINGS[errcode & 0xff] ?? "unknown error";
+  const errstr = DESCRIPTIONS[errcode & 0xff] ?? "unknown error";
   const error = cause === undefined ? new Error(errstr) : new Error(cause.message, { cause });
   return Object.assign(error, { code: "ERR_SQLITE_ERROR", errcode, errstr });
 }

@@ -6,7 +6,7 @@ import type { Plain } from "../native.js";
 import { coded, invalidType } from "./errors.js";
 import { checked, exact, flag, options, plain, string } from "./values.js";
 
-/** As many as the core lets a function have. */
+/** The core's limit on function arguments. */
 const MAX_ARGUMENTS = 127;
 
 function callable(value: unknown, name: string): Callable {

@@ -2,7 +2,7 @@
 
 import type { NodeOptions } from "../types.js";
 
-/** What can be bound; a boolean is 0 or 1, and every number a REAL. */
+/** A bindable value. A boolean is 0 or 1, and every number a REAL. */
 export type SQLInputValue =
   null | boolean | number | bigint | string | ArrayBufferView | ArrayBufferLike;
 
@@ -45,7 +45,7 @@ export interface DatabaseSyncOptions extends PrepareOptions {
   node?: NodeOptions | undefined;
 }
 
-/** What `statement.run` tells. */
+/** The result of `statement.run`. */
 export interface StatementResultingChanges {
   /** Rows that the statement itself inserted, updated or deleted. */
   readonly changes: number | bigint;

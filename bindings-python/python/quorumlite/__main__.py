@@ -8,7 +8,7 @@ from . import _quorumlite
 
 def main() -> int:
     """Run the tool with the arguments of this process, and return its exit status."""
-    # As in a program of its own. Python's handler would only note Ctrl-C for later.
+    # Behave like the standalone program. Python's handler would defer Ctrl-C.
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
     if sys.platform != "win32":

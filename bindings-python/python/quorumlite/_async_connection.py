@@ -48,7 +48,7 @@ class Cursor:
 
     async def execute(self, sql: str, parameters: Parameters | None = None) -> Self:
         """Run one statement; see ``dbapi2.Cursor.execute``."""
-        await self._conn._call(lambda: self._cursor.execute(sql, _given(parameters)), sql)
+        await self._conn._call(lambda: self._cursor.execute(sql, _or_empty(parameters)), sql)
         return self
 
     async def executemany(self, sql: str, parameters: ManyParameters) -> Self:
@@ -250,7 +250,7 @@ class Connection:
 
     def execute(self, sql: str, parameters: Parameters | None = None) -> Request[Cursor]:
         """Run one statement in a new cursor; see ``dbapi2.Cursor.execute``."""
-        return Request(self._run(lambda: self._conn.execute(sql, _given(parameters)), sql))
+        return Request(self._run(lambda: self._conn.execute(sql, _or_empty(parameters)), sql))
 
     def executemany(self, sql: str, parameters: ManyParameters) -> Request[Cursor]:
         """Run a statement once for each item; see ``dbapi2.Cursor.executemany``."""
@@ -261,10 +261,10 @@ class Connection:
         return Request(self._run(lambda: self._conn.executescript(sql_script)))
 
     def execute_insert(self, sql: str, parameters: Parameters | None = None) -> Request[Any]:
-        """Run an INSERT, and return a row with the rowid of what it has inserted."""
+        """Run an INSERT, and return a row with the last inserted rowid."""
 
         def insert() -> Any:
-            cursor = self._conn.execute(sql, _given(parameters))
+            cursor = self._conn.execute(sql, _or_empty(parameters))
             return cursor.execute("SELECT last_insert_rowid()").fetchone()
 
         return Request(self._call(insert))
@@ -274,7 +274,7 @@ class Connection:
     ) -> Request[list[Any]]:
         """Run one statement and return all rows: the fastest way to read."""
         return Request(
-            self._call(lambda: self._conn.execute(sql, _given(parameters)).fetchall(), sql)
+            self._call(lambda: self._conn.execute(sql, _or_empty(parameters)).fetchall(), sql)
         )
 
     async def commit(self) -> None:
@@ -393,5 +393,5 @@ def _only_reads(sql: str) -> bool:
     return keyword in ("SELECT", "VALUES") or (keyword == "WITH" and not _WRITES.search(sql))
 
 
-def _given(parameters: Parameters | None) -> Parameters:
+def _or_empty(parameters: Parameters | None) -> Parameters:
     return () if parameters is None else parameters

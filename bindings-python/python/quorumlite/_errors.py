@@ -135,7 +135,7 @@ _BY_KIND: dict[str, type[Error]] = {
     "Internal": InternalError,
 }
 
-# They are shown, and pickled, under the name by which users know them.
+# Display and pickle the classes under their public names.
 for _cls in (Error, DataError, DatabaseError, NotSupportedError, OperationalError):
     _cls.__module__ = "quorumlite"
 for _cls in _BY_KIND.values():

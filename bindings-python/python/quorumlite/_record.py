@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 else:
 
     class _OfDataclass:
-        """What a data class with the same fields has under this name."""
+        """Provides the attribute of an equivalent dataclass."""
 
         def __set_name__(self, owner: type, name: str) -> None:
             self._name = name

@@ -30,14 +30,14 @@ async def maybe_await(result: object) -> object:
 
 
 class Loop(Protocol):
-    """What native code uses of an event loop."""
+    """The event loop interface that native code uses."""
 
     def call_soon_threadsafe(self, callback: Callable[..., object], /, *args: Any) -> object:
         """Have the loop call ``callback(*args)``."""
 
 
 class Future(Protocol):
-    """What ``resolve`` uses of a future."""
+    """The future interface that ``resolve`` uses."""
 
     def done(self) -> bool:
         """Whether the future is finished or cancelled."""
@@ -101,7 +101,7 @@ def run(
         ) from None
     operation = start(*arguments)
     if quick and isinstance(operation, Operation) and operation.done:
-        return _after_others(operation)
+        return _yield_then_return(operation)
     future: asyncio.Future[_T] = loop.create_future()
     operation.deliver(loop, future)
     # Cancellation stops a read; a write continues.
@@ -109,7 +109,7 @@ def run(
     return future
 
 
-async def _after_others(done: Operation[_T]) -> _T:
+async def _yield_then_return(done: Operation[_T]) -> _T:
     # Yield, so that a loop of inline reads does not starve other tasks.
     await asyncio.sleep(0)
     return done.wait()

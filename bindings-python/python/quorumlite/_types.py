@@ -9,7 +9,7 @@ from typing import Any, Literal, TypeAlias
 from ._record import Record
 
 Value: TypeAlias = int | float | str | bytes | bytearray | memoryview | None
-"""What can be stored. A ``bool`` is an ``int``; nothing else is guessed."""
+"""A storable value. A ``bool`` is an ``int``; no other type is converted."""
 
 Params: TypeAlias = Sequence[Value] | Mapping[str, Value] | None
 """A sequence binds to ``?``, a mapping to ``:name``, ``@name`` or ``$name``."""

@@ -1,4 +1,4 @@
-"""`Worker`: a thread that makes calls one after the other, for tasks that await them."""
+"""`Worker`: a thread that runs blocking calls in order for async tasks."""
 
 from __future__ import annotations
 
@@ -21,25 +21,25 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 # Synchronous signals. If blocked, they would kill the process silently.
-_OWN = {
+_SYNCHRONOUS_SIGNALS = {
     getattr(signal, name, None)
     for name in ("SIGSEGV", "SIGBUS", "SIGFPE", "SIGILL", "SIGTRAP", "SIGSYS", "SIGABRT")
 }
 
 # Seconds until a call that still runs is interrupted another time.
-_AGAIN = 0.05
+_INTERRUPT_INTERVAL = 0.05
 
 
 def _start(thread: Thread) -> None:
     """Start a thread that gets no signal which the application has blocked in its own."""
-    # A new thread begins with the mask of the one that makes it.
+    # A new thread inherits its creator's signal mask.
     before = None
     if sys.platform != "win32":
         before = signal.pthread_sigmask(signal.SIG_BLOCK, ())
     try:
         if sys.platform != "win32":
             # Blocking may run a handler that raises: the old mask must be known by then.
-            signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals() - _OWN)
+            signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals() - _SYNCHRONOUS_SIGNALS)
         thread.start()
     except RuntimeError as e:
         message = f"no thread can be started ({e}): raise the process's limit (ulimit -u)"
@@ -57,7 +57,7 @@ class _Item(NamedTuple):
 
 @final
 class Call(Generic[_T]):
-    """A call that a worker makes; ``run`` waits for it as for an operation of native code."""
+    """A call on a worker. ``run`` awaits it like a native operation."""
 
     __slots__ = ("_interrupt", "_outcome")
 
@@ -68,7 +68,7 @@ class Call(Generic[_T]):
     def deliver(self, event_loop: Loop, future: Future) -> None:
         """Have the loop set the outcome on ``future``."""
 
-        def tell(outcome: Outcome[_T]) -> None:
+        def notify(outcome: Outcome[_T]) -> None:
             if outcome.cancelled():
                 return
             error = outcome.exception()
@@ -77,7 +77,7 @@ class Call(Generic[_T]):
             with suppress(RuntimeError):
                 event_loop.call_soon_threadsafe(resolve, [item])
 
-        self._outcome.add_done_callback(tell)
+        self._outcome.add_done_callback(notify)
 
     def cancel(self) -> None:
         """Interrupt the call if possible; otherwise it still runs."""
@@ -109,7 +109,7 @@ class Worker:
 
     @property
     def is_forked(self) -> bool:
-        """Whether the thread is one of the process that this one was forked from."""
+        """Whether the thread belongs to the parent of this forked process."""
         return not (self.has_ended or self._thread is None or self._thread.is_alive())
 
     def empty(self) -> bool:
@@ -166,7 +166,7 @@ class Worker:
                 return
             interrupt()
         # Repeat it: the call may not have reached its interruptible part yet.
-        again = Timer(_AGAIN, self._interrupt, (outcome, interrupt))
+        again = Timer(_INTERRUPT_INTERVAL, self._interrupt, (outcome, interrupt))
         again.daemon = True
         _start(again)
 

@@ -50,7 +50,7 @@ class QuorumliteImpl(SQLiteImpl):
             self.connection.exec_driver_sql("PRAGMA foreign_keys = OFF")
 
     def emit_begin(self) -> None:
-        """Write what ``_begin`` does."""
+        """Emit the SQL equivalent of ``_begin``."""
         self.static_output("PRAGMA foreign_keys = OFF;")
         super().emit_begin()
 
@@ -103,6 +103,6 @@ def _check_foreign_keys(connection: Connection) -> None:
     if found is not None:
         raise CommandError(
             f"nothing is migrated, as rows of {found[0]} would refer to rows that {found[2]} does "
-            "not have: see PRAGMA foreign_key_check. Mend them before or in a migration, or send "
+            "not have: see PRAGMA foreign_key_check. Fix them before or in a migration, or send "
             "PRAGMA foreign_keys = OFF in env.py before context.begin_transaction() to leave them"
         )

@@ -48,7 +48,7 @@ class Dialect(SQLiteDialect_pysqlite):
 
     @classmethod
     def get_async_dialect_cls(cls, url: URL) -> type[Dialect]:
-        """Return what ``create_async_engine`` takes for the same URL."""
+        """Return the dialect that ``create_async_engine`` uses for the same URL."""
         from .sqlalchemy_aio import AsyncDialect
 
         return AsyncDialect
@@ -64,7 +64,7 @@ class Dialect(SQLiteDialect_pysqlite):
         rest = url.difference_update_query(ours).query
         unknown = sorted(set(rest) - _SQLITE3_OPTIONS)
         if unknown:
-            raise ConfigError(f"the URL has an option that is not known: {', '.join(unknown)}")
+            raise ConfigError(f"the URL has an unknown option: {', '.join(unknown)}")
         plain = URL.create(url.drivername, database=url.database, query=rest)
         if url.host or url.port or url.username:
             raise ConfigError(

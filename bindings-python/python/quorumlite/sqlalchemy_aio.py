@@ -113,7 +113,7 @@ class _Module:
 
 class _ExecutionContext(SQLiteExecutionContext):
     def create_server_side_cursor(self) -> Any:
-        # `stream()` asks for one. The rows are on this side all the same.
+        # Needed by `stream()`. The rows are still buffered on the client.
         return self._dbapi_connection.cursor()
 
 
@@ -129,7 +129,7 @@ class AsyncDialect(Dialect):
 
     @classmethod
     def import_dbapi(cls) -> Any:
-        """Return what connects."""
+        """Return the DB-API module."""
         return _Module()
 
     @classmethod

@@ -12,7 +12,7 @@ from sqlalchemy.testing.plugin.pytestplugin import *  # noqa: E402, F403
 
 @pytest.fixture(scope="session", autouse=True)
 def schema() -> None:
-    """Some tests want another schema without asking whether there are any."""
+    """Some tests use a second schema without checking for schema support."""
     for configuration in config.Config.all_configs():
         configuration.test_schema = "main"
     config.test_schema = "main"

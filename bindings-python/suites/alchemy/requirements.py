@@ -1,4 +1,4 @@
-"""What SQLAlchemy's suite may expect: as of SQLite, whose answers stand in its source package."""
+"""The suite's requirements, based on those for SQLite in SQLAlchemy's source package."""
 
 from __future__ import annotations
 

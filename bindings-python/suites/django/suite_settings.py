@@ -1,4 +1,4 @@
-"""Settings for Django's own tests, and a runner that writes down how each of them went."""
+"""Settings for Django's own tests, and a runner that records each result."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def _name(test: Any) -> str:
 
 
 class Result(unittest.TextTestResult):
-    """Knows which tests were run."""
+    """Records which tests ran."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)

@@ -33,17 +33,17 @@ pub const COMMANDS: [Command; 33] = [
     command("dump", "[TABLE...]", "Show the database as SQL; TABLE may be a LIKE pattern"),
     command("echo", "on|off", "Show each command before it runs"),
     command("eqp", "on|off", "Show the plan of each statement before it runs"),
-    command("exit", "[STATUS]", "End this shell"),
+    command("exit", "[STATUS]", "Exit the shell"),
     command("explain", "[on|off|auto]", "Use a special format for EXPLAIN output"),
     command("headers", "on|off", "Show the names of columns"),
     command("help", "[COMMAND]", "Show this"),
     command(
         "import",
         "[--csv] [--skip N] FILE TABLE",
-        "Insert the rows of a file, into a new table if need be",
+        "Insert the rows of a file, creating the table if needed",
     ),
     command("indexes", "[TABLE]", "List indexes; TABLE may be a LIKE pattern"),
-    command("members", "", "List the members of the cluster, and ask each of them"),
+    command("members", "", "List the members of the cluster and their reachability"),
     command(
         "mode",
         "[MODE [TABLE]]",
@@ -53,12 +53,12 @@ pub const COMMANDS: [Command; 33] = [
     command("once", "FILE", "Write the next command's output to FILE"),
     command("output", "[FILE]", "Send output to FILE, standard output, or nowhere (off)"),
     command("print", "TEXT...", "Show TEXT"),
-    command("quit", "", "End this shell"),
+    command("quit", "", "Exit the shell"),
     command("read", "FILE", "Run the commands in FILE"),
     command("restore", "[--replace] FILE", "Replace the whole cluster's data with an SQLite file"),
     command("schema", "[TABLE]", "Show the CREATE statements; TABLE may be a LIKE pattern"),
     command("separator", "COLUMN [ROW]", "Set the column and row separators"),
-    command("shell", "COMMAND...", "Run a command of the system"),
+    command("shell", "COMMAND...", "Run a command in the system shell"),
     command("show", "", "Show the settings"),
     command("status", "", "Show the node's status"),
     command("tables", "[TABLE]", "List tables and views; TABLE may be a LIKE pattern"),
@@ -222,7 +222,8 @@ impl Shell {
         }
     }
 
-    /// A session's consistency is fixed, so this replaces the session with one that continues from it.
+    /// A session's consistency is fixed, so this replaces the session with one that continues from
+    /// it.
     fn set_consistency(&mut self, level: &str) -> Result<(), Failure> {
         let level = level.parse()?;
         if self.wait(self.session.in_transaction())? {
@@ -238,7 +239,7 @@ impl Shell {
     pub fn read(&mut self, file: &str) -> Result<(), Failure> {
         if self.depth >= MAX_READ_DEPTH {
             return Err(Failure::usage(format!(
-                "more than {MAX_READ_DEPTH} files read each other: \"{file}\""
+                ".read is nested more than {MAX_READ_DEPTH} levels deep: \"{file}\""
             )));
         }
         let opened =
@@ -285,7 +286,7 @@ fn find(name: &str) -> Result<&'static Command, Failure> {
     }
 }
 
-/// The words of a command: `\n`, `\t` and the like are what they are in C, except in single quotes.
+/// Splits a command into words. C escapes such as `\n` apply, except in single quotes.
 fn split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut rest = line.trim();

@@ -31,7 +31,7 @@ const HISTORY_FILE: &str = ".quorumlite_history";
 pub struct Editor {
     lines: rustyline::Editor<Completion, FileHistory>,
     history: Option<PathBuf>,
-    /// Lines that came together with the last one, and are not run yet.
+    /// The remaining lines of a multi-line input.
     rest: VecDeque<String>,
 }
 
@@ -39,7 +39,7 @@ impl Editor {
     /// Creates an editor that completes names from the schema of `node`.
     ///
     /// # Errors
-    /// Where the terminal cannot be used.
+    /// The terminal cannot be used.
     pub fn new(node: Client, threads: &'static Runtime) -> Result<Editor, Failure> {
         let mut lines = rustyline::Editor::with_config(config()).map_err(unusable)?;
         lines.set_helper(Some(Completion { node, threads, files: FilenameCompleter::new() }));
@@ -60,7 +60,7 @@ impl Editor {
         }
         match self.lines.readline(if is_continuation { CONTINUATION_PROMPT } else { PROMPT }) {
             Ok(text) => {
-                // Several where they were pasted, or come from the history.
+                // Pasted text and history entries can have several lines.
                 let mut lines = text.split('\n').map(String::from);
                 let text = lines.next().unwrap_or_default();
                 self.rest.extend(lines);
@@ -78,8 +78,8 @@ impl Editor {
         }
     }
 
-    /// Leaves out what came with the last line.
-    pub fn forget(&mut self) {
+    /// Discards pending input.
+    pub fn discard_pending(&mut self) {
         self.rest.clear();
         // The only way to drop rustyline's type-ahead buffer is to create a new editor.
         let Ok(mut lines) = rustyline::Editor::with_config(config()) else { return };
@@ -89,7 +89,7 @@ impl Editor {
     }
 
     /// Saves history immediately, since the process may be killed. Ignores write errors.
-    pub fn remember(&mut self, command: &str) {
+    pub fn add_history(&mut self, command: &str) {
         let is_new = self.lines.add_history_entry(command.trim_end()).unwrap_or(false);
         if let (true, Some(file)) = (is_new, &self.history) {
             _ = self.lines.append_history(file);
@@ -141,8 +141,8 @@ impl Completer for Completion {
         let names = self.names();
         let mut found = matching(names.iter().map(String::as_str), word);
         if !before.starts_with('.') {
-            let is_small = word.chars().any(char::is_lowercase);
-            let words = if is_small { KEYWORDS.to_lowercase() } else { KEYWORDS.to_string() };
+            let is_lowercase = word.chars().any(char::is_lowercase);
+            let words = if is_lowercase { KEYWORDS.to_lowercase() } else { KEYWORDS.to_string() };
             found.extend(matching(words.split(' '), word));
         }
         Ok((start, found))
@@ -158,7 +158,8 @@ impl Completion {
         }
     }
 
-    /// Table, index and column names. Read outside the session, to keep them out of its transaction's read set.
+    /// Table, index and column names. Read outside the session, to keep them out of its
+    /// transaction's read set.
     fn names(&self) -> Vec<String> {
         const NAMES: &str = "SELECT name FROM sqlite_schema UNION SELECT c.name \
              FROM sqlite_schema AS s, pragma_table_info(s.name) AS c WHERE s.type IN ('table', 'view')";

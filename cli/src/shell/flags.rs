@@ -10,12 +10,12 @@ pub fn normalize(arguments: Vec<OsString>) -> Vec<OsString> {
     if command.is_none_or(|command| command != "shell") {
         return arguments;
     }
-    let (mut ours, mut are_over) = (Vec::new(), false);
+    let (mut ours, mut options_ended) = (Vec::new(), false);
     for argument in arguments {
-        are_over |= argument == "--";
+        options_ended |= argument == "--";
         let is_value =
             ours.last().is_some_and(|last| TAKE_ANY_TEXT.iter().any(|name| last == name));
-        match argument.to_str().filter(|_| !are_over && !is_value).and_then(word) {
+        match argument.to_str().filter(|_| !options_ended && !is_value).and_then(word) {
             None => ours.push(argument),
             // In `sqlite3`, `-csv` ends rows with a plain newline, unlike `.mode csv`.
             Some("csv") => ours.extend(["--mode=csv".into(), "--newline=\n".into()]),

@@ -5,8 +5,8 @@ use std::io::{BufRead, Cursor, Read};
 use super::editor::Editor;
 use crate::failure::Failure;
 
-/// The longest line, and the longest statement. Larger data comes in by `quorumlite load` or `.import`.
-pub const LONGEST: usize = 64 << 20;
+/// The size limit of a line or statement. Use `quorumlite load` or `.import` for more.
+pub const MAX_INPUT_BYTES: usize = 64 << 20;
 
 /// A source of input lines.
 pub enum Input {
@@ -16,7 +16,7 @@ pub enum Input {
     Argument(Cursor<String>),
 }
 
-/// What comes next.
+/// The result of reading a line.
 pub enum Next {
     /// A line without its terminator. Invalid UTF-8 is flagged and decoded lossily.
     Line {
@@ -37,7 +37,7 @@ impl Input {
             Input::Argument(source) => source,
         };
         let mut line = Vec::new();
-        let read = source.take(LONGEST as u64).read_until(b'\n', &mut line);
+        let read = source.take(MAX_INPUT_BYTES as u64).read_until(b'\n', &mut line);
         read.map_err(|e| Failure::usage(format!("the input cannot be read: {e}")))?;
         if line.is_empty() {
             return Ok(Next::End);
@@ -58,17 +58,17 @@ impl Input {
         matches!(self, Input::Terminal(_))
     }
 
-    /// Leaves out what was pasted and is not run yet.
-    pub fn forget(&mut self) {
+    /// Discards pending terminal input.
+    pub fn discard_pending(&mut self) {
         if let Input::Terminal(editor) = self {
-            editor.forget();
+            editor.discard_pending();
         }
     }
 
     /// Adds a complete command to the history.
-    pub fn remember(&mut self, command: &str) {
+    pub fn add_history(&mut self, command: &str) {
         if let Input::Terminal(editor) = self {
-            editor.remember(command);
+            editor.add_history(command);
         }
     }
 }

@@ -1,11 +1,12 @@
-//! [`Interrupts`]: Ctrl-C cancels the running statement. When idle, or pressed twice, it exits the process.
+//! [`Interrupts`]: Ctrl-C cancels the running statement. When idle, or pressed twice, it exits the
+//! process.
 
 use tokio::sync::watch;
 
 use crate::failure::Failure;
 use crate::system;
 
-/// What the process does, as far as Ctrl-C is concerned.
+/// Determines the effect of Ctrl-C.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Activity {
     Idle,
@@ -17,17 +18,17 @@ enum Activity {
 pub struct Interrupts(watch::Sender<Activity>);
 
 impl Interrupts {
-    /// Listens from now on. Called on a runtime.
+    /// Starts listening. Must be called on a runtime.
     ///
     /// # Errors
     /// The signal handler cannot be installed.
     pub fn new() -> Result<Interrupts, Failure> {
         let mut signals = system::interrupts()?;
         let now = watch::Sender::new(Activity::Idle);
-        let heard = now.clone();
+        let activity = now.clone();
         tokio::spawn(async move {
             while signals.recv().await.is_some() {
-                if heard.send_replace(Activity::Interrupted) != Activity::Running {
+                if activity.send_replace(Activity::Interrupted) != Activity::Running {
                     system::exit_now(Failure::Interrupted.status());
                 }
             }
@@ -35,36 +36,30 @@ impl Interrupts {
         Ok(Interrupts(now))
     }
 
-    /// Runs `work`, which is dropped where Ctrl-C comes before its end, or came since [`Interrupts::begin`].
-    ///
-    /// # Errors
-    /// `Interrupted`, and those of the work.
+    /// Runs `work`, or drops it with `Interrupted` on any Ctrl-C since [`Interrupts::begin`].
     pub async fn unless<T, E: Into<Failure>>(
         &self,
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
-        let mut heard = self.0.subscribe();
+        let mut activity = self.0.subscribe();
         tokio::select! {
             biased;
-            _ = heard.wait_for(|now| *now == Activity::Interrupted) => Err(Failure::Interrupted),
+            _ = activity.wait_for(|now| *now == Activity::Interrupted) => Err(Failure::Interrupted),
             done = work => done.map_err(Into::into),
         }
     }
 
-    /// Whether Ctrl-C came since [`Interrupts::begin`].
-    ///
-    /// # Errors
-    /// `Interrupted`: then it did.
+    /// Fails with `Interrupted` if Ctrl-C was pressed since [`Interrupts::begin`].
     pub fn check(&self) -> Result<(), Failure> {
         if *self.0.borrow() == Activity::Interrupted { Err(Failure::Interrupted) } else { Ok(()) }
     }
 
-    /// A command begins.
+    /// Marks the start of a command.
     pub fn begin(&self) {
         self.0.send_replace(Activity::Running);
     }
 
-    /// It has ended.
+    /// Marks the end of a command.
     pub fn end(&self) {
         self.0.send_replace(Activity::Idle);
     }

@@ -24,7 +24,7 @@ use quorumlite::{Consistency, Error, ErrorKind, SessionOptions, complete_stateme
 
 use self::editor::Editor;
 use self::format::{Mode, Printer, Style};
-use self::input::{Input, LONGEST, Next};
+use self::input::{Input, MAX_INPUT_BYTES, Next};
 use self::interrupts::Interrupts;
 use self::output::Output;
 use crate::args::ShellArgs;
@@ -36,7 +36,7 @@ const STANDALONE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Runs `quorumlite shell`.
 pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
-    let is_typed = args.commands.is_empty()
+    let is_interactive = args.commands.is_empty()
         && !args.batch
         && io::stdin().is_terminal()
         && io::stdout().is_terminal();
@@ -79,7 +79,7 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
         depth: 0,
         node,
     };
-    let ended = shell.run_first(args.init, args.cmd).and_then(|()| match is_typed {
+    let ended = shell.run_first(args.init, args.cmd).and_then(|()| match is_interactive {
         true => shell.greet_and_run(),
         false => shell.run_all(args.commands),
     });
@@ -111,7 +111,7 @@ struct Shell {
     timer: bool,
     /// How many commands failed.
     errors: u64,
-    /// The exit status for the last one.
+    /// The exit status for the last failure.
     status: i32,
     /// The nesting depth of `.read`.
     depth: usize,
@@ -127,7 +127,7 @@ impl Shell {
         self.show_version()?;
         writeln!(self.output, "Enter \".help\" for usage hints.")?;
         if self.directory == ":memory:" {
-            writeln!(self.output, "The database is in memory, and gone at the end.")?;
+            writeln!(self.output, "The database is in memory and is lost on exit.")?;
         }
         if self.node.is_attached() {
             writeln!(self.output, "Attached to the node that runs in {}.", self.directory)?;
@@ -139,7 +139,7 @@ impl Shell {
         Ok(writeln!(self.output)?)
     }
 
-    /// Runs a file and commands on which the rest may rely: an error in them ends the shell.
+    /// Runs `--init` and `--cmd`. An error ends the shell, since later input may rely on them.
     fn run_first(&mut self, file: Option<String>, commands: Vec<String>) -> Result<(), Failure> {
         if let Some(file) = file {
             self.read(&file)?;
@@ -147,7 +147,7 @@ impl Shell {
         self.run_arguments(commands)
     }
 
-    /// Runs what was given as arguments, up to the first error; standard input where nothing was.
+    /// Runs the arguments up to the first error, or standard input if there are none.
     fn run_all(&mut self, commands: Vec<String>) -> Result<(), Failure> {
         if commands.is_empty() {
             return self.run(Input::Text(Box::new(BufReader::new(io::stdin()))));
@@ -189,7 +189,7 @@ impl Shell {
             if text.is_empty() {
                 begin = line_number;
                 if line.starts_with(['.', '#']) {
-                    input.remember(&line);
+                    input.add_history(&line);
                     let checked = check_text(std::mem::replace(&mut is_text, true));
                     self.attempt(&mut input, None, |shell| {
                         checked.and_then(|()| shell.command(&line))
@@ -200,18 +200,19 @@ impl Shell {
             let is_new = text.is_empty();
             text += &line;
             text.push('\n');
-            if text.len() > LONGEST {
+            if text.len() > MAX_INPUT_BYTES {
                 let message =
                     "a statement is longer than 64 MB: `quorumlite load` takes large scripts";
                 return Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message).into());
             }
-            // Only such lines can complete a statement. This avoids rescanning a long one on every line.
+            // Only such lines can complete a statement. This avoids rescanning a long one on every
+            // line.
             if !(is_new || line.contains(';') || line.contains("*/")) {
                 continue;
             }
             if let Some(statements) = complete_statements(&text) {
                 if !statements.is_empty() {
-                    input.remember(&text);
+                    input.add_history(&text);
                 }
                 self.attempt(&mut input, Some(begin), |shell| {
                     shell.statements(&statements, is_text)
@@ -251,7 +252,7 @@ impl Shell {
         let Err(failure) = done else { return Ok(()) };
         if matches!(failure, Failure::Interrupted | Failure::Output(_)) {
             // If the node is gone, the next statement reports it.
-            _ = self.node.threads.block_on(self.session.forget());
+            _ = self.node.threads.block_on(self.session.cancel());
         }
         // Flush the output first, so that the error appears after it.
         let settled = match failure {
@@ -279,12 +280,12 @@ impl Shell {
             Failure::Node(ref error) if error.code() == "ATTACH_FAILED" => Err(failure),
             Failure::Node(_) => Ok(failure),
             Failure::Interrupted if input.is_terminal() => {
-                input.forget();
+                input.discard_pending();
                 Ok(failure)
             }
-            Failure::Output(error) => match self.output.give_up() {
+            Failure::Output(error) => match self.output.reset() {
                 Some(name) => Ok(Failure::usage(format!(
-                    "\"{name}\" cannot be written, and what follows is shown here: {error}"
+                    "\"{name}\" cannot be written, so output returns to stdout: {error}"
                 ))),
                 None => Err(Failure::Output(error)),
             },

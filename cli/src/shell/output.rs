@@ -13,12 +13,12 @@ pub struct Output {
     /// For one command only.
     once: bool,
     /// Escape control characters, which a terminal would interpret.
-    shows_controls: bool,
+    escapes_controls: bool,
 }
 
 impl Output {
-    fn new(to: impl Write + 'static, shows_controls: bool) -> Output {
-        Output { to: BufWriter::new(Box::new(to)), name: None, once: false, shows_controls }
+    fn new(to: impl Write + 'static, escapes_controls: bool) -> Output {
+        Output { to: BufWriter::new(Box::new(to)), name: None, once: false, escapes_controls }
     }
 
     /// Standard output.
@@ -65,7 +65,7 @@ impl Output {
     }
 
     /// Switches back to standard output and returns the previous output's name, if any.
-    pub fn give_up(&mut self) -> Option<String> {
+    pub fn reset(&mut self) -> Option<String> {
         let name = self.name.take()?;
         *self = Output::standard();
         Some(name)
@@ -74,13 +74,13 @@ impl Output {
 
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if !self.shows_controls {
+        if !self.escapes_controls {
             return self.to.write(bytes);
         }
         let at = (0..bytes.len()).find(|at| is_control(&bytes[*at..])).unwrap_or(bytes.len());
         match bytes {
             _ if at > 0 => self.to.write(&bytes[..at]),
-            // U+0080 to U+009F stand for an escape with a letter.
+            // C1 controls (U+0080 to U+009F) are equivalent to ESC and a letter.
             [0xc2, second, ..] => self.to.write_all(&[b'^', b'[', second ^ 0xc0]).map(|()| 2),
             // Caret notation, such as `^[` for ESC.
             [first, ..] => self.to.write_all(&[b'^', first ^ 0x40]).map(|()| 1),

@@ -1,4 +1,5 @@
-//! `.tables`, `.indexes` and `.schema`. They run in the session, so they show an open transaction's changes.
+//! `.tables`, `.indexes` and `.schema`. They run in the session, so they show an open transaction's
+//! changes.
 
 use std::io::Write;
 
@@ -33,7 +34,8 @@ impl Shell {
         Ok(())
     }
 
-    /// Prints the CREATE statements of the tables that match `pattern` and of their dependent objects.
+    /// Prints the CREATE statements of the tables that match `pattern` and of their dependent
+    /// objects.
     pub fn show_schema(&mut self, pattern: &str) -> Result<(), Failure> {
         for sql in self.texts(SCHEMA, pattern)? {
             writeln!(self.output, "{sql};")?;

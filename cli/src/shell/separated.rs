@@ -1,10 +1,10 @@
-//! [`Separated`]: rows of separated values, such as CSV, read as the `sqlite3` shell reads them: an empty line is a row,
-//! with one empty value.
+//! [`Separated`]: rows of separated values, such as CSV, read as the `sqlite3` shell reads them: an
+//! empty line is a row, with one empty value.
 
 use std::io::{self, BufReader, Bytes, Cursor, Read};
 use std::iter::Peekable;
 
-use super::input::LONGEST;
+use super::input::MAX_INPUT_BYTES;
 
 const BOM: &[u8] = b"\xef\xbb\xbf";
 
@@ -17,12 +17,12 @@ pub struct Separated<R: Read> {
     separator: u8,
     /// The current line number, starting at 1.
     line: u64,
-    /// How many bytes of the row it has taken.
+    /// The bytes consumed in the current row.
     taken: usize,
 }
 
 impl<R: Read> Separated<R> {
-    /// Rows from `source`, whose byte order mark is left out.
+    /// Parses `source`, skipping a byte order mark.
     pub fn new(mut source: R, separator: u8) -> io::Result<Separated<R>> {
         let mut head = Vec::new();
         source.by_ref().take(BOM.len() as u64).read_to_end(&mut head)?;
@@ -33,10 +33,10 @@ impl<R: Read> Separated<R> {
         Ok(Separated { bytes, separator, line: 1, taken: 0 })
     }
 
-    /// The next row: at least one value. None at the end.
+    /// The next row, with at least one value, or `None` at the end.
     ///
     /// # Errors
-    /// Where the source fails, or what comes is no text, too long, or in quotes that do not end.
+    /// A read error, invalid UTF-8, an oversized row or an unterminated quote.
     pub fn next(&mut self) -> io::Result<Option<Vec<String>>> {
         if self.bytes.peek().is_none() {
             return Ok(None);
@@ -66,7 +66,7 @@ impl<R: Read> Separated<R> {
                     Some(b'"') if self.bytes.next_if(is_quote).is_none() => break,
                     Some(byte) => value.push(byte),
                     None => {
-                        let message = format!("the quotes that begin in line {begin} do not end");
+                        let message = format!("unterminated quote in line {begin}");
                         return Err(invalid(message));
                     }
                 }
@@ -92,7 +92,7 @@ impl<R: Read> Separated<R> {
         let byte = self.bytes.next().transpose()?;
         self.line += u64::from(byte == Some(b'\n'));
         self.taken += 1;
-        if self.taken > LONGEST {
+        if self.taken > MAX_INPUT_BYTES {
             return Err(invalid(format!("the row that ends after line {} is too long", self.line)));
         }
         Ok(byte)

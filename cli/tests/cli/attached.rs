@@ -121,7 +121,7 @@ fn an_operator_moves_the_leader_and_removes_a_member() {
     let (status, _, err) = outcome(&run(on("transfer", &n1, "nobody"), ""));
     assert!(status == Some(2) && err.contains("CONFIG_MEMBER"), "{err}");
     let begun = Instant::now();
-    // It is refused until the other one has all of the log.
+    // The transfer is refused until the target has caught up.
     while outcome(&run(on("transfer --json", &n1, "n2"), "")).1 != "{\"leader_id\":\"n2\"}\n" {
         assert!(begun.elapsed() < TEST_TIMEOUT);
     }

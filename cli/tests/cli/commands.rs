@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{ask, end, outcome, quorumlite, run};
 
-/// A command on `dir`, with what follows it.
+/// A command on `dir`, with further arguments.
 pub fn on(command: &str, dir: &Path, rest: &str) -> Command {
     let mut command = quorumlite(command);
     command.arg(dir).args(rest.split_whitespace());
@@ -118,7 +118,7 @@ fn a_directory_reports_its_state() {
 }
 
 #[test]
-fn a_directory_that_is_in_use_without_a_socket_is_left_alone() {
+fn a_locked_directory_without_a_socket_is_refused() {
     let home = tempfile::tempdir().expect("a directory");
     let mut holder = on("shell --no-socket", home.path(), "");
     let mut holder =

@@ -33,12 +33,13 @@ fn run(mut command: Command, input: impl AsRef<[u8]>) -> Output {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the program starts");
     let (mut pipe, input) = (child.stdin.take().expect("a pipe"), input.as_ref().to_vec());
-    // Write concurrently: the program produces output meanwhile, and may exit without reading everything.
+    // Write concurrently: the program produces output meanwhile, and may exit without reading
+    // everything.
     std::thread::spawn(move || _ = pipe.write_all(&input));
     child.wait_with_output().expect("it ends")
 }
 
-/// Its exit status, and what it wrote.
+/// The exit status, standard output and standard error.
 fn outcome(output: &Output) -> (Option<i32>, String, String) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.code(), text(&output.stdout), text(&output.stderr))
@@ -57,13 +58,13 @@ impl Lines {
         Lines(lines)
     }
 
-    /// The next one, which must come.
+    /// The next line. Panics on timeout.
     fn next(&self) -> String {
         self.0.recv_timeout(TEST_TIMEOUT).expect("another line")
     }
 }
 
-/// Sends `signal` to a process, which has to end then, and gives its exit status.
+/// Sends `signal`, waits for the process to exit, and returns its status.
 fn end(process: &mut Child, signal: Signal) -> Option<i32> {
     let id = i32::try_from(process.id()).expect("an id");
     kill(Pid::from_raw(id), signal).expect("it is there");
@@ -78,7 +79,7 @@ fn end(process: &mut Child, signal: Signal) -> Option<i32> {
     panic!("{signal} does not end it");
 }
 
-/// What `sql` shows in a shell on `dir`, which must have nothing to complain about.
+/// Runs `sql`, which must succeed, in a shell on `dir` and returns the output.
 fn ask(dir: &Path, sql: &str) -> String {
     let mut command = quorumlite("shell");
     command.arg(dir).arg(sql);

@@ -1,4 +1,4 @@
-//! Automatic backups, and the directories that are made of them.
+//! Automatic backups and restoring them.
 
 use serde_json::Value;
 
@@ -50,7 +50,7 @@ fn automatic_backups_can_be_listed_and_restored() {
     assert_eq!(say("shell d --restore store", "SELECT sum(a) FROM t;").1, "3\n");
     for (refused, why) in [
         ("restore store c", "has a database already"),
-        ("restore store e --to-index 9999", "do not lead to index 9999"),
+        ("restore store e --to-index 9999", "do not reach index 9999"),
         ("restore store e --to-time 2027-03-01T12:00:00", "--to-time"),
     ] {
         let (status, _, err) = say(refused, "");

@@ -51,7 +51,7 @@ impl Served {
 
 impl Drop for Served {
     fn drop(&mut self) {
-        // Only where the test has failed before.
+        // The process is still running only if the test has failed.
         _ = self.process.kill();
         _ = self.process.wait();
     }
@@ -76,7 +76,7 @@ fn three_served_nodes_form_a_cluster_and_stop_on_a_signal() {
     n3.wait_for("leader_changed");
     assert_eq!(n3.end(Signal::SIGTERM), Some(0));
 
-    // The second is a shell now, which takes part and asks the others.
+    // Reopen the second member as a shell, which contacts the others.
     assert_eq!(n2.end(Signal::SIGINT), Some(0));
     let mut shell = member("shell", &dirs[1], &format!("--listen {second}"));
     let mut shell = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
@@ -89,9 +89,9 @@ fn three_served_nodes_form_a_cluster_and_stop_on_a_signal() {
     loop {
         input.write_all(b".members\n").expect("it reads");
         let members = [(); 3].map(|()| lines.next()).join("\n");
-        if members.contains(&format!("{first} voter, answers"))
+        if members.contains(&format!("{first} voter, reachable"))
             && members.contains(&format!("{second} voter"))
-            && members.contains(&format!("{third} learner, does not answer"))
+            && members.contains(&format!("{third} learner, unreachable"))
         {
             break;
         }

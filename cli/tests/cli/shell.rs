@@ -9,7 +9,7 @@ use super::{ask, outcome, quorumlite, run};
 
 /// The expected output comes from the `sqlite3` shell (3.40.1), except where noted.
 #[test]
-fn a_script_is_answered_as_sqlite3_answers_it() {
+fn script_output_matches_sqlite3() {
     let output = run(quorumlite("shell"), include_str!("session.sql"));
     let (status, out, err) = outcome(&output);
     assert_eq!(out, include_str!("session.expected"));
@@ -31,7 +31,7 @@ fn errors_report_their_line_and_the_script_continues() {
     assert_eq!((status, &*out), (Some(1), "1\n"));
 }
 
-/// What comes after it may rely on it.
+/// Later statements may depend on the failed one.
 #[test]
 fn an_argument_ends_at_its_first_error() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -61,7 +61,7 @@ fn transactions_belong_to_the_whole_script() {
 }
 
 #[test]
-fn hostile_input_is_an_error_and_nothing_else() {
+fn hostile_input_only_causes_errors() {
     let (status, out, err) = outcome(&run(
         quorumlite("shell"),
         b"SELECT 'a\xff\n;b'; SELECT 1;\n.print \xff\nSELECT 2;",
@@ -107,7 +107,7 @@ fn an_endless_result_is_streamed() {
 }
 
 #[test]
-fn files_come_in_and_go_out() {
+fn the_shell_reads_and_writes_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let name = |name: &str| dir.path().join(name).display().to_string();
     std::fs::write(name("in.csv"), "id,name\n1,ann\n2,\"b, ob\"\n3\n").expect("a file");
@@ -131,7 +131,7 @@ fn files_come_in_and_go_out() {
 }
 
 #[test]
-fn an_import_takes_empty_rows_and_leaves_nothing_where_it_fails() {
+fn import_accepts_empty_rows_and_fails_atomically() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = |name: &str, text: &str| {
         let path = dir.path().join(name);
@@ -167,7 +167,7 @@ fn a_full_disk_does_not_end_the_shell() {
     assert_eq!(err.matches("\"/dev/full\" cannot be written").count(), 2, "{err}");
 }
 
-/// What the shell shows for `script`, which must have no error.
+/// The shell's output for `script`, which must succeed.
 fn shown(arguments: &str, script: &str) -> String {
     let (status, out, err) = outcome(&run(quorumlite(arguments), script));
     assert_eq!((status, &*err), (Some(0), ""), "{arguments}: {script}");
@@ -175,7 +175,7 @@ fn shown(arguments: &str, script: &str) -> String {
 }
 
 #[test]
-fn options_may_be_written_as_those_of_sqlite3() {
+fn sqlite3_style_options_are_accepted() {
     let script = "SELECT 1 AS a, NULL AS b;";
     for (options, wanted) in [
         ("-header -csv", "a,b\n1,\n"),

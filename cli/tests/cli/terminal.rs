@@ -14,7 +14,7 @@ use super::quorumlite;
 
 /// How long an answer may take before the test fails.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// What the editor sends when it is ready for another line.
+/// The editor sends this when it is ready for another line.
 const READY: &str = "\x1b[?2004h";
 
 /// A terminal in which the shell runs.
@@ -22,7 +22,7 @@ struct Terminal {
     process: Child,
     keyboard: File,
     screen: Receiver<Vec<u8>>,
-    /// What came after the last text that was waited for.
+    /// The output after the last match.
     rest: Vec<u8>,
 }
 
@@ -41,7 +41,7 @@ impl Terminal {
         let (sender, screen) = channel();
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];
-            // It fails where the last process has left the terminal.
+            // Reading fails once the last process has closed the terminal.
             while let Ok(count) = master.read(&mut bytes) {
                 if sender.send(bytes[..count].to_vec()).is_err() {
                     break;
@@ -66,7 +66,7 @@ impl Terminal {
                 self.rest.drain(..searched + at + text.len());
                 return;
             }
-            // Its beginning may be there already.
+            // The start of the text may have arrived already.
             searched = (self.rest.len() + 1).saturating_sub(text.len()).max(searched);
             match self.screen.recv_timeout(TEST_TIMEOUT) {
                 Ok(bytes) => self.rest.extend(bytes),
@@ -109,7 +109,7 @@ fn a_session_at_a_terminal() {
     shell.wait_for(READY);
     shell.enter("SELECT 'a' || 'fresh' AS start;", "│ afresh │");
 
-    // It ends the statement that runs, but not the shell.
+    // Ctrl-C cancels the running statement without exiting.
     shell.enter(".mode list", "\n");
     let endless =
         "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c;";
@@ -134,13 +134,13 @@ fn a_session_at_a_terminal() {
     shell.wait_for("Error: interrupted");
     shell.wait_for(READY);
 
-    // What is pasted is run line by line.
+    // Pasted text runs line by line.
     shell.press("\x1b[200~.print one\nSELECT 'two';\nSELECT\n'three';\x1b[201~\r");
     for answer in ["\none\r", "\ntwo\r", "\nthree\r", READY] {
         shell.wait_for(answer);
     }
 
-    // A key of another encoding is refused, and nothing else.
+    // Invalid UTF-8 input is rejected, and the shell continues.
     shell.keyboard.write_all(b"SELECT '\xff").expect("it is typed");
     shell.wait_for("not UTF-8");
     shell.wait_for(READY);
@@ -153,7 +153,7 @@ fn a_session_at_a_terminal() {
     shell.press(".exit 7\r");
     assert_eq!(shell.status(), Some(7));
 
-    // The history is kept, statements as a whole.
+    // The history stores whole statements.
     let history = std::fs::read_to_string(home.path().join("history")).expect("a history");
     assert!(history.contains("KEY,\\nname TEXT);"), "{history}");
     let mut shell = Terminal::start(home.path());

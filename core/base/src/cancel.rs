@@ -63,7 +63,7 @@ impl Cancel {
 
     /// Whether this was cancelled.
     pub fn is_cancelled(&self) -> bool {
-        self.why().is_some()
+        self.reason().is_some()
     }
 
     /// Creates a token that is also cancelled when any of `parents` is.
@@ -106,9 +106,9 @@ impl Cancel {
 
     /// The error that cancelled reads return, or `None` if not cancelled.
     #[doc(hidden)]
-    pub fn why(&self) -> Option<Error> {
+    pub fn reason(&self) -> Option<Error> {
         match self.0.state.load(Ordering::Acquire) {
-            ACTIVE => self.0.parents.iter().find_map(Cancel::why),
+            ACTIVE => self.0.parents.iter().find_map(Cancel::reason),
             CLOSED => Some(Error::closed()),
             FAILED => self.0.cause.get().cloned(),
             _ => Some(Error::new(
@@ -119,7 +119,7 @@ impl Cancel {
         }
     }
 
-    /// Whether the token is cancelled. Cheaper than [`Cancel::why`].
+    /// Whether the token is cancelled. Cheaper than [`Cancel::reason`].
     #[doc(hidden)]
     pub fn ended(&self) -> bool {
         self.state() != ACTIVE
@@ -174,7 +174,7 @@ impl Cancel {
         });
         tokio::select! {
             biased;
-            () = notify.notified() => Err(self.why().unwrap_or_else(Error::closed)),
+            () = notify.notified() => Err(self.reason().unwrap_or_else(Error::closed)),
             result = work => result,
         }
     }
@@ -245,10 +245,10 @@ mod tests {
         });
         own.cancel();
         assert_eq!(calls.load(Ordering::SeqCst), 1);
-        assert_eq!(read.why().unwrap().code(), "CANCELLED");
+        assert_eq!(read.reason().unwrap().code(), "CANCELLED");
         assert!(!other.is_cancelled() && !handle.is_cancelled());
         handle.close();
-        assert_eq!(other.why().unwrap().code(), "CLOSED");
+        assert_eq!(other.reason().unwrap().code(), "CLOSED");
         assert_eq!(calls.load(Ordering::SeqCst), 2);
         drop(listening);
         assert_eq!((read.listeners(), own.listeners(), handle.listeners()), (0, 0, 0));
@@ -277,7 +277,7 @@ mod tests {
         state.fail(Error::config("CONFIG_TEST", "first"));
         state.fail(Error::config("CONFIG_TEST", "second"));
         state.cancel();
-        assert_eq!(read.why().unwrap().message(), "first");
+        assert_eq!(read.reason().unwrap().message(), "first");
     }
 
     #[tokio::test]

@@ -18,7 +18,7 @@ pub enum ErrorKind {
     Sql,
     /// A UNIQUE, NOT NULL, CHECK, FOREIGN KEY or similar constraint refused the write.
     Constraint,
-    /// Somebody else wrote meanwhile: run the transaction again.
+    /// A concurrent write conflicted with the transaction: run it again.
     Conflict,
     /// There is no leader or no quorum now, or this node has stopped: retry later.
     Unavailable,
@@ -26,7 +26,7 @@ pub enum ErrorKind {
     Timeout,
     /// A limit was reached: back off, or send less at once.
     Busy,
-    /// An option, a parameter or the way of calling is wrong.
+    /// An option or parameter is invalid, or the API was misused.
     Config,
     /// Data on disk is damaged: restore this node from the others.
     Corruption,
@@ -77,13 +77,13 @@ impl fmt::Display for ErrorKind {
     }
 }
 
-/// What a write did that ended with an error.
+/// The effect of a write that returned an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Effect {
-    /// Nothing, and it never will.
+    /// The write was not applied and never will be.
     #[default]
     None,
-    /// That is not known: it may be applied, now or later.
+    /// The write may have been applied, or may be applied later.
     Unknown,
 }
 
@@ -140,7 +140,7 @@ impl Error {
         Error::new(
             ErrorKind::Closed,
             "CLOSED",
-            "the node is closed; open the directory again to go on",
+            "the node is closed; open the directory again to use it",
         )
     }
 
@@ -150,7 +150,7 @@ impl Error {
         self
     }
 
-    /// Names the node that leads, where that is known.
+    /// Sets the leader's ID, if known.
     pub fn with_leader(mut self, leader: Option<String>) -> Self {
         self.0.leader = leader;
         self
@@ -162,13 +162,13 @@ impl Error {
         self
     }
 
-    /// Says at which index of the log the write was refused.
+    /// Sets the log index at which the write was rejected.
     pub fn with_index(mut self, index: u64) -> Self {
         self.0.index = Some(index);
         self
     }
 
-    /// Says what the write did.
+    /// Sets whether the write may have been applied.
     #[doc(hidden)]
     pub fn with_effect(mut self, effect: Effect) -> Self {
         self.0.effect = effect;
@@ -181,20 +181,20 @@ impl Error {
         self
     }
 
-    /// Puts `context` in front of the message.
+    /// Prepends `context` to the message.
     pub fn context(mut self, context: impl fmt::Display) -> Self {
         self.0.message = format!("{context}: {}", self.0.message);
         self
     }
 
-    /// Says it in other words.
+    /// Replaces the message.
     #[doc(hidden)]
     pub fn with_message(mut self, message: String) -> Self {
         self.0.message = message;
         self
     }
 
-    /// Puts `advice` behind the message.
+    /// Appends `advice` to the message.
     #[doc(hidden)]
     pub fn with_advice(mut self, advice: impl fmt::Display) -> Self {
         self.0.message = format!("{}: {advice}", self.0.message);
@@ -211,7 +211,7 @@ impl Error {
         &self.0.code
     }
 
-    /// What happened and how to fix it, for people.
+    /// A human-readable description of what happened and how to fix it.
     pub fn message(&self) -> &str {
         &self.0.message
     }
@@ -221,30 +221,30 @@ impl Error {
         self.0.retryable
     }
 
-    /// The id of the node that leads, where that is known.
+    /// The leader's ID, if known.
     pub fn leader(&self) -> Option<&str> {
         self.0.leader.as_deref()
     }
 
-    /// What the write did that ended so.
+    /// Whether the failed write may have been applied.
     #[doc(hidden)]
     pub fn effect(&self) -> Effect {
         self.0.effect
     }
 
-    /// The number that the operating system gave, where it caused this error.
+    /// The underlying OS error code, if any.
     #[doc(hidden)]
     pub fn os_error(&self) -> Option<i32> {
         self.source()?.downcast_ref::<std::io::Error>()?.raw_os_error()
     }
 
-    /// SQLite's extended result code (<https://www.sqlite.org/rescode.html>), where SQLite failed.
+    /// SQLite's extended result code (<https://www.sqlite.org/rescode.html>), if any.
     pub fn sqlite_code(&self) -> Option<i32> {
         self.0.sqlite_code
     }
 
-    /// The log index at which the write was refused, where it came that far: what was in its way is
-    /// in every database that has applied this index.
+    /// The log index at which the write was rejected, if it reached the log. The data that caused
+    /// the rejection is visible on every replica that has applied this index.
     pub fn index(&self) -> Option<u64> {
         self.0.index
     }

@@ -219,7 +219,7 @@ impl Context {
     }
 
     /// The context of `parent`, or of the current span.
-    fn around(parent: Option<&Id>, is_contextual: bool) -> Context {
+    fn inherited(parent: Option<&Id>, is_contextual: bool) -> Context {
         let current = || entered(|entered| entered.last().map(Context::of)).flatten();
         let parent = parent.map(Context::of);
         parent.or_else(|| is_contextual.then(current).flatten()).unwrap_or_default()
@@ -284,20 +284,20 @@ impl Subscriber for Hook {
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let levels = usize::from(LEVEL.load(Ordering::Relaxed));
-        let Some((_, most)) = LEVELS[..levels].last() else { return false };
+        let Some((_, max_level)) = LEVELS[..levels].last() else { return false };
         // Spans are enabled at every level, because they give errors their context.
-        metadata.target().starts_with(TARGET) && (metadata.is_span() || metadata.level() <= most)
+        metadata.target().starts_with(TARGET) && (metadata.is_span() || metadata.level() <= max_level)
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
         let levels = usize::from(LEVEL.load(Ordering::Relaxed));
-        LEVELS[..levels].last().map_or(Some(LevelFilter::OFF), |(_, most)| {
-            Some(LevelFilter::from_level((*most).max(Level::INFO)))
+        LEVELS[..levels].last().map_or(Some(LevelFilter::OFF), |(_, max_level)| {
+            Some(LevelFilter::from_level((*max_level).max(Level::INFO)))
         })
     }
 
     fn new_span(&self, span: &Attributes<'_>) -> Id {
-        let mut context = Context::around(span.parent(), span.is_contextual());
+        let mut context = Context::inherited(span.parent(), span.is_contextual());
         let metadata = span.metadata();
         let at = intern(&SPANS, |known| std::ptr::eq(*known, metadata), || metadata);
         // There is one entry per call site, and there are few of those.
@@ -314,7 +314,7 @@ impl Subscriber for Hook {
         let metadata = event.metadata();
         let level = LEVELS.iter().find(|(_, level)| level == metadata.level());
         let Some((level, _)) = level else { return };
-        let mut context = Context::around(event.parent(), event.is_contextual());
+        let mut context = Context::inherited(event.parent(), event.is_contextual());
         event.record(&mut context);
         let mut text = Text::default();
         event.record(&mut text);

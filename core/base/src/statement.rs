@@ -264,7 +264,7 @@ pub struct ExecuteResult {
     /// Rows inserted, updated or deleted by the statement itself, as `sqlite3_changes()` counts;
     /// 0 for statements that are none of these.
     pub rows_affected: u64,
-    /// The rowid of the last row that this command inserted; 0 where it inserted none.
+    /// The rowid of the last row that this command inserted, or 0 if it inserted none.
     pub last_insert_rowid: i64,
     /// The log index at which the write was applied.
     pub index: u64,
@@ -296,6 +296,6 @@ mod tests {
         assert_eq!(found.declared_types().collect::<Vec<_>>(), [Some("TEXT"), None, Some("BLOB")]);
         let made = Rows::new(vec!["c".to_string()], Vec::new());
         assert_eq!(made.declared_types().collect::<Vec<_>>(), [None]);
-        assert_eq!(made, rows(&[Some("TEXT")]), "their types say nothing of what is in them");
+        assert_eq!(made, rows(&[Some("TEXT")]), "equality ignores declared types");
     }
 }

@@ -171,7 +171,7 @@ pub struct ContentHash {
 }
 
 impl Halted {
-    /// The error of everything that needs what is not applied.
+    /// The error for calls that need entries beyond the halt.
     #[doc(hidden)]
     pub fn error(&self) -> Error {
         let Halted { index, attempts, reason } = self;
@@ -180,9 +180,9 @@ impl Halted {
             "APPLY_HALTED",
             format!(
                 "this node has stopped applying before the command at log index {index}, which it \
-                 tried {attempts} times and did not get over ({reason}); reads at \"none\" and \
-                 \"session\" go on. void_command({index}) takes the command back on all nodes, \
-                 retry_apply() tries it once more on this one"
+                 tried {attempts} times without success ({reason}); reads at \"none\" and \
+                 \"session\" still work. void_command({index}) skips the command on all nodes; \
+                 retry_apply() retries it on this one"
             ),
         )
         .with_retryable(false)

@@ -81,7 +81,7 @@ pub struct MutexGuard<'a, T> {
 }
 
 impl<T> MutexGuard<'_, T> {
-    /// Does `f` without the lock.
+    /// Runs `f` with the lock released.
     pub fn unlocked<R>(&mut self, f: impl FnOnce() -> R) -> R {
         self.inner = None;
         let result = f();
@@ -140,7 +140,7 @@ impl Condvar {
         guard.inner = Some(inner);
     }
 
-    /// True where `deadline` has passed.
+    /// Returns true if `deadline` has passed.
     pub fn wait_until<T>(&self, guard: &mut MutexGuard<'_, T>, deadline: Instant) -> bool {
         let left = deadline.saturating_duration_since(clock::now());
         let inner = guard.inner.take().expect(HELD);
@@ -161,7 +161,7 @@ impl Condvar {
         }
     }
 
-    /// True where `condition` still holds after `bound`.
+    /// Returns true if `condition` still holds after `bound`.
     pub fn wait_while_for<T>(
         &self,
         guard: &mut MutexGuard<'_, T>,

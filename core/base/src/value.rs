@@ -1,7 +1,7 @@
 //! [`Value`]: the five types that SQLite stores, and conversions from Rust's own.
 
-/// A value as SQLite stores it (<https://www.sqlite.org/datatype3.html>). Nothing else is guessed:
-/// dates, booleans and decimals are whatever the application makes of these.
+/// A value as SQLite stores it (<https://www.sqlite.org/datatype3.html>). The application chooses
+/// how to represent dates, booleans and decimals.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub enum Value {
     /// NULL.

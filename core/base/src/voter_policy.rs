@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use crate::error::{Error, Result};
 
-/// The most voters that a cluster keeps: each write waits for a majority of them.
+/// The maximum number of voters. Each write waits for a majority of them.
 const MAX_VOTERS: u32 = 9;
 /// A member that is unreachable for less than this may just be restarting.
-const SHORTEST: Duration = Duration::from_secs(1);
-/// As for all durations that the API takes: a day.
-const LONGEST: Duration = Duration::from_secs(86_400);
+const MIN_DELAY: Duration = Duration::from_secs(1);
+/// One day, the limit for all durations in the API.
+const MAX_DELAY: Duration = Duration::from_secs(86_400);
 
 /// The cluster-wide setting for the number of voters and the handling of unreachable members. See
 /// `Node::keep_voters`.
@@ -32,14 +32,14 @@ impl VoterPolicy {
     }
 
     /// Sets [`VoterPolicy::replace_after`]; at least a second.
-    pub fn replace_after(mut self, away: Duration) -> Self {
-        self.replace_after = away;
+    pub fn replace_after(mut self, duration: Duration) -> Self {
+        self.replace_after = duration;
         self
     }
 
     /// Sets [`VoterPolicy::remove_after`]; longer than `replace_after`.
-    pub fn remove_after(mut self, away: Duration) -> Self {
-        self.remove_after = Some(away);
+    pub fn remove_after(mut self, duration: Duration) -> Self {
+        self.remove_after = Some(duration);
         self
     }
 
@@ -48,20 +48,20 @@ impl VoterPolicy {
     #[doc(hidden)]
     pub fn validate(&self) -> Result<()> {
         if self.voters.is_multiple_of(2) || !(3..=MAX_VOTERS).contains(&self.voters) {
-            return Err(refused(format!(
+            return Err(invalid(format!(
                 "a cluster keeps 3, 5, 7 or {MAX_VOTERS} voters, not {}: an even number survives no \
                  more failures than the odd one below it",
                 self.voters
             )));
         }
-        if !(SHORTEST..=LONGEST).contains(&self.replace_after) {
-            return Err(refused(format!(
+        if !(MIN_DELAY..=MAX_DELAY).contains(&self.replace_after) {
+            return Err(invalid(format!(
                 "replace_after must be at least {} s and at most a day",
-                SHORTEST.as_secs()
+                MIN_DELAY.as_secs()
             )));
         }
-        if self.remove_after.is_some_and(|away| away <= self.replace_after || away > LONGEST) {
-            return Err(refused(
+        if self.remove_after.is_some_and(|duration| duration <= self.replace_after || duration > MAX_DELAY) {
+            return Err(invalid(
                 "remove_after must be longer than replace_after and at most a day",
             ));
         }
@@ -69,8 +69,8 @@ impl VoterPolicy {
     }
 }
 
-fn refused(why: impl Into<String>) -> Error {
-    Error::config("CONFIG_VOTERS", why)
+fn invalid(message: impl Into<String>) -> Error {
+    Error::config("CONFIG_VOTERS", message)
 }
 
 #[cfg(test)]

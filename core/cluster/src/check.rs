@@ -180,7 +180,7 @@ fn add_identity(
     }
     let member = report.members.iter().any(|m| m.node_id == identity.node_id);
     if !member && !report.members.is_empty() {
-        let text = "this node is no member of its cluster any more: it was removed";
+        let text = "this node is not a member of its cluster any more: it was removed";
         report.add(Severity::Note, "REMOVED_MEMBER", text);
     }
     report.node_id = identity.node_id;

@@ -430,8 +430,8 @@ impl Config {
         {
             return Err(Error::config(
                 "CONFIG_BOOT",
-                "boot is for the first node of a new cluster, alone: leave out join, peers and role, and let the \
-                 others join it",
+                "boot is for the first node of a new cluster only: leave out join, peers and \
+                 role, and let the others join it",
             ));
         }
         self.backups.iter().try_for_each(|backups| backups.validate(&self.dir))?;
@@ -440,8 +440,8 @@ impl Config {
         if self.restore.is_some() && (self.boot.is_some() || !is_first) {
             return Err(Error::config(
                 "CONFIG_RESTORE",
-                "restore is for the first node of a new cluster, alone: leave out boot, join, peers and role, and let \
-                 the others join it",
+                "restore is for the first node of a new cluster only: leave out boot, join, peers \
+                 and role, and let the others join it",
             ));
         }
         if let Some(count) = self.voters {
@@ -457,8 +457,8 @@ impl Config {
         if has_others && MemoryFolder::is_named(&self.dir) {
             return Err(Error::config(
                 "CONFIG_MEMORY",
-                "a node in memory is alone, since a member must remember what it has promised the others: leave \
-                 out listen, join and peers, or name a directory (for a test, a temporary one)",
+                "a node in memory must be standalone, because cluster members need durable storage: \
+                 leave out listen, join and peers, or name a directory (for a test, a temporary one)",
             ));
         }
         let Some(listen) = &self.listen else {
@@ -492,8 +492,8 @@ impl Config {
                 return Err(Error::config(
                     "CONFIG_ADVERTISE",
                     format!(
-                        "advertise={advertise:?} is no address that other nodes can dial: it means \
-                         every address of a machine; give the one at which they reach this node"
+                        "advertise={advertise:?} is a wildcard address, which other nodes cannot \
+                         dial; give the one at which they reach this node"
                     ),
                 ));
             }
@@ -507,8 +507,8 @@ impl Config {
                         return Err(Error::config(
                             "CONFIG_PEERS",
                             format!(
-                                "{address} stands for several nodes, and DNS need not tell all of them the same: \
-                                 peers needs one address for each node; names of services are for join"
+                                "{address} resolves to several nodes, and DNS may give each a different \
+                                 answer: peers needs one address for each node; use service names only in join"
                             ),
                         ));
                     }
@@ -518,23 +518,23 @@ impl Config {
         if self.role == Role::Learner && !self.peers.is_empty() {
             return Err(Error::config(
                 "CONFIG_PEERS",
-                "a learner comes to a cluster that is there: give it join in place of peers, and leave its \
-                 address out of the peers of the others",
+                "a learner can only join an existing cluster: give it join instead of peers, and \
+                 leave its address out of the peers of the others",
             ));
         }
         if !self.join.is_empty() && !self.peers.is_empty() {
             return Err(Error::config(
                 "CONFIG_PEERS",
-                "join and peers exclude each other: give peers, the same on each, to nodes that are to begin a \
-                 cluster together, and join to one that comes to a cluster later",
+                "join and peers exclude each other: give peers, the same on each, to nodes that \
+                 bootstrap a cluster, and join to nodes added later",
             ));
         }
         let local_network = self.announce || self.join.iter().any(|a| is_local_network(a));
         if local_network && security == Security::Plain {
             return Err(Error::config(
                 "CONFIG_INSECURE",
-                "anybody can answer on the local network: to announce this node there, or to look for members, \
-                 add secret=\"a long random text\" (the same on every node) or ca, cert and key",
+                "any host can answer on the local network: to announce this node there, or to look for \
+                 members, add secret=\"a long random text\" (the same on every node) or ca, cert and key",
             ));
         }
         let host = split_address(listen).map(|(host, _)| host).unwrap_or_default();
@@ -553,7 +553,7 @@ impl Config {
                 format!(
                     "listen={listen:?} is reachable from other machines but nothing protects it; \
                      add secret=\"a long random text\" (the same on every node) or ca, cert and \
-                     key, or say insecure=True if the network itself is trusted"
+                     key, or set insecure=True if the network itself is trusted"
                 ),
             ));
         }

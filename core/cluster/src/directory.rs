@@ -97,7 +97,7 @@ impl DataDirectory {
     /// # Errors
     /// `Config` with one of the codes `CONFIG_DIRECTORY`, `CONFIG_PERMISSION`, `CONFIG_IN_USE`.
     pub fn open(path: &Path) -> Result<DataDirectory> {
-        if let Some(folder) = MemoryFolder::around(path) {
+        if let Some(folder) = MemoryFolder::containing(path) {
             return Ok(DataDirectory::Memory(folder));
         }
         Self::create(path)?;
@@ -185,9 +185,9 @@ impl DataDirectory {
             ErrorKind::Corruption,
             "CORRUPTION_LOG",
             format!(
-                "the log of this node is missing ({} holds no segment of it): remove the directory {} \
-                 and let the node join again. Where no other node has the data, restore the whole \
-                 directory from a copy, or start anew with what is in its database with \
+                "the log of this node is missing ({} holds no segment of it): remove the \
+                 directory {} and let the node join again. If no other node has the data, restore \
+                 the whole directory from a copy, or start a new cluster from its database with \
                  recover_lost_quorum",
                 self.path().join("log").display(),
                 self.path().display(),
@@ -324,7 +324,7 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
         Cause::NoDirectory => (
             "CONFIG_DIRECTORY",
             format!(
-                "{path} is a file, or lies below one; name a directory (it is created if missing)"
+                "{path} is a file, or is below one; name a directory (it is created if missing)"
             ),
         ),
         Cause::TooManyFiles => {

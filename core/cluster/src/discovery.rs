@@ -30,9 +30,9 @@ impl Peers {
     ) -> Vec<(String, Result<Peer>)> {
         // Resolve concurrently, so that a slow lookup delays no other.
         let asked = addresses.into_iter().map(|address| async {
-            let anybody = is_local_network(&address);
+            let is_mdns = is_local_network(&address);
             let nodes = resolve_service(address).await.into_iter();
-            join_all(nodes.map(|node| self.handshake(node, anybody, deadline))).await
+            join_all(nodes.map(|node| self.handshake(node, is_mdns, deadline))).await
         });
         join_all(asked).await.into_iter().flatten().collect()
     }
@@ -45,7 +45,7 @@ impl Peers {
         deadline: Instant,
     ) -> impl Stream<Item = (String, Result<Peer>)> + Unpin {
         let asked = addresses.into_iter().map(|address| {
-            let anybody = is_local_network(&address);
+            let is_mdns = is_local_network(&address);
             let found = async move {
                 let all = async {
                     let nodes = resolve_service(address.clone()).await;
@@ -53,7 +53,7 @@ impl Peers {
                 };
                 let found = env::timeout(HELLO_TIMEOUT, all).await;
                 let found = found.unwrap_or_else(|_| vec![address]);
-                let hello = |a| Box::pin(self.handshake(a, anybody, deadline));
+                let hello = |a| Box::pin(self.handshake(a, is_mdns, deadline));
                 let asked = found.into_iter().map(hello);
                 asked.collect::<FuturesUnordered<_>>()
             };
@@ -62,18 +62,18 @@ impl Peers {
         select_all(asked)
     }
 
-    /// `anybody`: the address came from local network discovery, so it may belong to an unrelated
+    /// `is_mdns`: the address came from local network discovery, so it may belong to an unrelated
     /// cluster.
     async fn handshake(
         &self,
         address: String,
-        anybody: bool,
+        is_mdns: bool,
         deadline: Instant,
     ) -> (String, Result<Peer>) {
         let left = deadline.saturating_duration_since(env::now());
         let hello = self.replica.client.hello(&address, left.min(HELLO_TIMEOUT)).await;
         let hello = hello.map_err(CallError::into_error).map_err(|e| match e.kind() {
-            ErrorKind::Forbidden if anybody && e.code() != "FORBIDDEN_VERSION" => Error::new(
+            ErrorKind::Forbidden if is_mdns && e.code() != "FORBIDDEN_VERSION" => Error::new(
                 ErrorKind::Unavailable,
                 "PEER_OTHER_NODE",
                 format!(

@@ -231,13 +231,13 @@ fn member_response(index: u64) -> Result<Bytes> {
 mod tests {
     use super::*;
 
-    fn size_of_made<F>(_: impl FnOnce(Arc<Services>) -> F) -> usize {
+    fn size_of_future<F>(_: impl FnOnce(Arc<Services>) -> F) -> usize {
         size_of::<F>()
     }
 
     #[test]
-    fn a_rare_request_does_not_make_the_common_ones_large() {
-        let size = size_of_made(|services| answer(Some(services), Ok(()), true, 0, Bytes::new()));
+    fn the_dispatch_future_stays_small() {
+        let size = size_of_future(|services| answer(Some(services), Ok(()), true, 0, Bytes::new()));
         assert!(size < 4096, "{size} bytes");
     }
 }

@@ -193,11 +193,11 @@ fn claimed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
         ErrorKind::Forbidden,
         "FORBIDDEN_CLUSTER",
         format!(
-            "this node was opened without join in an empty directory and so began a new cluster, but node \
-             {:?} of cluster {} takes it for the member {me:?} of that one: was its directory lost? Nothing is \
-             written here meanwhile. To let it come back, close it, remove its directory and open it with \
-             join=[the address of a member]. If a new cluster is meant, remove {me:?} from the old one, or \
-             stop the nodes of that",
+            "this node was opened without join in an empty directory and so created a new \
+             cluster, but node {:?} of cluster {} expects its member {me:?} here: was its \
+             directory lost? Writes are rejected meanwhile. To rejoin, close it, remove its \
+             directory and open it with join=[the address of a member]. If a new cluster is \
+             intended, remove {me:?} from the old one, or stop the old cluster",
             peer.node_id,
             hex(theirs)
         ),
@@ -210,8 +210,8 @@ fn wrong_node(expected: &str) -> Error {
         ErrorKind::Forbidden,
         "FORBIDDEN_OTHER_NODE",
         format!(
-            "the member {expected:?} is not at this address any more: there is a node of another cluster, or \
-             one that has lost its directory and begun a new cluster"
+            "the member {expected:?} is not at this address any more: there is a node of another \
+             cluster, or one that has lost its directory and created a new cluster"
         ),
     )
 }
@@ -222,7 +222,7 @@ fn other_cluster(mine: &ClusterId, theirs: &ClusterId) -> Error {
         "FORBIDDEN_CLUSTER",
         format!(
             "a node of cluster {} and one of cluster {} cannot talk to each other; check the \
-             addresses in join, or remove the data directory of the node that shall move",
+             addresses in join, or remove the data directory of the node that should move",
             hex(mine),
             hex(theirs)
         ),

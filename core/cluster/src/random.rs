@@ -19,7 +19,7 @@ fn no_randomness(e: env::random::Error) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "NO_RANDOMNESS",
-        format!("the operating system gives no randomness: {e}"),
+        format!("cannot get random bytes from the system: {e}"),
     )
 }
 

@@ -56,7 +56,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     let log = Log::open(&path.join("log"), options)?;
     let refuse = |e: Error| {
         // Do not mark the log as cleanly closed.
-        log.give_up(&std::io::Error::other(e.clone()));
+        log.set_failed(&std::io::Error::other(e.clone()));
         e
     };
     startup_check::check_owners(identity.directory_id, &log, owner, &applied).map_err(refuse)?;
@@ -107,8 +107,8 @@ fn nothing_to_recover(path: &Path) -> Error {
     Error::config(
         "CONFIG_RECOVERY",
         format!(
-            "{} holds no member of a cluster: its node never finished to start or to join, so there \
-             is nothing to recover",
+            "{} holds no member of a cluster: its node never finished starting or joining, so \
+             there is nothing to recover",
             path.display()
         ),
     )

@@ -235,7 +235,7 @@ impl Replica {
                         self.consensus.database().applied_index(),
                         self.consensus.service.snapshot_error().map_or_else(
                             || "it is behind the leader or cut off from it".to_owned(),
-                            |e| format!("the copy of the database that it needs cannot come: {e}")
+                            |e| format!("it cannot receive the snapshot that it needs: {e}")
                         )
                     ),
                 )
@@ -248,8 +248,8 @@ pub(crate) fn not_a_member() -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "NOT_A_MEMBER",
-        "this node was removed from its cluster: close it. To let it join again with its data, open it with \
-         join=[the address of a member]; reads at \"none\" go on meanwhile",
+        "this node was removed from its cluster: close it. To let it join again with its data, \
+         open it with join=[the address of a member]; reads at \"none\" still work",
     )
     .with_retryable(false)
 }

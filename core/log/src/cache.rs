@@ -26,7 +26,7 @@ impl Cache {
         self.records.get(usize::try_from(slot).ok()?)
     }
 
-    /// Drops the records after `index`, all where it is None.
+    /// Drops the records after `index`, or all of them for `None`.
     pub(super) fn truncate_after(&mut self, index: Option<u64>) {
         while self.records.back().is_some_and(|last| Some(last.index) > index) {
             self.bytes -= self.records.pop_back().as_ref().map_or(0, cost);

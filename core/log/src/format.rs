@@ -30,7 +30,7 @@ pub(super) enum Kind {
     Truncate,
     /// Term and index purged up to, and the sequence of the first segment still needed.
     Purge,
-    /// Empty: the log was closed here, so all before it was synced.
+    /// Empty: marks a clean close, so all earlier frames were synced.
     Close,
     /// The owner ID: [`OWNER_LEN`] bytes.
     Owner,
@@ -135,7 +135,7 @@ impl Header {
     }
 }
 
-/// What the checksums of a segment's frames are bound to.
+/// The segment identity that frame checksums cover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Binding {
     pub sequence: u64,
@@ -266,14 +266,14 @@ pub(super) fn used_len(bytes: &[u8]) -> usize {
     0
 }
 
-/// The number at `at`, which the caller knows to be inside `bytes`.
+/// Reads a little-endian `u32`. Panics if `at` is out of bounds.
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
     let mut number = [0; 4];
     number.copy_from_slice(&bytes[at..at + 4]);
     u32::from_le_bytes(number)
 }
 
-/// The number at `at`, which the caller knows to be inside `bytes`.
+/// Reads a little-endian `u64`. Panics if `at` is out of bounds.
 pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     let mut number = [0; 8];
     number.copy_from_slice(&bytes[at..at + 8]);

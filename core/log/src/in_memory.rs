@@ -18,7 +18,7 @@ pub(super) struct InMemory {
 impl InMemory {
     /// Returns the storage for `path` if it is an in-memory path.
     pub(super) fn at(path: &Path) -> Option<InMemory> {
-        MemoryFolder::around(path).map(|folder| InMemory { folder, path: path.to_owned() })
+        MemoryFolder::containing(path).map(|folder| InMemory { folder, path: path.to_owned() })
     }
 }
 

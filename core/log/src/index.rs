@@ -48,7 +48,7 @@ impl Index {
         self.entries.push_back(entry);
     }
 
-    /// Notes where the record with this ticket was written, if it is still alive.
+    /// Stores the location of the record with this ticket, if it is still live.
     pub(super) fn set_location(&mut self, index: u64, ticket: u64, segment: u64, offset: u32) {
         let entry = self
             .slot(index)
@@ -78,7 +78,7 @@ impl Index {
         self.bytes
     }
 
-    /// Drops the records after `index`, all where it is None.
+    /// Drops the records after `index`, or all of them for `None`.
     pub(super) fn truncate_after(&mut self, index: Option<u64>) {
         let keep = index
             .and_then(|index| index.checked_sub(self.first))

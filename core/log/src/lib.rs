@@ -88,9 +88,9 @@ pub struct Record {
 /// Options for [`Log::open`].
 #[derive(Debug, Clone, Copy)]
 pub struct LogOptions {
-    /// Length of a full-grown segment file in bytes, from 1 KiB to 1 GiB. The first ones are smaller.
+    /// The full size of a segment in bytes, from 1 KiB to 1 GiB. The first segments are smaller.
     pub segment_bytes: u64,
-    /// Memory for recent records in bytes. The last one, and those that are not written yet, are kept beyond it.
+    /// The cache size in bytes. The last record and unwritten records may exceed it.
     pub cache_bytes: usize,
     /// The owner to record if a new log is created.
     pub owner: Option<Owner>,
@@ -107,7 +107,7 @@ impl Default for LogOptions {
 pub struct LogState {
     /// The last position that was purged.
     pub purged: Option<LogPosition>,
-    /// The last record; `purged` where no record is left.
+    /// The last record, or `purged` if the log is empty.
     pub last: Option<LogPosition>,
 }
 
@@ -134,8 +134,8 @@ impl Log {
     /// Opens or creates the log in `dir`, discards any torn tail, and starts the writer. Blocks.
     ///
     /// # Errors
-    /// `CORRUPTION_LOG` where a record that had been synced is damaged or missing; `LOG_VERSION`
-    /// where a newer version wrote it; `STORAGE_FAILED` where the disk fails.
+    /// `CORRUPTION_LOG` if a record that had been synced is damaged or missing; `LOG_VERSION` if a
+    /// newer version wrote it; `STORAGE_FAILED` if the disk fails.
     pub fn open(dir: &Path, options: LogOptions) -> quorumlite_base::error::Result<Log> {
         if let Some(storage) = InMemory::at(dir) {
             return Log::open_on(Arc::new(storage), options);
@@ -147,7 +147,7 @@ impl Log {
     /// Whether `dir` contains a log segment.
     ///
     /// # Errors
-    /// Like [`Log::open`], where the disk fails.
+    /// I/O errors, as in [`Log::open`].
     pub fn exists(dir: &Path) -> quorumlite_base::error::Result<bool> {
         let paths = match files::list(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -210,12 +210,12 @@ impl Log {
         self.0.shared.core.lock().committed.clone()
     }
 
-    /// Appends records, which must follow the last one without a gap; in an empty log that was never
-    /// purged they may start anywhere. They can be read when this returns.
+    /// Appends records, which must follow the last one without a gap; in an empty log that was
+    /// never purged they may start anywhere. They can be read when this returns.
     ///
     /// # Errors
-    /// `InvalidInput` where they do not follow or one is 4 GiB long, and nothing has changed;
-    /// otherwise the log is closed or has failed.
+    /// `InvalidInput` for a gap or a 4 GiB record, which leaves the log unchanged. Otherwise the
+    /// log is closed or has failed.
     pub fn append(&self, records: Vec<Record>, done: Done) -> io::Result<()> {
         self.0.shared.submit(done, |core| core.append(records))
     }
@@ -238,7 +238,8 @@ impl Log {
         Ok(())
     }
 
-    /// Writes and syncs what is queued and calls back, all on this thread. Blocks; not to be called from a [`Done`].
+    /// Writes and syncs the queue and runs its callbacks on this thread. Blocks. Must not be called
+    /// from a [`Done`].
     pub fn write_queued(&self) {
         self.0.writer.write_queued();
     }
@@ -246,7 +247,7 @@ impl Log {
     /// Saves the vote, in order with the appends.
     ///
     /// # Errors
-    /// `InvalidInput` where it is longer than 64 KiB; otherwise the log is closed or has failed.
+    /// `InvalidInput` if it is longer than 64 KiB; otherwise the log is closed or has failed.
     pub fn save_vote(&self, vote: Bytes, done: Done) -> io::Result<()> {
         self.0.shared.submit(done, |core| {
             check_state_len(&vote)?;
@@ -255,22 +256,21 @@ impl Log {
         })
     }
 
-    /// Saves the committed position: handed to the operating system with the next write or within
-    /// some milliseconds, and durable with the next sync. It never causes a sync.
+    /// Saves the committed position. It is written with the next write or within milliseconds, and
+    /// is durable after the next sync. Never causes a sync.
     ///
     /// # Errors
-    /// `InvalidInput` where it is longer than 64 KiB; otherwise the log is closed or has failed.
+    /// `InvalidInput` if it is longer than 64 KiB; otherwise the log is closed or has failed.
     pub fn save_committed(&self, committed: Bytes) -> io::Result<()> {
         check_state_len(&committed)?;
         self.0.shared.save_committed(committed)
     }
 
-    /// Drops the records after `index`, all where it is None. They cannot be read any more when this
-    /// returns.
+    /// Drops the records after `index`, or all of them for `None`. Reads see this immediately.
     ///
     /// # Errors
-    /// `InvalidInput` where `index` lies before the purged position; otherwise the log is closed or
-    /// has failed.
+    /// `InvalidInput` if `index` precedes the purged position; otherwise the log is closed or has
+    /// failed.
     pub fn truncate_after(&self, index: Option<u64>, done: Done) -> io::Result<()> {
         self.0.shared.submit(done, |core| core.truncate_after(index))
     }
@@ -284,11 +284,11 @@ impl Log {
         self.0.shared.submit(done, |core| Ok(core.purge(upto)))
     }
 
-    /// The records of `range` that exist, in order, until their payloads take more than `max_bytes`
-    /// together; the first one is always there if it exists. May block: old records come from disk.
+    /// Reads the existing records in `range`, up to `max_bytes` of payload but at least one record.
+    /// May block, since old records come from disk.
     ///
     /// # Errors
-    /// `InvalidData` where a record on disk is damaged; otherwise the disk fails or the log is closed.
+    /// `InvalidData` for a corrupt record; otherwise an I/O error, or the log is closed.
     pub fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Record>> {
         self.0.shared.read(range, max_bytes)
     }
@@ -302,7 +302,7 @@ impl Log {
         })
     }
 
-    /// The term of the record at `index`, or of the last one purged, where that was it.
+    /// The term at `index`, if that is a live record or the last purged one.
     pub fn term_at(&self, index: u64) -> Option<u64> {
         let core = self.0.shared.core.lock();
         let purged = core.purged.filter(|purged| purged.index == index);
@@ -319,8 +319,8 @@ impl Log {
         self.0.shared.core.lock().index.bytes_after(index)
     }
 
-    /// The smallest index such that the records from it on take at most `bytes` on disk. One more
-    /// than the last index where not even the last record fits; None where there is no record.
+    /// The first index of the longest suffix that fits in `bytes` on disk: the last index plus one
+    /// if no record fits, or `None` if the log is empty.
     pub fn index_to_keep(&self, bytes: u64) -> Option<u64> {
         self.0.shared.core.lock().index.index_to_keep(bytes)
     }
@@ -344,24 +344,24 @@ impl Log {
         self.0.shared.last_sync()
     }
 
-    /// Why the log takes no more writes: set once a write or a sync has failed.
+    /// The error that failed the log, if any. A failed log accepts no writes.
     pub fn error(&self) -> Option<Error> {
         self.0.shared.error()
     }
 
     /// Marks the log as failed for an external reason, such as a missing directory. This is not a clean close.
-    pub fn give_up(&self, reason: &io::Error) {
+    pub fn set_failed(&self, reason: &io::Error) {
         for operation in self.0.shared.fail(reason) {
             (operation.done)(Err(shared::copy(reason)));
         }
     }
 
-    /// Writes and syncs what is queued and ends the writer; later calls fail. Calling it again does
-    /// nothing. Blocks, except when called from a [`Done`] on the log's own thread; one that [`Log::write_queued`] calls must
-    /// not call this.
+    /// Flushes the queue and stops the writer; later operations fail. Idempotent. Blocks, except in
+    /// a [`Done`] on the writer thread. Must not be called from a callback run by
+    /// [`Log::write_queued`].
     ///
     /// # Errors
-    /// The error of the log, where it has failed.
+    /// The log's error, if it has failed.
     pub fn close(&self) -> io::Result<()> {
         self.0.close()
     }
@@ -409,10 +409,10 @@ fn storage_failed(path: &Path, error: &io::Error) -> Error {
     if let Some(replaced) = folder::as_replaced(error) {
         return replaced;
     }
-    // Keep the more specific reason that was passed to `give_up`.
+    // Keep the more specific reason that was passed to `set_failed`.
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
-    let says_more = |e: &&Error| matches!(e.kind(), ErrorKind::Corruption | ErrorKind::Config);
-    if let Some(inner) = inner.filter(says_more) {
+    let is_specific = |e: &&Error| matches!(e.kind(), ErrorKind::Corruption | ErrorKind::Config);
+    if let Some(inner) = inner.filter(is_specific) {
         return inner.clone();
     }
     let cause = Cause::of(error);
@@ -433,7 +433,7 @@ fn storage_failed(path: &Path, error: &io::Error) -> Error {
 }
 
 /// The error for a corrupt log.
-fn damage(file: &str, offset: u64, what: &str) -> Error {
+fn corruption(file: &str, offset: u64, what: &str) -> Error {
     Error::new(
         ErrorKind::Corruption,
         "CORRUPTION_LOG",

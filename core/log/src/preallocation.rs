@@ -18,7 +18,7 @@ pub(super) struct Preallocation {
     name: String,
     len: u64,
     /// `None` if the thread could not be started.
-    making: Option<JoinHandle<io::Result<Arc<dyn SegmentFile>>>>,
+    worker: Option<JoinHandle<io::Result<Arc<dyn SegmentFile>>>>,
 }
 
 impl Preallocation {
@@ -31,20 +31,20 @@ impl Preallocation {
             // On a full disk, the partial file holds the last free space.
             made.inspect_err(|_| drop(folder.remove(&temp)))
         };
-        Preallocation { storage, name, len, making: threads::spawn("quorumlite-log", make).ok() }
+        Preallocation { storage, name, len, worker: threads::spawn("quorumlite-log", make).ok() }
     }
 
     /// Waits for the file. `None` if creation failed, its size is not `len`, or it was unlinked.
     pub(super) fn take(mut self, len: u64) -> Option<Arc<dyn SegmentFile>> {
-        let file = self.making.take()?.join().ok()?.ok()?;
+        let file = self.worker.take()?.join().ok()?.ok()?;
         (self.len == len && self.storage.check(&self.name, &*file).is_ok()).then_some(file)
     }
 }
 
 impl Drop for Preallocation {
     fn drop(&mut self) {
-        if let Some(making) = self.making.take() {
-            drop(making.join());
+        if let Some(worker) = self.worker.take() {
+            drop(worker.join());
             _ = self.storage.remove(&self.name);
         }
     }

@@ -22,7 +22,7 @@ impl Log {
     }
 }
 
-/// A directory that is only read; one that is missing is empty.
+/// A read-only directory. A missing one appears empty.
 struct ReadOnly {
     path: PathBuf,
 }
@@ -38,7 +38,7 @@ impl Storage for ReadOnly {
     }
 
     fn create(&self, _: &str, len: u64) -> io::Result<Arc<dyn SegmentFile>> {
-        // Only an empty log begins a segment, and nobody reads what was never appended.
+        // Only an empty log creates a segment, so there are no records to read back.
         Ok(Arc::new(Empty { len }))
     }
 

@@ -13,7 +13,7 @@ use crate::preallocation::temp_name;
 use crate::segment::{FIRST_SEGMENT_BYTES, RecordLocation, Segment, file_name, sequence_of};
 use crate::state::{HardState, decode_purge, decode_truncate};
 use crate::storage::Storage;
-use crate::{LogOptions, LogPosition, Owner, damage, format, segment, storage_failed};
+use crate::{LogOptions, LogPosition, Owner, corruption, format, segment, storage_failed};
 
 /// The recovered log, all of it durable.
 pub(super) struct Recovered {
@@ -22,16 +22,16 @@ pub(super) struct Recovered {
     pub segments: BTreeMap<u64, Arc<Segment>>,
     /// The newest segment.
     pub active: Arc<Segment>,
-    /// Where its frames end.
+    /// The end offset of its frames.
     pub end: u64,
-    /// Its last frame says that the log was closed.
+    /// Whether its last frame is a close frame.
     pub closed_cleanly: bool,
     /// For each segment the index of the last record written to it.
     pub last_indexes: BTreeMap<u64, Option<u64>>,
 }
 
 /// A decoded frame.
-enum Found {
+enum Frame {
     Record(RecordLocation),
     Vote(Bytes),
     Committed(Bytes),
@@ -45,13 +45,13 @@ enum Found {
 /// The decoded frames of one segment.
 struct Scan {
     segment: Arc<Segment>,
-    found: Vec<(u64, Found)>,
-    /// The oldest segment that is needed, as far as this one knows.
+    found: Vec<(u64, Frame)>,
+    /// The oldest needed segment according to this segment.
     first_needed: u64,
     end: u64,
 }
 
-/// Recovers the log in `storage`, or begins a new one where there is none.
+/// Recovers the log in `storage`, or creates one if there is none.
 pub(super) fn recover(storage: &dyn Storage, options: LogOptions) -> Result<Recovered, Error> {
     let failed = |error: io::Error| storage_failed(&storage.path(""), &error);
     let names = storage.list().map_err(failed)?;
@@ -68,8 +68,7 @@ pub(super) fn recover(storage: &dyn Storage, options: LogOptions) -> Result<Reco
         return begin(storage, options).map_err(failed);
     };
 
-    // From the newest to the oldest: the newer ones say where the older ones end, and which of them
-    // are needed at all.
+    // Scan newest first: newer segments record where older ones end and which are still needed.
     let mut scans: Vec<Scan> = Vec::new();
     let mut first_needed = 1;
     for sequence in (1..=newest).rev() {
@@ -78,7 +77,7 @@ pub(super) fn recover(storage: &dyn Storage, options: LogOptions) -> Result<Reco
         }
         if !sequences.contains(&sequence) {
             let path = storage.path(&file_name(sequence)).display().to_string();
-            return Err(damage(&path, 0, "the file is missing"));
+            return Err(corruption(&path, 0, "the file is missing"));
         }
         let end = scans.last().map(|newer| newer.segment.header.previous_end);
         let scan = scan(storage, sequence, end)?;
@@ -95,7 +94,7 @@ pub(super) fn recover(storage: &dyn Storage, options: LogOptions) -> Result<Reco
     replay(scans)
 }
 
-/// A log that begins with an empty segment.
+/// Creates a log with one empty segment.
 fn begin(storage: &dyn Storage, options: LogOptions) -> io::Result<Recovered> {
     let state = HardState::new(options.owner);
     let capacity = FIRST_SEGMENT_BYTES.min(options.segment_bytes);
@@ -111,7 +110,7 @@ fn begin(storage: &dyn Storage, options: LogOptions) -> io::Result<Recovered> {
     })
 }
 
-/// Reads one segment; the newest one, which has no known `end`, is cut and made durable.
+/// Reads one segment. The newest (with no known `end`) has its torn tail zeroed and is synced.
 fn scan(storage: &dyn Storage, sequence: u64, end: Option<u64>) -> Result<Scan, Error> {
     let failed = |error: io::Error| storage_failed(&storage.path(""), &error);
     let name = file_name(sequence);
@@ -119,12 +118,12 @@ fn scan(storage: &dyn Storage, sequence: u64, end: Option<u64>) -> Result<Scan, 
     let file = storage.open(&name).map_err(failed)?;
     let file_len = file.len().map_err(failed)?;
     if file_len < HEADER_LEN {
-        return Err(damage(&path, file_len, "the file is too short"));
+        return Err(corruption(&path, file_len, "the file is too short"));
     }
     let mut head = [0; HEADER_LEN as usize];
     file.read_at(&mut head, 0).map_err(failed)?;
     let header = Header::decode(&head).map_err(|error| match error {
-        HeaderError::Damaged => damage(&path, 0, "its header is not valid"),
+        HeaderError::Damaged => corruption(&path, 0, "its header is not valid"),
         HeaderError::Version(version) => Error::config(
             "LOG_VERSION",
             format!(
@@ -135,11 +134,11 @@ fn scan(storage: &dyn Storage, sequence: u64, end: Option<u64>) -> Result<Scan, 
         ),
     })?;
     if header.sequence != sequence {
-        return Err(damage(&path, 0, "its sequence number does not match its name"));
+        return Err(corruption(&path, 0, "its sequence number does not match its name"));
     }
     let len = end.unwrap_or(header.capacity);
     if file_len < header.capacity || len > header.capacity || header.state_end > len {
-        return Err(damage(&path, file_len.min(len), "the file is too short"));
+        return Err(corruption(&path, file_len.min(len), "the file is too short"));
     }
     let segment = Arc::new(Segment { header, file, path });
     let mut bytes = vec![0; usize::try_from(len).map_err(|error| failed(io::Error::other(error)))?];
@@ -154,8 +153,7 @@ fn scan(storage: &dyn Storage, sequence: u64, end: Option<u64>) -> Result<Scan, 
 }
 
 impl Scan {
-    /// Reads the frames of the segment's `bytes` and sets `end`. Returns up to where they say that
-    /// the segment was synced.
+    /// Decodes the frames in `bytes` and sets `end`. Returns the highest recorded synced length.
     fn read_frames(&mut self, bytes: &[u8], all_synced: bool) -> Result<u64, Error> {
         let header = self.segment.header;
         let binding = self.segment.binding();
@@ -169,8 +167,8 @@ impl Scan {
                 break;
             };
             let found = decode(head.kind, offset, body)
-                .ok_or_else(|| damage(&self.segment.path, offset, "a frame is malformed"))?;
-            if let Found::Purge(_, first_needed) = found {
+                .ok_or_else(|| corruption(&self.segment.path, offset, "a frame is malformed"))?;
+            if let Frame::Purge(_, first_needed) = found {
                 self.first_needed = self.first_needed.max(first_needed);
             }
             self.found.push((offset, found));
@@ -179,13 +177,13 @@ impl Scan {
         }
         self.end = offset;
         if all_synced && offset != len || offset < synced {
-            return Err(damage(&self.segment.path, offset, "a frame that was synced is not valid"));
+            return Err(corruption(&self.segment.path, offset, "a frame that was synced is not valid"));
         }
         if !all_synced
             && let Some(proof) = format::proof_of_sync(binding, bytes, offset + 8, offset)
         {
             let what = format!("the frame at byte {proof} was written after this one was synced");
-            return Err(damage(&self.segment.path, offset, &what));
+            return Err(corruption(&self.segment.path, offset, &what));
         }
         Ok(synced)
     }
@@ -216,23 +214,23 @@ impl Scan {
 }
 
 /// Decodes a frame whose checksums are valid.
-fn decode(kind: Kind, offset: u64, body: &[u8]) -> Option<Found> {
+fn decode(kind: Kind, offset: u64, body: &[u8]) -> Option<Frame> {
     Some(match kind {
         Kind::Record => {
             let (term, index) = segment::record_head(body)?;
             let payload_len = u32::try_from(body.len() as u64 - format::RECORD_HEAD_LEN).ok()?;
-            Found::Record(RecordLocation { index, term, offset, payload_len })
+            Frame::Record(RecordLocation { index, term, offset, payload_len })
         }
-        Kind::Vote => Found::Vote(Bytes::copy_from_slice(body)),
-        Kind::Committed => Found::Committed(Bytes::copy_from_slice(body)),
-        Kind::Truncate => Found::Truncate(decode_truncate(body)?),
+        Kind::Vote => Frame::Vote(Bytes::copy_from_slice(body)),
+        Kind::Committed => Frame::Committed(Bytes::copy_from_slice(body)),
+        Kind::Truncate => Frame::Truncate(decode_truncate(body)?),
         Kind::Purge => {
             let (upto, first_needed) = decode_purge(body)?;
-            Found::Purge(upto, first_needed)
+            Frame::Purge(upto, first_needed)
         }
-        Kind::Close => Found::Close,
-        Kind::Owner => Found::Owner(body.try_into().ok()?),
-        Kind::Continues => Found::Continues,
+        Kind::Close => Frame::Close,
+        Kind::Owner => Frame::Owner(body.try_into().ok()?),
+        Kind::Continues => Frame::Continues,
     })
 }
 
@@ -248,12 +246,12 @@ fn replay(scans: Vec<Scan>) -> Result<Recovered, Error> {
         last_indexes.insert(sequence, None);
         let mut closed_cleanly = false;
         for (offset, found) in scan.found {
-            let damaged = |what: &str| damage(&scan.segment.path, offset, what);
-            closed_cleanly = matches!(found, Found::Close);
+            let damaged = |what: &str| corruption(&scan.segment.path, offset, what);
+            closed_cleanly = matches!(found, Frame::Close);
             match found {
-                Found::Record(record) => {
-                    // While records are missing at the front, their files are gone and a purge
-                    // that covers them is still to come.
+                Frame::Record(record) => {
+                    // The first record may have any index: a later purge frame covers the records
+                    // in deleted segments.
                     let last = index.last().map(|last| last.index);
                     if last.is_some_and(|last| last.checked_add(1) != Some(record.index)) {
                         return Err(damaged("a record does not follow the one before it"));
@@ -263,31 +261,31 @@ fn replay(scans: Vec<Scan>) -> Result<Recovered, Error> {
                     index.set_location(record.index, 0, sequence, location);
                     last_indexes.insert(sequence, Some(record.index));
                 }
-                Found::Vote(vote) => state.vote = Some(vote),
-                Found::Committed(committed) => state.committed = Some(committed),
-                Found::Truncate(keep) => {
+                Frame::Vote(vote) => state.vote = Some(vote),
+                Frame::Committed(committed) => state.committed = Some(committed),
+                Frame::Truncate(keep) => {
                     index.truncate_after(keep);
                     last_indexes.values_mut().for_each(|last| *last = (*last).min(keep));
                 }
-                Found::Purge(upto, first_needed) => {
+                Frame::Purge(upto, first_needed) => {
                     index.purge(upto.index);
                     state.purged = Some(upto);
                     state.first_needed = state.first_needed.max(first_needed);
                 }
-                Found::Close => {}
-                Found::Owner(owner) => state.owner = Some(owner),
-                Found::Continues => return Err(damaged("the file that follows it is missing")),
+                Frame::Close => {}
+                Frame::Owner(owner) => state.owner = Some(owner),
+                Frame::Continues => return Err(damaged("the file that follows it is missing")),
             }
         }
         segments.insert(sequence, scan.segment.clone());
         newest = Some((scan.segment, scan.end, closed_cleanly));
     }
     let Some((active, end, closed_cleanly)) = newest else {
-        return Err(damage("", 0, "no segment is left"));
+        return Err(corruption("", 0, "no segment is left"));
     };
     let expected = state.purged.map(|purged| purged.index.saturating_add(1));
     if index.first().is_some() && expected.is_some_and(|expected| index.first() != Some(expected)) {
-        return Err(damage(&active.path, 0, "records before its first one are missing"));
+        return Err(corruption(&active.path, 0, "records before its first one are missing"));
     }
     Ok(Recovered { index, state, segments, active, end, closed_cleanly, last_indexes })
 }

@@ -134,7 +134,7 @@ impl Segment {
             let Some(payload) = payload else {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    crate::damage(&self.path, location.offset, "a record cannot be read back"),
+                    crate::corruption(&self.path, location.offset, "a record cannot be read back"),
                 ));
             };
             records.push(Record { term: location.term, index: location.index, payload });

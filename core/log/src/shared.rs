@@ -70,7 +70,7 @@ pub(super) struct Batch {
     pub closes: bool,
 }
 
-/// The log as callers see it: every change is in here at once, whether written or not.
+/// The callers' view of the log, which includes unwritten changes.
 pub(super) struct Core {
     pub index: Index,
     pub cache: Cache,
@@ -95,7 +95,7 @@ impl Core {
         LogState { purged: self.purged, last: self.index.last().or(self.purged) }
     }
 
-    /// The error of a log that has failed.
+    /// Returns an error if the log has failed.
     pub(super) fn check_error(&self) -> io::Result<()> {
         match &self.error {
             Some(error) => Err(io::Error::other(error.clone())),
@@ -166,7 +166,7 @@ impl Core {
 }
 
 impl Shared {
-    /// Takes over the index, which the writer has no use for.
+    /// Takes the index from `recovered`, since the writer does not need it.
     pub(super) fn new(recovered: &mut Recovered, options: LogOptions, dir: PathBuf) -> Shared {
         let index = std::mem::take(&mut recovered.index);
         let state = &recovered.state;
@@ -206,7 +206,7 @@ impl Shared {
         self.has_failed.load(Ordering::Acquire).then(|| self.core.lock().error.clone())?
     }
 
-    /// Makes a change visible and queues it for the writer, both or neither.
+    /// Atomically makes a change visible and queues it for the writer.
     pub(super) fn submit(
         &self,
         done: Done,
@@ -341,7 +341,7 @@ impl Shared {
         }
     }
 
-    /// All that there is to write now.
+    /// Takes all pending work.
     pub(super) fn take_batch(&self) -> Batch {
         let mut core = self.core.lock();
         let committed = core.committed_since.take().and_then(|_| core.committed.clone());
@@ -362,7 +362,7 @@ impl Shared {
         self.evict(&mut core);
     }
 
-    /// Refuses all further changes, and gives back those that still waited.
+    /// Rejects all further changes and returns the queued ones.
     pub(super) fn fail(&self, error: &io::Error) -> Vec<Operation> {
         let mut core = self.core.lock();
         core.error.get_or_insert_with(|| storage_failed(&self.dir, error));
@@ -383,7 +383,7 @@ impl Shared {
     }
 }
 
-/// The same error again: `io::Error` cannot be cloned.
+/// Copies an `io::Error`, which is not `Clone`.
 pub(super) fn copy(error: &io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(inner) => io::Error::new(error.kind(), inner.clone()),

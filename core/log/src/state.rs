@@ -5,8 +5,8 @@ use bytes::Bytes;
 use crate::format::u64_at;
 use crate::{LogPosition, Owner};
 
-/// The state as of the last frame written; each new segment begins with it, so that older segments
-/// can go.
+/// The state as of the last frame written. Each segment starts with it, so older segments can be
+/// deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HardState {
     pub owner: Option<Owner>,
@@ -29,7 +29,7 @@ pub(super) fn truncate_body(keep: Option<u64>) -> [u8; 16] {
     pair(u64::from(keep.is_some()), keep.unwrap_or(0))
 }
 
-/// Reads [`truncate_body`]: outside None where it is malformed, inside None where nothing is kept.
+/// Decodes [`truncate_body`]: `None` if malformed, `Some(None)` if no record is kept.
 pub(super) fn decode_truncate(body: &[u8]) -> Option<Option<u64>> {
     if body.len() != 16 {
         return None;
@@ -49,7 +49,7 @@ pub(super) fn purge_body(upto: LogPosition, first_needed: u64) -> [u8; 24] {
     out
 }
 
-/// Reads [`purge_body`]; None where it is malformed.
+/// Decodes [`purge_body`]: `None` if malformed.
 pub(super) fn decode_purge(body: &[u8]) -> Option<(LogPosition, u64)> {
     (body.len() == 24)
         .then(|| (LogPosition { term: u64_at(body, 0), index: u64_at(body, 8) }, u64_at(body, 16)))

@@ -21,21 +21,21 @@ const ZEROS: u64 = 32 << 10;
 pub(super) trait Storage: Send + Sync {
     /// The names of all files.
     fn list(&self) -> io::Result<Vec<String>>;
-    /// A new file of `len` zeros, replacing one of the same name. Nothing of it is durable yet.
+    /// Creates or replaces a file of `len` zeros, without syncing it.
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn SegmentFile>>;
     /// An existing file.
     fn open(&self, name: &str) -> io::Result<Arc<dyn SegmentFile>>;
-    /// Gives a file another name; durable after [`Storage::sync`].
+    /// Renames a file. Durable after [`Storage::sync`].
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file. Durable after [`Storage::sync`]. Open handles stay valid.
     fn remove(&self, name: &str) -> io::Result<()>;
-    /// Makes the names durable.
+    /// Makes the directory's entries durable.
     fn sync(&self) -> io::Result<()>;
-    /// Whether the directory is still where it was, and `file` the one that `name` leads to: what is
-    /// written elsewhere is not found after a restart.
+    /// Checks that the directory has not moved and that `name` still refers to `file`. Otherwise
+    /// writes would be missing after a restart.
     ///
     /// # Errors
-    /// `STORAGE_REPLACED` where not.
+    /// `STORAGE_REPLACED`.
     fn check(&self, _name: &str, _file: &dyn SegmentFile) -> io::Result<()> {
         Ok(())
     }
@@ -65,7 +65,7 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    /// Opens the directory `path`, creating it where it is missing.
+    /// Opens the directory `path`, creating it if needed.
     pub(super) fn open(path: &Path) -> io::Result<Directory> {
         if !path.is_dir() {
             private::create_dir_all(path)?;
@@ -86,8 +86,8 @@ impl Storage for Directory {
 
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn SegmentFile>> {
         let file = self.folder.create_file(name)?;
-        // Written zeros, not a hole and not unwritten extents: both would make each later sync
-        // wait for the file system's own bookkeeping.
+        // Write real zeros: with holes or unwritten extents, each later sync would wait for a file
+        // system metadata update.
         let zeros = vec![0; len.min(ZEROS) as usize];
         let (mut offset, filling) = (0, PacedWriteBack::begin());
         while offset < len {

@@ -31,7 +31,7 @@ fn at(term: u64, index: u64) -> LogPosition {
     LogPosition { term, index }
 }
 
-/// A callback, and where its result arrives.
+/// Receives a callback's result.
 struct Outcome(Receiver<io::Result<()>>);
 
 fn outcome() -> (Done, Outcome) {

@@ -25,7 +25,7 @@ use crate::{Done, LogOptions, LogPosition, Record};
 
 /// Segments of at least this size are preallocated.
 const PREALLOCATE_BYTES: u64 = 4 << 20;
-/// More than this is handed to the operating system before the rest of the batch is encoded.
+/// The buffer is written out at this size, even in the middle of a batch.
 const BUFFER_BYTES: usize = 4 << 20;
 
 /// How often to check that the segment was not replaced. Checking on every sync would add 10% to a fast one.
@@ -62,7 +62,7 @@ impl SharedWriter {
     }
 }
 
-/// Owns the end of the log.
+/// Appends frames to the newest segment.
 pub(super) struct Writer {
     shared: Arc<Shared>,
     storage: Arc<dyn Storage>,
@@ -71,9 +71,9 @@ pub(super) struct Writer {
     active: Arc<Segment>,
     /// The next segment, started when the active one is half full.
     preallocation: Option<Preallocation>,
-    /// Where the next frame goes, counting what is still in the buffer.
+    /// The offset of the next frame, including buffered frames.
     end: u64,
-    /// Up to here the active segment is synced.
+    /// The active segment's synced length.
     synced: u64,
     /// When the active segment was last checked for replacement.
     last_check: Instant,
@@ -82,7 +82,7 @@ pub(super) struct Writer {
     seen: (u64, Vec<u8>),
     /// The frames that end at `end` and are not written yet.
     buffer: Vec<u8>,
-    /// The last frame says that the log was closed.
+    /// Whether the last frame is a close frame.
     closed_cleanly: bool,
     /// The current metadata, which starts each new segment.
     state: HardState,
@@ -91,9 +91,9 @@ pub(super) struct Writer {
     last_indexes: BTreeMap<u64, Option<u64>>,
     /// Record locations not yet published to the index: index, ticket, segment, offset.
     placed: Vec<(u64, u64, u64, u32)>,
-    /// Callbacks that were not called yet, in order, and whether files are to be removed before.
+    /// Pending callbacks in order, each with whether segments must be removed first.
     waiting: VecDeque<(Done, bool)>,
-    /// How many of them are complete but for the sync.
+    /// How many of them only await the sync.
     complete: usize,
 }
 
@@ -188,7 +188,7 @@ impl Writer {
             }
             Work::Truncate(keep) => {
                 self.put(Kind::Truncate, &[&truncate_body(keep)])?;
-                // A file is not needed for records that are cut off.
+                // Truncated records do not keep a segment alive.
                 self.last_indexes.values_mut().for_each(|last| *last = (*last).min(keep));
             }
             Work::Purge(upto) => self.put_purge(upto)?,
@@ -207,7 +207,7 @@ impl Writer {
     }
 
     fn put_purge(&mut self, upto: LogPosition) -> io::Result<()> {
-        // The frame tells recovery which files may be missing, so it is synced before any goes.
+        // Recovery learns from this frame which files may be missing, so it is synced first.
         let first_live = self.last_indexes.iter().find(|(_, last)| **last > Some(upto.index));
         let first_needed =
             first_live.map_or(self.active.header.sequence, |(sequence, _)| *sequence);

@@ -18,7 +18,7 @@ use crate::{kernel, rng};
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// How long a node that may have been removed is left without a leader.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The feature versions of the old build, and of the new one, in which commands see another time.
+/// The feature versions of the old and the new build. They give commands different times.
 const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [5..=5, 5..=6];
 
 pub fn main(machine: usize) {
@@ -48,7 +48,7 @@ async fn serve(machine: usize) {
         match opened {
             Ok(node) => break node,
             Err(error) => {
-                note!("does not open: {error}");
+                note!("failed to open: {error}");
                 stays_up::check_error(machine, &error, &[]);
             }
         }
@@ -72,14 +72,14 @@ async fn serve(machine: usize) {
     }
 }
 
-/// Returns when `node` is of no use any more.
+/// Returns when `node` must be restarted.
 async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()>) {
     let mut led = kernel::now();
     loop {
         let status = node.status().expect("it is open");
         world().invariants.locked().see_status(&status);
         if !stays_up::is_usable(machine, &status) {
-            return note!("has ended: {}", status.not_serving.unwrap_or_default());
+            return note!("has stopped: {}", status.not_serving.unwrap_or_default());
         }
         // A node only learns of its removal by asking. If all its known peers have moved, it needs an operator.
         if status.leader_id.is_some() {
@@ -87,7 +87,7 @@ async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()
         } else if kernel::now() > led + LEADERLESS_TIMEOUT
             && world().machine(machine).may_be_removed
         {
-            return note!("is restarted, with the addresses that the others have now");
+            return note!("is restarted, with its peers' current addresses");
         }
         running(machine, |running| {
             running.status = Some(status);
@@ -97,7 +97,7 @@ async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()
     }
 }
 
-/// What an operator would give the node: the addresses that the machines have now.
+/// The node's configuration, with the machines' current addresses.
 fn config(machine: usize) -> Config {
     let (world, plan) = (world(), &world().plan);
     let address = |machine| world.machine(machine).address.to_string();

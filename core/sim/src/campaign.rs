@@ -26,7 +26,7 @@ const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.hugetlb=1:glibc.mall
 pub struct Campaign {
     pub seeds: Range<u64>,
     pub bug: Option<InjectedBug>,
-    /// Each is run twice.
+    /// Runs each seed twice, to check determinism.
     pub twice: bool,
 }
 
@@ -43,10 +43,10 @@ impl Campaign {
                         *sums.entry(what.to_owned()).or_default() += count.parse().unwrap_or(0);
                     }
                 }
-                Err(why) => {
+                Err(reason) => {
                     failed += 1;
                     let bug = self.bug.map(|m| format!(" BUG={m:?}")).unwrap_or_default();
-                    println!("seed {seed} {FAILED} {why}\n    make sim-replay SEED={seed}{bug}");
+                    println!("seed {seed} {FAILED} {reason}\n    make sim-replay SEED={seed}{bug}");
                 }
             }
             true
@@ -71,7 +71,7 @@ impl Campaign {
                 let (verdict, next) = (verdict.clone(), || seeds.locked().next());
                 threads.spawn(move || {
                     while let Some(seed) = next() {
-                        _ = verdict.send((seed, self.judge(seed, core)));
+                        _ = verdict.send((seed, self.run_seed(seed, core)));
                     }
                 });
             }
@@ -84,7 +84,7 @@ impl Campaign {
         });
     }
 
-    fn judge(&self, seed: u64, core: usize) -> Result<String, String> {
+    fn run_seed(&self, seed: u64, core: usize) -> Result<String, String> {
         let first = verdict(seed, core, self.bug);
         match self.twice.then(|| verdict(seed, core, self.bug)) {
             Some(second) if second != first => {
@@ -95,14 +95,15 @@ impl Campaign {
     }
 }
 
-/// Prints the trace of `seed`. True where it passes.
+/// Prints the trace of `seed`. Returns whether it passes.
 pub fn replay(seed: u64, bug: Option<InjectedBug>, log: Option<Level>) -> bool {
     let (mut command, _root) = process(seed, 0, bug);
     command.arg("--trace").args(log.map(|level| format!("--log={level}")));
     command.status().expect("this program starts").success()
 }
 
-/// Prints the table of `docs/testing.md`, for `only` or else for all. True where each is found within so many `seeds`.
+/// Prints the table in `docs/testing.md`, for `only` or else all bugs. Returns whether each was
+/// found within `seeds` seeds.
 pub fn find_bugs(seeds: u64, only: &[InjectedBug]) -> bool {
     println!("| bug | what it is | seeds needed | found by |\n|---|---|---:|---|");
     let mut are_found = true;
@@ -110,16 +111,16 @@ pub fn find_bugs(seeds: u64, only: &[InjectedBug]) -> bool {
     {
         let mut failed = BTreeMap::new();
         Campaign { seeds: 0..seeds, bug: Some(*bug), twice: false }.run(|seed, outcome| {
-            // A seed that fails without the bug too says nothing of it.
-            if let Err(why) = outcome
+            // Ignore seeds that also fail without the bug.
+            if let Err(reason) = outcome
                 && verdict(seed, 0, None).is_ok()
             {
-                failed.insert(seed, why);
+                failed.insert(seed, reason);
             }
             failed.is_empty()
         });
         let (needed, by) = match failed.first_key_value() {
-            Some((seed, why)) => ((seed + 1).to_string(), why.split(':').next().unwrap_or(why)),
+            Some((seed, reason)) => ((seed + 1).to_string(), reason.split(':').next().unwrap_or(reason)),
             None => (format!("over {seeds}"), "NOT FOUND"),
         };
         println!("| `{bug:?}` | {what} | {needed} | {} |", by.replace('_', " "));
@@ -140,7 +141,7 @@ fn process(seed: u64, core: usize, bug: Option<InjectedBug>) -> (Command, TempDi
     command.arg0("quorumlite-sim").arg("seed").arg(seed.to_string());
     command.arg(root.path().canonicalize().expect("it is there")).arg(core.to_string());
     command.args(bug.map(|bug| format!("--bug={bug:?}")));
-    // Most of the time of a short run would go into page faults: one heap, of huge pages, that never shrinks.
+    // Page faults would dominate a short run, so use one huge-page heap that never shrinks.
     command.env("GLIBC_TUNABLES", MALLOC);
     (command, root)
 }
@@ -155,24 +156,24 @@ fn has_free_space(folder: &str) -> bool {
     }
 }
 
-/// The last line of a run that passes, or why it does not.
+/// Runs a seed. Returns its summary, or the reason for its failure.
 fn verdict(seed: u64, core: usize, bug: Option<InjectedBug>) -> Result<String, String> {
     let (mut command, root) = process(seed, core, bug);
     let mut child = command.stdout(Stdio::piped()).spawn().expect("this program starts");
     let mut output = child.stdout.take().expect("it is piped");
-    let (said, heard) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {
         let mut text = String::new();
         _ = output.read_to_string(&mut text);
-        _ = said.send(text);
+        _ = sender.send(text);
     });
-    let text = heard.recv_timeout(HANG_TIMEOUT).inspect_err(|_| _ = child.kill());
+    let text = receiver.recv_timeout(HANG_TIMEOUT).inspect_err(|_| _ = child.kill());
     let status = child.wait().expect("it has started");
-    let text = text.map_err(|_| format!("hang: no end after {HANG_TIMEOUT:?} of real time"))?;
+    let text = text.map_err(|_| format!("hang: still running after {HANG_TIMEOUT:?} of real time"))?;
     let text = text.replace(&root.path().display().to_string(), "");
     match text.lines().last().and_then(|line| line.split_once(' ')) {
         Some((PASSED, summary)) if status.success() => Ok(summary.to_owned()),
-        Some((FAILED, why)) => Err(why.to_owned()),
+        Some((FAILED, reason)) => Err(reason.to_owned()),
         _ => Err(format!("crash: {status}")),
     }
 }

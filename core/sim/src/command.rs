@@ -4,31 +4,31 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use quorumlite::simulation::{IS_POSSIBLE, InjectedBug};
+use quorumlite::simulation::{IS_SUPPORTED, InjectedBug};
 use tracing::Level;
 
 use crate::campaign::{self, Campaign};
 use crate::run::Run;
 
-/// A whole Quorumlite cluster in one process, from one seed.
+/// Simulates a Quorumlite cluster deterministically in one process.
 #[derive(Parser)]
 enum Command {
     /// Runs many seeds, and prints those that fail.
     Run {
-        /// How many.
+        /// The number of seeds.
         #[arg(long, default_value_t = 200)]
         seeds: u64,
-        /// The first of them.
+        /// The first seed.
         #[arg(long, default_value_t = 0)]
         first: u64,
-        /// Runs each one twice, and fails it where the two runs differ.
+        /// Runs each seed twice and fails if the runs differ.
         #[arg(long)]
         twice: bool,
         /// A bug to inject into all nodes.
         #[arg(long, value_parser = bug)]
         bug: Option<InjectedBug>,
     },
-    /// Runs one seed, and prints all that happens.
+    /// Runs one seed and prints its trace.
     Replay {
         seed: u64,
         /// A bug to inject into all nodes.
@@ -43,11 +43,11 @@ enum Command {
         /// Fail if a bug is not found within this many seeds.
         #[arg(long, default_value_t = 2000)]
         seeds: u64,
-        /// Only these.
+        /// The bugs to inject (default: all).
         #[arg(value_parser = bug)]
         only: Vec<InjectedBug>,
     },
-    /// The process of one seed.
+    /// Runs one seed in this process.
     #[command(hide = true)]
     Seed {
         seed: u64,
@@ -65,12 +65,12 @@ enum Command {
 fn bug(name: &str) -> Result<InjectedBug, String> {
     let all = || InjectedBug::ALL.iter().map(|(bug, _)| *bug);
     let found = all().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name));
-    found.ok_or_else(|| format!("take one of {:?}", all().collect::<Vec<_>>()))
+    found.ok_or_else(|| format!("expected one of {:?}", all().collect::<Vec<_>>()))
 }
 
 /// Runs the command given on the command line.
 pub fn main() -> ExitCode {
-    if !IS_POSSIBLE {
+    if !IS_SUPPORTED {
         eprintln!(
             "a release build cannot be simulated: build with --profile sim, as `make sim` does"
         );

@@ -30,13 +30,13 @@ pub struct Machine {
     pub down_until: Duration,
     /// The number of faults that currently prevent a start.
     pub holds: u32,
-    /// How many processes it has had.
-    pub lives: u32,
+    /// The number of process starts.
+    pub starts: u32,
     pub has_opened: bool,
     pub has_new_build: bool,
     /// Its removal was requested, and the request may still arrive at any time.
     pub may_be_removed: bool,
-    /// Its disk is that of a member which was replaced: its node is rightly refused.
+    /// It has the disk of a replaced member, so the cluster should reject its node.
     pub has_replaced_disk: bool,
     pub clock_ahead_ms: i64,
     pub disk_stalls_until: Duration,
@@ -49,10 +49,10 @@ pub struct Running {
     /// The directory of its node.
     pub dir: PathBuf,
     pub watch: Watch,
-    /// Its node, where that is open.
+    /// The node, if it is open.
     pub open: Option<(Handle, Node)>,
     pub status: Option<Status>,
-    /// The log index that it last said to be committed: a leader does with each message.
+    /// The last reported commit index. A leader repeats it with every message.
     pub committed: Option<u64>,
     /// SIGTERM.
     pub terminate: Arc<Notify>,
@@ -69,7 +69,7 @@ impl Machine {
             disk: Default::default(),
             down_until: rng::millis(0..=rng::pick(&[0, 100, 1000])),
             holds: 0,
-            lives: 0,
+            starts: 0,
             has_opened: false,
             has_new_build: !plan.is_upgraded,
             may_be_removed: false,
@@ -80,7 +80,7 @@ impl Machine {
         }
     }
 
-    /// Whether a call on its disk has failed, for the process that runs.
+    /// Whether the current process has had a disk error.
     pub fn has_disk_failed(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.watch.injected() > 0)
     }
@@ -91,15 +91,15 @@ pub fn supervise(machine: usize) {
     if world().machine(machine).running.as_ref().is_some_and(|running| running.has_exited) {
         stop(machine, None);
     }
-    // A cluster that a new build began would refuse the old one.
+    // A cluster bootstrapped by the new build would reject the old one.
     let is_formed = world().is_formed();
     let mut this = world().machine(machine);
     if this.running.is_some() || this.holds > 0 || this.down_until > kernel::now() {
         return;
     }
-    this.lives += 1;
+    this.starts += 1;
     this.has_new_build |= is_formed;
-    let root = world().root.join(format!("{}-{}", name(machine), this.lives));
+    let root = world().root.join(format!("{}-{}", name(machine), this.starts));
     std::fs::create_dir(&root).expect("a folder");
     let watch = match std::mem::take(&mut this.disk) {
         (disk, None) => Watch::resume(&root, disk),

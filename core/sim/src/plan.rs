@@ -6,7 +6,7 @@ use crate::nemesis::{Fault, MemberFault};
 use crate::rng::{self, one_in, pick};
 use crate::workloads::Workload;
 
-/// The size at which nodes purge their logs, in bytes: the least that they take.
+/// The log size in bytes that triggers a purge: the smallest allowed value.
 pub const MAX_LOG_BYTES: u64 = 1 << 20;
 
 /// The cluster, its workloads and its faults.
@@ -17,17 +17,17 @@ pub struct Plan {
     pub initial_peers: usize,
     /// The last machine is opened as a learner.
     pub has_learner: bool,
-    /// Each runtime has two threads, and not one.
+    /// Each runtime has two worker threads instead of a single thread.
     pub has_workers: bool,
-    /// Nodes begin with an older build, and come back with a newer one.
+    /// Nodes start with an older build and restart with a newer one.
     pub is_upgraded: bool,
     /// The maximum clock drift, in parts per million.
     pub drift: usize,
-    /// From one machine to another.
+    /// The one-way network latency.
     pub latency: Duration,
     /// The maximum sync latency of a healthy disk.
     pub sync: Duration,
-    /// On each machine.
+    /// Clients per machine.
     pub clients: usize,
     /// The longest that a client waits between two calls.
     pub think_time: Duration,
@@ -40,9 +40,9 @@ pub struct Plan {
     pub overlap: usize,
     /// Faults may start before the cluster has formed.
     pub faults_during_bootstrap: bool,
-    /// For how long new faults begin.
+    /// How long new faults are injected.
     pub duration: Duration,
-    /// When all has healed, all machines lose their power at once.
+    /// After all faults are repaired, all machines lose power simultaneously.
     pub ends_in_blackout: bool,
 }
 
@@ -51,7 +51,7 @@ impl Plan {
         let machines = pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
         let has_learner = machines > 3 && one_in(2);
         let voters = machines - usize::from(has_learner);
-        // Most are short, since most of what goes wrong does so soon.
+        // Most runs are short, since most bugs appear early.
         let seconds = pick(&[1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 4, 10]);
         Plan {
             machines,

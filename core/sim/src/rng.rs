@@ -15,7 +15,7 @@ pub fn within(range: RangeInclusive<usize>) -> usize {
     with_random(|random| random.usize(range))
 }
 
-/// True once in `times`.
+/// True with probability 1/`times`.
 pub fn one_in(times: usize) -> bool {
     below(times) == 0
 }

@@ -13,20 +13,20 @@ use crate::trace::{self, note};
 use crate::world::World;
 use crate::{kernel, nemesis, workloads};
 
-/// What is to be run.
+/// The options of one run.
 pub struct Run {
     pub seed: u64,
     pub bug: Option<InjectedBug>,
     /// An empty folder.
     pub root: PathBuf,
-    /// Which of the cores that this process may use it keeps to.
+    /// The index, among the allowed CPU cores, of the core to pin this process to.
     pub core: usize,
     pub shows_trace: bool,
     pub log: Option<Level>,
 }
 
 impl Run {
-    /// Ends this process, which must have no other thread, with the verdict.
+    /// Runs the seed and exits with the verdict. The process must have no other thread.
     pub fn start(self) -> ! {
         configure_process(self.core);
         InjectedBug::choose(self.bug);
@@ -48,7 +48,7 @@ impl Run {
         liveness::check_calls_end();
         liveness::check();
 
-        note!("ALL IS AT REST");
+        note!("CLUSTER IS IDLE");
         liveness::retry_until(world.leader(), Duration::from_secs(60), workloads::verify);
         equal_state::check_all();
         bounds::check();

@@ -10,11 +10,11 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::kernel;
-use crate::world::{Locked, who};
+use crate::world::{Locked, current_node};
 
-/// The word with which the last line of a run begins...
+/// The first word of a successful run's last line.
 pub const PASSED: &str = "passed";
-/// ...or else this one.
+/// The first word of a failed run's last line.
 pub const FAILED: &str = "FAILED";
 
 struct Trace {
@@ -48,7 +48,8 @@ macro_rules! broken {
 
 pub(crate) use {broken, note, require};
 
-/// `is_shown`: the lines are printed. `log`: so is what the nodes log, from this level up; that changes nothing else.
+/// Starts the trace, printed if `is_shown`. Including node logs at level `log` and above does not
+/// affect the run.
 pub fn start(root: String, is_shown: bool, log: Option<Level>) {
     *TRACE.locked() = Some(Trace { is_shown, root, digest: DefaultHasher::new() });
     std::panic::set_hook(Box::new(|panic| fail("panic", &panic.to_string())));
@@ -59,7 +60,7 @@ pub fn start(root: String, is_shown: bool, log: Option<Level>) {
 
 /// See [`note`]. Only lines that `count` are part of the digest.
 pub fn line(text: String, counts: bool) {
-    let line = format!("{:10.6} {:3} {text}", kernel::now().as_secs_f64(), who());
+    let line = format!("{:10.6} {:3} {text}", kernel::now().as_secs_f64(), current_node());
     let mut trace = TRACE.locked();
     let trace = trace.as_mut().expect("it is started");
     let line = line.replace(&trace.root, "");
@@ -72,7 +73,7 @@ pub fn line(text: String, counts: bool) {
     }
 }
 
-/// Ends the run, in which all was well.
+/// Ends a successful run.
 pub fn pass(summary: &str) -> ! {
     let digest = TRACE.locked().as_ref().map_or(0, |trace| trace.digest.finish());
     let (switches, rng) = kernel::fingerprint();
@@ -87,7 +88,8 @@ pub fn fail(module: &str, what: &str) -> ! {
 
 fn exit(status: i32, last_line: fmt::Arguments) -> ! {
     _ = writeln!(std::io::stdout(), "{last_line}");
-    // SAFETY: it takes a number. Nothing may run after this: all other threads wait in the middle of their work.
+    // SAFETY: the call takes no pointers. Exit handlers must not run, since all other threads are
+    // suspended mid-operation.
     unsafe { libc::_exit(status) }
 }
 

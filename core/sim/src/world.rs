@@ -32,7 +32,7 @@ static WORLD: OnceLock<World> = OnceLock::new();
 /// Selects the events to wait for.
 pub type EventFilter = fn(&Observed) -> bool;
 
-/// The machines, what is between them, and what is known of them.
+/// The machines, the network and the recorded histories.
 pub struct World {
     pub plan: Plan,
     /// The parent of all data directories.
@@ -43,7 +43,7 @@ pub struct World {
     /// Clients begin no more calls.
     pub is_quiescing: AtomicBool,
     machines: Vec<Mutex<Machine>>,
-    /// The machine of each process that there has been.
+    /// The machine of every process, past or present.
     processes: Mutex<Vec<(Process, usize)>>,
     event_waiters: Mutex<Vec<(EventFilter, Sender<usize>)>>,
     /// Event counts, which show whether runs reach the intended states.
@@ -55,7 +55,7 @@ pub fn world() -> &'static World {
     WORLD.get().expect("the world is made")
 }
 
-/// A lock of the simulator's. No thread may hold one while time passes: its process could be killed with it.
+/// Locks a simulator mutex. Never hold one while time passes: the holder could be killed.
 pub trait Locked<T> {
     fn locked(&self) -> MutexGuard<'_, T>;
 }
@@ -72,7 +72,7 @@ pub fn name(machine: usize) -> String {
 }
 
 /// The name of the calling thread's machine; empty for the simulator.
-pub fn who() -> String {
+pub fn current_node() -> String {
     this_machine().map(name).unwrap_or_default()
 }
 
@@ -91,7 +91,7 @@ fn caller() -> usize {
 }
 
 impl World {
-    /// Makes the world of this process, with all machines off.
+    /// Creates the global world, with all machines off.
     pub fn create(plan: Plan, root: PathBuf) -> &'static World {
         let world = WORLD.get_or_init(|| World {
             root,
@@ -126,7 +126,7 @@ impl World {
         self.machines[machine].locked()
     }
 
-    /// The first thing that a process does: it runs on `machine`.
+    /// Registers the calling process on `machine`. Each process calls this first.
     pub fn enter(&self, machine: usize) {
         self.processes.locked().push((kernel::this_process(), machine));
     }
@@ -153,7 +153,7 @@ impl World {
         leader.map_or_else(|| rng::below(self.plan.machines), |(_, machine)| machine)
     }
 
-    /// Has the application on `machine` do `work`. None where its node is not open, or there is no result within `timeout`.
+    /// Runs `work` in the application on `machine`. `None` if its node is closed, or on timeout.
     pub fn call<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         machine: usize,
@@ -173,7 +173,7 @@ impl World {
         machines.recv_timeout(timeout).ok()
     }
 
-    /// Waits until `holds`, at most for `timeout`; says whether it does.
+    /// Waits up to `timeout` for `holds` to return true. Returns false on timeout.
     pub fn wait_until(&self, timeout: Duration, mut holds: impl FnMut() -> bool) -> bool {
         let deadline = kernel::now() + timeout;
         while !holds() {
@@ -189,7 +189,7 @@ impl World {
         *self.counts.locked().entry(what).or_default() += 1;
     }
 
-    /// What was counted, as `name=number`.
+    /// The event counts, as `name=number`.
     pub fn counts(&self) -> String {
         let counts = self.counts.locked();
         counts.iter().map(|(what, count)| format!("{what}={count}")).collect::<Vec<_>>().join(" ")
@@ -234,7 +234,7 @@ impl Simulator for World {
                 );
             }
             Observed::Truncated { from } => {
-                note!("cuts its log from {from} on");
+                note!("truncates its log from {from}");
                 self.count("truncations");
             }
             Observed::Purged { upto } => {

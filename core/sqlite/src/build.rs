@@ -57,23 +57,24 @@ fn is_significant(option: &str) -> bool {
     !IGNORED_OPTIONS.contains(&option.split_once('=').map_or(option, |(name, _)| name))
 }
 
-/// A time between two milliseconds, which SQLite computes as `seconds * 1000.0 + 210866760000000.0`: the
-/// nearer one is another where the compiler has joined both steps into one that rounds once.
+/// A time between two milliseconds. SQLite computes `seconds * 1000.0 + 210866760000000.0`, which
+/// rounds to the other millisecond if the compiler emits a fused multiply-add.
 const ROUNDING: &str = "SELECT strftime('%f', 1769073074.2034843, 'unixepoch')";
 const ROUNDED_TWICE: &str = "14.204";
 
-/// [`regexp::sizes`] of the builds that were made before anyone asked.
+/// The usual [`regexp::sizes`]. Only other values are added to the fingerprint.
 const PATTERNS: [usize; 2] = [2308, 1100];
 
-/// The version of the SQLite that is built in, such as `3.55.0`.
+/// The version of the bundled SQLite, such as `3.55.0`.
 pub fn version() -> &'static str {
     rusqlite::version()
 }
 
-/// 16 hexadecimal digits: equal for builds that compute the same at each feature version that they share.
+/// 16 hexadecimal digits, equal for builds that compute the same results at every feature version
+/// that both support.
 ///
-/// So it holds nothing that a later feature version brings (a function, say): that has to be left out here. Where it is
-/// forgotten, builds refuse each other that could work together, and nothing worse.
+/// Leave out anything that a later feature version adds, such as a function. Including it is safe,
+/// but makes compatible builds reject each other.
 pub fn fingerprint() -> &'static str {
     static FINGERPRINT: OnceLock<String> = OnceLock::new();
     fork::once::<String>(&FINGERPRINT, || {
@@ -90,7 +91,8 @@ fn parts() -> Vec<String> {
     let mut parts = vec![
         // Not the newest one: builds with different feature versions work together.
         format!("feature version {FIRST_FEATURE_VERSION}"),
-        // They came within that feature version, before the first release. A build without them would refuse what the others apply.
+        // Added within that feature version, before the first release. A build without them would
+        // reject commands that other builds apply.
         "locks, migrations, answers of functions".to_owned(),
         format!("sqlite {}", source_id()),
         format!("pointers {}", usize::BITS),
@@ -98,7 +100,7 @@ fn parts() -> Vec<String> {
         format!("limits {}", connection::limits()),
         format!("time zones {}", zones::version()),
         format!("characters {}", regexp::characters()),
-        // Peers are greeted before the database is opened.
+        // Handshakes with peers happen before the database is opened.
         format!("memory bounded {}", allocator::is_bounded()),
     ];
     let patterns = regexp::sizes();
@@ -106,9 +108,9 @@ fn parts() -> Vec<String> {
         parts.push(format!("patterns {patterns:?}"));
     }
     let conn = Connection::open_in_memory();
-    // From now on others come too late.
+    // Fix the list of functions now. Later registrations are rejected.
     known_functions();
-    // A connection that cannot be made gives a fingerprint that equals nobody's.
+    // If the connection fails, the fingerprint matches that of no working node.
     let listed = conn.map_err(|e| e.to_string()).and_then(|conn| {
         functions::install(&conn).map_err(|e| e.to_string())?;
         functions::install_seeded_random(&conn).map_err(|e| e.to_string())?;
@@ -121,7 +123,7 @@ fn parts() -> Vec<String> {
         Ok((options, functions, rounding)) => {
             parts.extend(options.into_iter().filter(|option| is_significant(option)));
             parts.extend(functions);
-            // Most builds round alike, and those that were made before anyone asked must go on with them.
+            // Only unusual rounding is added, so that older builds keep a matching fingerprint.
             if rounding != [ROUNDED_TWICE] {
                 parts.push(format!("multiplies and adds in one step: {rounding:?}"));
             }
@@ -138,7 +140,7 @@ fn list(conn: &Connection, sql: &str) -> Result<Vec<String>, String> {
 }
 
 fn source_id() -> String {
-    // SAFETY: SQLite answers with a string of its own that lives for ever.
+    // SAFETY: SQLite returns a static C string.
     let id = unsafe { std::ffi::CStr::from_ptr(ffi::sqlite3_sourceid()) };
     id.to_string_lossy().into_owned()
 }
@@ -148,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fingerprint_is_made_of_everything_that_matters_and_of_no_compiler() {
+    fn fingerprint_covers_behaviour_but_not_the_compiler() {
         let parts = parts();
         for expected in [
             "feature version ",
@@ -182,16 +184,16 @@ mod tests {
         assert!(!restores_temp_store(Some("-DSQLITE_TEMP_STORE=3")) && !restores_temp_store(None));
     }
 
-    /// Another version of the engine makes this a build that does not replicate with those before: is that meant?
+    /// If this fails after a regex engine update, the build cannot replicate with earlier builds.
     #[test]
-    fn this_build_compiles_patterns_as_the_others_do() {
+    fn compiled_regex_sizes_are_unchanged() {
         assert_eq!(regexp::sizes(), PATTERNS);
     }
 
     #[test]
-    fn this_build_rounds_as_all_others_do() {
+    fn fused_multiply_add_is_disabled() {
         assert!(!parts().iter().any(|p| p.contains("one step")), "CFLAGS need -ffp-contract=off");
-        // And the question tells the two apart.
+        // The probe value distinguishes the two kinds of rounding.
         let (seconds, epoch) = (1769073074.2034843_f64, 210866760000000.0);
         let (twice, once) = (seconds * 1000.0 + epoch, seconds.mul_add(1000.0, epoch));
         assert_ne!((twice + 0.5).floor(), (once + 0.5).floor());

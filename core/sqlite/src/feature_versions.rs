@@ -1,27 +1,26 @@
-//! [`FeatureVersions`]: what the entries of the log mean, where one build may mean something else than the one before.
+//! [`FeatureVersions`]: versions the meaning of log entries, for rolling upgrades.
 //!
-//! The feature version in force is content: every replica changes its mind at the same entry, whatever build it runs.
-//! Nodes take part whose build knows that feature version, so that members can be upgraded one after the other. A new
-//! meaning takes a new [`NEWEST_FEATURE_VERSION`]. Whatever depends on it asks the feature version in force, never the build;
-//! and what older builds cannot even decode is an entry with a tag of its own, which nobody proposes below
-//! its feature version.
+//! The active feature version is replicated, so every replica switches at the same entry. A node
+//! can take part if its build supports that version. A change of meaning needs a new
+//! [`NEWEST_FEATURE_VERSION`], and code must check the active version, never the build. An entry
+//! that older builds cannot decode gets a new tag, and is never proposed below its feature version.
 
 use quorumlite_base::error::{Error, Result};
 
 /// The newest feature version that this build can apply.
 const NEWEST_FEATURE_VERSION: u32 = 5;
-/// The oldest feature version that this build can apply. Whoever raises it leaves members behind that have not been
-/// upgraded to a version in between.
+/// The oldest feature version that this build can apply. Raising it forces older members to upgrade
+/// through an intermediate release.
 const OLDEST_FEATURE_VERSION: u32 = 5;
-/// The feature version until one is written into the log: that of all versions before feature versions could be raised.
+/// The active feature version until the log sets one.
 pub const FIRST_FEATURE_VERSION: u32 = 5;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FeatureVersions {
-    /// The first of them.
+    /// The lowest supported version.
     pub oldest: u32,
-    /// The last of them.
+    /// The highest supported version.
     pub newest: u32,
 }
 
@@ -32,24 +31,23 @@ impl Default for FeatureVersions {
 }
 
 impl FeatureVersions {
-    /// Whether this build can apply whatever was written before a feature version above the first one was in force.
+    /// Whether this build can apply entries written before the feature version was first raised.
     pub fn has_first(&self) -> bool {
         self.oldest <= FIRST_FEATURE_VERSION
     }
 
-    /// Makes sure that this build can apply entries of `feature_version`.
+    /// Checks that this build can apply entries of `feature_version`.
     ///
     /// # Errors
-    /// `Config` (`FORMAT_TOO_NEW`, `FORMAT_TOO_OLD`) where it cannot: it would compute something else than the
-    /// others.
+    /// `Config` (`FORMAT_TOO_NEW`, `FORMAT_TOO_OLD`) if it cannot.
     pub fn check(&self, feature_version: u32) -> Result<()> {
         let FeatureVersions { oldest, newest } = self;
         if feature_version > *newest {
             return Err(Error::config(
                 "FORMAT_TOO_NEW",
                 format!(
-                    "the cluster has been raised to feature version {feature_version}, this version of quorumlite knows \
-                     {oldest} to {newest}: upgrade this node to the version of the others"
+                    "the cluster has been raised to feature version {feature_version}, but this version of \
+                     quorumlite supports {oldest} to {newest}: upgrade this node to match the other members"
                 ),
             ));
         }
@@ -57,9 +55,9 @@ impl FeatureVersions {
             return Err(Error::config(
                 "FORMAT_TOO_OLD",
                 format!(
-                    "the data is at feature version {feature_version}, this version of quorumlite knows {oldest} to \
-                     {newest}: open this node with an older version that knows {oldest} too, until all \
-                     members run that and status() says that the cluster's feature version has risen"
+                    "the data is at feature version {feature_version}, but this version of quorumlite \
+                     supports {oldest} to {newest}: first run all members on an older version that \
+                     also supports {oldest}, until status() shows the raised feature version"
                 ),
             ));
         }
@@ -67,8 +65,8 @@ impl FeatureVersions {
     }
 }
 
-/// The time that a command sees. Of a feature version that only tests pretend it is in whole seconds: they show by it that
-/// the feature version in force decides, not the build.
+/// The time that a command sees. Test-only feature versions truncate it to seconds, so that tests
+/// can show that the active version decides, not the build.
 pub(crate) fn time_at(feature_version: u32, timestamp_us: i64) -> i64 {
     match feature_version {
         ..=NEWEST_FEATURE_VERSION => timestamp_us,

@@ -46,11 +46,11 @@ pub use exec::compile::too_complex;
 pub use exec::cursor::{StatementOutcome, lossy_text};
 pub use exec::describe::{ColumnInfo, StatementInfo};
 pub use exec::directives::{
-    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, last_insert_rowid_is, location,
+    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, last_insert_rowid_directive, location,
 };
-pub use exec::foreign_keys::FOREIGN_KEYS_HOLD;
+pub use exec::foreign_keys::ASSERT_FOREIGN_KEYS;
 pub use exec::leases;
-pub use exec::precheck::refuse_early;
+pub use exec::precheck::precheck_statements;
 pub use exec::recorded_calls::RecordedCalls;
 pub use exec::with_callbacks::CallbackEffect;
 pub use feature_versions::{FIRST_FEATURE_VERSION, FeatureVersions};

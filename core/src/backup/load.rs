@@ -20,19 +20,19 @@ use quorumlite_cluster::random::random_u64;
 use quorumlite_sqlite::{LOAD_CHUNK, LoadAction, LoadStep, content};
 
 use super::make::BackupSummary;
-use super::scratch::Folder;
+use super::scratch::StagingDir;
 use crate::local::LocalNode;
 
-/// Chunks that may be on their way at once.
-const WINDOW: usize = 16;
-/// How often each node has what is loaded meanwhile: in the log and in the database, here also as it was made ready.
-const COPIES: u64 = 4;
-/// The rate, in bytes a second, at which every replica can read and write its database again at the least.
-const SLOWEST_DISK: u64 = 5_000_000;
-/// How long is tried to take back what was sent.
-const ABANDON: Duration = Duration::from_secs(10);
+/// The maximum number of chunks in flight.
+const MAX_CHUNKS_IN_FLIGHT: usize = 16;
+/// Copies of the file that a node may hold during a load: log, database and staging.
+const DISK_COPIES: u64 = 4;
+/// The lowest assumed rate, in bytes per second, at which a replica rewrites its database.
+const MIN_DISK_RATE: u64 = 5_000_000;
+/// The timeout for discarding the chunks of an abandoned load.
+const ABANDON_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How a file is loaded.
+/// The options of a load.
 #[derive(Debug, Clone, Default)]
 pub struct LoadOptions {
     /// The timeout of each step; the node's if unset. The load as a whole has no time limit.
@@ -53,41 +53,41 @@ pub(crate) fn load_file(
         let _on_drop = cancel.on_drop();
         let name = random_u64()?;
         let folder = core.replica.identity.staging_dir()?.join(format!("{name:016x}"));
-        let (ends, kept) = (cancel.clone(), node.reads().token());
+        let (task_cancel, read_guard) = (cancel.clone(), node.reads().token());
         let prepared = blocking::run(move || {
-            let prepared = Prepared::make(folder, &path, &ends);
-            drop(kept);
+            let prepared = Prepared::make(folder, &path, &task_cancel);
+            drop(read_guard);
             prepared
         });
         let prepared = prepared.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
-        cancel.unless(core.loader.check_free_space(COPIES * prepared.bytes)).await?;
+        cancel.unless(core.loader.check_free_space(DISK_COPIES * prepared.bytes)).await?;
         let mut load =
-            Load { core: core.clone(), runtime: node.runtime().clone(), name, ends: false };
+            Load { core: core.clone(), runtime: node.runtime().clone(), name, completed: false };
         let end = cancel.unless(load.send(&prepared, || node.deadline(options.timeout))).await?;
 
-        // Not by closing: it may be in the log.
+        // Closing must not cancel the last step: it may already be in the log.
         let _in_flight = node.writes().token();
-        let time = Duration::from_secs(60 + prepared.bytes / SLOWEST_DISK);
+        let time = Duration::from_secs(60 + prepared.bytes / MIN_DISK_RATE);
         let deadline = node.deadline(options.timeout).max(env::now() + time);
         let index = load.step(end, deadline).await?;
-        // Otherwise it is taken back, which does nothing to one that has come to its end.
-        load.ends = true;
+        // On an error the load is abandoned, which has no effect if it did complete.
+        load.completed = true;
         node.advance_to(index);
         core.replica.wait_applied(index, deadline).await?;
         Ok(BackupSummary { index, bytes: prepared.bytes })
     })
 }
 
-/// The content as every replica will have it, in a folder that goes with this.
+/// The content to replicate, in a folder that is deleted on drop.
 struct Prepared {
     file: Arc<File>,
     bytes: u64,
-    _folder: Folder,
+    _folder: StagingDir,
 }
 
 impl Prepared {
     fn make(folder: PathBuf, from: &Path, cancel: &Cancel) -> Result<Prepared> {
-        let folder = Folder::make(folder)?;
+        let folder = StagingDir::make(folder)?;
         let main = folder.path().join("content");
         with_decompressed(from, folder.path(), cancel, |from| {
             content(folder.path(), from, &main, cancel)
@@ -99,12 +99,12 @@ impl Prepared {
     }
 }
 
-/// A load of which chunks are in the log. They are taken back when it goes, unless it `ends` as it should.
+/// A load with chunks in the log. Dropping it discards them unless it has completed.
 struct Load {
     core: Arc<ClusterCore>,
     runtime: env::Spawner,
     name: u64,
-    ends: bool,
+    completed: bool,
 }
 
 impl Load {
@@ -112,44 +112,44 @@ impl Load {
         self.core.loader.load_on_leader(&LoadStep { load: self.name, act }, deadline).await
     }
 
-    /// Sends all chunks, each until its deadline, and says what comes after them.
+    /// Sends all chunks, each with its own deadline, and returns the final step.
     async fn send(
         &self,
         prepared: &Prepared,
         deadline: impl Fn() -> Instant,
     ) -> Result<LoadAction> {
         let mut number = 0;
-        let mut on_the_way = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         loop {
             let file = prepared.file.clone();
             let read = blocking::run(move || {
                 let mut chunk = Vec::with_capacity(LOAD_CHUNK);
                 (&*file).take(LOAD_CHUNK as u64).read_to_end(&mut chunk)?;
                 let bytes = lz4_flex::block::compress_prepend_size(&chunk).into();
-                let (crc, is_over) = (crc32c::crc32c(&chunk), chunk.is_empty());
-                Ok((LoadAction::Keep { number, crc, bytes }, is_over))
+                let (crc, is_eof) = (crc32c::crc32c(&chunk), chunk.is_empty());
+                Ok((LoadAction::Store { number, crc, bytes }, is_eof))
             });
             let read = read.await.map_err(|e| Error::closed().with_source(e))?;
-            let (chunk, is_over) =
+            let (chunk, is_eof) =
                 read.map_err(|e| backup_failed("read", Path::new("the copy"), e))?;
-            if is_over {
+            if is_eof {
                 break;
             }
             let sent = self.step(chunk, deadline());
             number += 1;
             if number == 1 {
-                // The others come to what this one has begun.
+                // The first chunk starts the load, so it must arrive first.
                 sent.await?;
                 continue;
             }
-            on_the_way.push(sent);
-            if on_the_way.len() >= WINDOW
-                && let Some(sent) = on_the_way.next().await
+            in_flight.push(sent);
+            if in_flight.len() >= MAX_CHUNKS_IN_FLIGHT
+                && let Some(sent) = in_flight.next().await
             {
                 sent?;
             }
         }
-        while let Some(sent) = on_the_way.next().await {
+        while let Some(sent) = in_flight.next().await {
             sent?;
         }
         Ok(LoadAction::Install { chunks: number })
@@ -158,14 +158,14 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        if self.ends {
+        if self.completed {
             return;
         }
         let (core, load) = (self.core.clone(), self.name);
         self.runtime.spawn(async move {
             let abandoned = LoadStep { load, act: LoadAction::Abandon };
-            if let Err(e) = core.loader.load_on_leader(&abandoned, env::now() + ABANDON).await {
-                tracing::warn!(error = %e, "what was sent of a file stays until the next one is loaded");
+            if let Err(e) = core.loader.load_on_leader(&abandoned, env::now() + ABANDON_TIMEOUT).await {
+                tracing::warn!(error = %e, "cannot discard the chunks of an abandoned load; they remain until the next load");
             }
         });
     }

@@ -16,14 +16,15 @@ use quorumlite_sqlite::{Database, check_copy, dump, vacuum_copy};
 
 use crate::local::LocalNode;
 
-/// What a backup is.
+/// The file format of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum BackupFormat {
-    /// A database file that everything opens that knows SQLite, also where it may only read.
+    /// A plain SQLite file, which can also be opened without write access.
     #[default]
     Sqlite,
-    /// A text of SQL statements: for the `sqlite3` shell, and for [`Node::execute_script_file`](crate::Node::execute_script_file).
+    /// A SQL script, for the `sqlite3` shell or
+    /// [`Node::execute_script_file`](crate::Node::execute_script_file).
     Sql,
 }
 
@@ -36,16 +37,16 @@ impl FromStr for BackupFormat {
             "sql" => Ok(BackupFormat::Sql),
             other => Err(Error::config(
                 "CONFIG_BACKUP_FORMAT",
-                format!("unknown format {other:?} of a backup; use \"sqlite\" or \"sql\""),
+                format!("unknown backup format {other:?}; use \"sqlite\" or \"sql\""),
             )),
         }
     }
 }
 
-/// How a backup is made.
+/// The options of a backup.
 #[derive(Debug, Clone, Default)]
 pub struct BackupOptions {
-    /// What it is: by default a database file.
+    /// The file format; a SQLite file by default.
     pub format: BackupFormat,
     /// Atomically replaces an existing file. Without this, an existing file is an error.
     pub overwrite: bool,
@@ -64,16 +65,16 @@ pub struct BackupOptions {
     pub cancel: Option<Cancel>,
 }
 
-/// What a file has in it that was written or loaded.
+/// The result of a backup or load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BackupSummary {
     /// The log index of the content: it includes every write up to this index and none after it.
     pub index: u64,
-    /// Its size in bytes.
+    /// The file size in bytes.
     pub bytes: u64,
 }
 
-/// How far a backup is.
+/// The progress of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BackupProgress {
     /// `copy`, `vacuum`, `check`, `dump` or `compress`. The stages that are needed run in this
@@ -110,7 +111,7 @@ pub(crate) async fn serialize(node: &LocalNode) -> Result<Vec<u8>> {
     .await
 }
 
-/// Calls `make`, which may block, once the database has all that this handle has seen, and all up to the index `after`.
+/// Calls `make`, which may block, once this handle's position and `after` are applied.
 pub(super) async fn copy<T: Send + 'static>(
     node: &LocalNode,
     cancel: Option<Cancel>,
@@ -119,16 +120,16 @@ pub(super) async fn copy<T: Send + 'static>(
 ) -> Result<T> {
     let core = node.core()?;
     let cancel = Cancel::child(std::iter::once(node.closing()).chain(&cancel));
-    let kept = node.reads().token();
+    let read_guard = node.reads().token();
     cancel
         .unless(core.replica.wait_applied(node.position().max(after), node.deadline(None)))
         .await?;
     let database = core.consensus.database().clone();
     let _on_drop = cancel.on_drop();
-    // It looks by itself whether to go on, and has cleaned up when it ends.
+    // `make` checks for cancellation itself, and cleans up before it returns.
     let work = blocking::run(move || {
         let made = make(&database, &cancel);
-        drop(kept);
+        drop(read_guard);
         made
     });
     work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
@@ -139,49 +140,49 @@ pub(super) fn make(
     path: &Path,
     options: &BackupOptions,
     cancel: &Cancel,
-    tell: &dyn Fn(BackupProgress),
+    on_progress: &dyn Fn(BackupProgress),
 ) -> Result<BackupSummary> {
     let target = Target::prepare(path, options.overwrite)?;
-    let (file, index) = produce(database, target.folder(), path, options, cancel, tell)?;
+    let (file, index) = produce(database, target.folder(), path, options, cancel, on_progress)?;
     let bytes = target.publish(&file, cancel)?;
     Ok(BackupSummary { index, bytes })
 }
 
-/// Makes the backup in `folder`, and gives its path there and its index. Errors call it `name`.
+/// Builds the backup in `folder` and returns its path and log index. Errors call it `name`.
 pub(super) fn produce(
     database: &Database,
     folder: &Path,
     name: &Path,
     options: &BackupOptions,
     cancel: &Cancel,
-    tell: &dyn Fn(BackupProgress),
+    on_progress: &dyn Fn(BackupProgress),
 ) -> Result<(PathBuf, u64)> {
     if !options.tables.is_empty() && options.format != BackupFormat::Sql {
-        let message = "a database file has all tables: choose some with the format \"sql\"";
+        let message = "a SQLite backup includes all tables: to select tables, use the format \"sql\"";
         return Err(Error::config("CONFIG_BACKUP_FORMAT", message));
     }
-    let telling = |stage| move |done, total| tell(BackupProgress { stage, done, total });
-    let at_once = |stage, file: &Path, work: &dyn Fn() -> Result<()>| {
+    let stage_progress = |stage| move |done, total| on_progress(BackupProgress { stage, done, total });
+    let run_stage = |stage, file: &Path, work: &dyn Fn() -> Result<()>| {
         let total = files::len(file).map_err(|e| backup_failed("read", file, e))?;
-        telling(stage)(0, total);
-        work().map(|()| telling(stage)(total, total))
+        stage_progress(stage)(0, total);
+        work().map(|()| stage_progress(stage)(total, total))
     };
-    // The one before is not needed any more, and its space may be.
-    let go_on_with = |file: &mut PathBuf, next| {
+    // Delete the previous stage's file to free its space.
+    let replace_file = |file: &mut PathBuf, next| {
         let before = std::mem::replace(file, next);
         files::remove_file(&before).map_err(|e| backup_failed("remove", &before, e))
     };
     let mut file = folder.join("copy");
-    let index = database.copy_with_progress(&file, cancel, &telling("copy"))?;
+    let index = database.copy_with_progress(&file, cancel, &stage_progress("copy"))?;
     if options.vacuum && options.format == BackupFormat::Sqlite {
         let compact = folder.join("compact");
-        at_once("vacuum", &file, &|| vacuum_copy(&file, &compact, cancel))?;
-        go_on_with(&mut file, compact)?;
+        run_stage("vacuum", &file, &|| vacuum_copy(&file, &compact, cancel))?;
+        replace_file(&mut file, compact)?;
     }
-    at_once("check", &file, &|| check_copy(&file, cancel))?;
+    run_stage("check", &file, &|| check_copy(&file, cancel))?;
     if options.format == BackupFormat::Sql {
         let text = folder.join("text");
-        at_once("dump", &file, &|| {
+        run_stage("dump", &file, &|| {
             dump(
                 &file,
                 &options.tables,
@@ -190,12 +191,12 @@ pub(super) fn produce(
                 cancel,
             )
         })?;
-        go_on_with(&mut file, text)?;
+        replace_file(&mut file, text)?;
     }
     if options.compress {
         let compressed = folder.join("packed");
-        compress_file(&file, &compressed, cancel, telling("compress"))?;
-        go_on_with(&mut file, compressed)?;
+        compress_file(&file, &compressed, cancel, stage_progress("compress"))?;
+        replace_file(&mut file, compressed)?;
     }
     Ok((file, index))
 }

@@ -9,18 +9,18 @@ use quorumlite_cluster::random::random_u64;
 
 use crate::local::LocalNode;
 
-/// A new name for a [`Folder`] in the data directory. What a process leaves there goes when the node is opened.
+/// A new path for a [`StagingDir`] in the data directory. Opening the node removes leftovers.
 pub(super) fn scratch(node: &LocalNode) -> Result<PathBuf> {
     Ok(node.core()?.replica.identity.staging_dir()?.join(format!("{:016x}", random_u64()?)))
 }
 
 /// Deletes the folder and its content when dropped.
-pub(super) struct Folder(PathBuf);
+pub(super) struct StagingDir(PathBuf);
 
-impl Folder {
-    pub(super) fn make(path: PathBuf) -> Result<Folder> {
+impl StagingDir {
+    pub(super) fn make(path: PathBuf) -> Result<StagingDir> {
         files::create_dir_all(&path).map_err(|e| backup_failed("create", &path, e))?;
-        Ok(Folder(path))
+        Ok(StagingDir(path))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -28,10 +28,10 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for StagingDir {
     fn drop(&mut self) {
         if let Err(e) = files::remove_dir_all(&self.0) {
-            tracing::warn!(path = %self.0.display(), error = %e, "a copy of a file that was loaded is left");
+            tracing::warn!(path = %self.0.display(), error = %e, "cannot remove a staging directory");
         }
     }
 }

@@ -16,17 +16,17 @@ use quorumlite_cluster::backup_file::gzip::next_chunk;
 use tokio::sync::{Mutex, watch};
 
 use super::make::{BackupOptions, BackupProgress, BackupSummary, copy, make, produce};
-use super::scratch::{Folder, scratch};
+use super::scratch::{StagingDir, scratch};
 use crate::local::LocalNode;
 
-/// What a [`Backup`] has to say.
+/// One step of a [`Backup`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupStep {
-    /// How far it is now. Who asks seldom misses some of these, but not the last one.
+    /// The current progress. A slow caller may miss updates, but never the last one.
     Progress(BackupProgress),
-    /// The next bytes, 1 MiB at most, of a backup without a path. The first come when all are checked.
+    /// The next bytes (at most 1 MiB) of a backup without a path, once all of it is checked.
     Bytes(Vec<u8>),
-    /// It is complete.
+    /// The backup is complete.
     Done(BackupSummary),
 }
 
@@ -37,12 +37,12 @@ pub struct Backup {
     cancel: Cancel,
 }
 
-/// With the file, where that has no name.
-type Made = (BackupSummary, Option<File>);
+/// Includes the open file if the backup has no path.
+type Output = (BackupSummary, Option<File>);
 
 enum State {
-    Making(Boxed<'static, Result<Made>>, watch::Receiver<BackupProgress>),
-    Giving(BackupSummary, Arc<File>),
+    Building(Boxed<'static, Result<Output>>, watch::Receiver<BackupProgress>),
+    Streaming(BackupSummary, Arc<File>),
     Ended(Result<BackupSummary>),
 }
 
@@ -50,26 +50,26 @@ impl Backup {
     /// See [`Node::begin_backup`](crate::Node::begin_backup).
     pub(crate) fn new(node: &LocalNode, path: Option<PathBuf>, options: BackupOptions) -> Backup {
         let cancel = Cancel::child(std::iter::once(node.closing()).chain(&options.cancel));
-        let (teller, progress) = watch::channel(BackupProgress::default());
-        let (node, ends) = (node.clone(), cancel.clone());
+        let (progress_sender, progress) = watch::channel(BackupProgress::default());
+        let (node, task_cancel) = (node.clone(), cancel.clone());
         let made = boxed(async move {
             let folder = scratch(&node)?;
-            copy(&node, Some(ends), options.after, move |database, cancel| {
-                let tell = |now| _ = teller.send_replace(now);
+            copy(&node, Some(task_cancel), options.after, move |database, cancel| {
+                let on_progress = |now| _ = progress_sender.send_replace(now);
                 if let Some(path) = path {
-                    return Ok((make(database, &path, &options, cancel, &tell)?, None));
+                    return Ok((make(database, &path, &options, cancel, &on_progress)?, None));
                 }
-                let folder = Folder::make(folder)?;
+                let folder = StagingDir::make(folder)?;
                 let within = folder.path();
-                let (path, index) = produce(database, within, within, &options, cancel, &tell)?;
-                // Its name goes with the folder: nothing is left, however the process ends.
+                let (path, index) = produce(database, within, within, &options, cancel, &on_progress)?;
+                // The file is unlinked with the folder, so it cannot outlive the process.
                 let failed = |e| backup_failed("read", &path, e);
                 let file = File::open_before_removal(&path).map_err(failed)?;
                 Ok((BackupSummary { index, bytes: file.len().map_err(failed)? }, Some(file)))
             })
             .await
         });
-        let steps = stream::unfold(State::Making(made, progress), |state| async move {
+        let steps = stream::unfold(State::Building(made, progress), |state| async move {
             Some(state.advance().await)
         });
         Backup { steps: Mutex::new(steps.boxed()), cancel }
@@ -97,7 +97,7 @@ impl State {
     async fn advance(mut self) -> (Result<BackupStep>, State) {
         loop {
             self = match self {
-                State::Making(mut made, mut progress) => {
+                State::Building(mut made, mut progress) => {
                     let ended = tokio::select! {
                         biased;
                         Ok(()) = progress.changed() => None,
@@ -108,8 +108,8 @@ impl State {
                         (ended.is_none() || now.has_changed()).then_some(*now)
                     };
                     let next = match ended {
-                        None => State::Making(made, progress),
-                        Some(Ok((summary, Some(file)))) => State::Giving(summary, Arc::new(file)),
+                        None => State::Building(made, progress),
+                        Some(Ok((summary, Some(file)))) => State::Streaming(summary, Arc::new(file)),
                         Some(ended) => State::Ended(ended.map(|(summary, _)| summary)),
                     };
                     match last {
@@ -117,12 +117,12 @@ impl State {
                         None => next,
                     }
                 }
-                State::Giving(summary, file) => {
+                State::Streaming(summary, file) => {
                     let from = file.clone();
                     match blocking::run(move || next_chunk(&*from)).await {
                         Ok(Ok(bytes)) if bytes.is_empty() => State::Ended(Ok(summary)),
                         Ok(Ok(bytes)) => {
-                            return (Ok(BackupStep::Bytes(bytes)), State::Giving(summary, file));
+                            return (Ok(BackupStep::Bytes(bytes)), State::Streaming(summary, file));
                         }
                         Ok(Err(e)) => {
                             State::Ended(Err(backup_failed("read", Path::new("the copy"), e)))

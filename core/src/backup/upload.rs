@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 
 use super::load::{LoadOptions, load_file};
 use super::make::BackupSummary;
-use super::scratch::{Folder, scratch};
+use super::scratch::{StagingDir, scratch};
 use crate::local::{LocalNode, WriteOptions};
 use crate::script::{ScriptSummary, run_script};
 
@@ -28,14 +28,14 @@ pub struct Upload {
 enum State {
     New,
     Open(Received),
-    /// Also while a chunk is written: where that fails or is given up, the rest is of no use.
-    Over,
+    /// Also set while a chunk is written, so a failed or cancelled write ends the upload.
+    Closed,
 }
 
 struct Received {
     file: ThrottledFile,
     path: PathBuf,
-    _folder: Folder,
+    _folder: StagingDir,
 }
 
 impl Upload {
@@ -44,13 +44,13 @@ impl Upload {
         Upload { node: node.clone(), state: Mutex::new(State::New) }
     }
 
-    /// Adds `bytes` to what has come.
+    /// Appends `bytes` to the file.
     ///
     /// # Errors
-    /// `Unavailable` (`BACKUP_FAILED`) where the disk is full or fails; `Closed`, also after any error.
+    /// `Unavailable` (`BACKUP_FAILED`) if the disk is full or fails; `Closed`, also after an error.
     pub async fn write(&self, bytes: Vec<u8>) -> Result<()> {
         let mut state = self.state.lock().await;
-        let before = std::mem::replace(&mut *state, State::Over);
+        let before = std::mem::replace(&mut *state, State::Closed);
         *state = State::Open(self.add(before, bytes).await?);
         Ok(())
     }
@@ -62,7 +62,7 @@ impl Upload {
     pub async fn finish(&self, options: LoadOptions) -> Result<BackupSummary> {
         let received = self.take().await?;
         let file = File::open(&received.path).and_then(|file| file.len());
-        // SQLite would take it for a database without tables: it is what a pipe gives whose other end has failed.
+        // A pipe whose writer failed yields no bytes, which SQLite would accept as a database.
         if file.is_ok_and(|bytes| bytes == 0) {
             return Err(Error::config("CONFIG_LOAD", "the stream cannot be loaded: it is empty"));
         }
@@ -70,7 +70,7 @@ impl Upload {
         loaded.map_err(|e| with_file_name(e, &received.path, "the stream"))
     }
 
-    /// Runs what has come as a script.
+    /// Runs the received file as a script.
     pub(crate) async fn run(&self, options: WriteOptions) -> Result<ScriptSummary> {
         let Received { path, _folder, .. } = self.take().await?;
         let script = File::open(&path).map_err(|e| backup_failed("read", &path, e))?;
@@ -80,27 +80,27 @@ impl Upload {
     /// Discards the received data, unless a call is in progress.
     pub fn close(&self) {
         if let Ok(mut state) = self.state.try_lock() {
-            *state = State::Over;
+            *state = State::Closed;
         }
     }
 
     async fn take(&self) -> Result<Received> {
-        let before = std::mem::replace(&mut *self.state.lock().await, State::Over);
+        let before = std::mem::replace(&mut *self.state.lock().await, State::Closed);
         self.add(before, Vec::new()).await
     }
 
     async fn add(&self, before: State, bytes: Vec<u8>) -> Result<Received> {
-        let (folder, kept) = (scratch(&self.node)?, self.node.reads().token());
+        let (folder, read_guard) = (scratch(&self.node)?, self.node.reads().token());
         let added = blocking::run(move || {
-            let _kept = kept;
+            let _read_guard = read_guard;
             let mut received = match before {
                 State::Open(received) => received,
                 State::New => {
-                    let folder = Folder::make(folder)?;
+                    let folder = StagingDir::make(folder)?;
                     let path = folder.path().join("received");
                     Received { file: ThrottledFile::create(&path)?, path, _folder: folder }
                 }
-                State::Over => {
+                State::Closed => {
                     return Err(Error::closed().with_message("this load has ended".to_string()));
                 }
             };
@@ -118,14 +118,11 @@ impl fmt::Debug for Upload {
     }
 }
 
-/// A reader that may block, for tasks.
+/// Reads chunks asynchronously from a blocking reader.
 pub(crate) struct Chunks(pub(crate) Option<Box<dyn Read + Send>>);
 
 impl Chunks {
-    /// None at the end.
-    ///
-    /// # Errors
-    /// `Config` (`CONFIG_LOAD`) where it cannot be read.
+    /// The next chunk, or `None` at the end. A read error becomes `CONFIG_LOAD`.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         let mut from = self.0.take().ok_or_else(Error::closed)?;
         let read = blocking::run(move || next_chunk(&mut from).map(|chunk| (chunk, from)));

@@ -28,7 +28,8 @@ pub struct MultiRowInsert<'a> {
 
 impl<'a> MultiRowInsert<'a> {
     /// Accepts an INSERT or REPLACE that ends with one row of parameters, either all `?` or all
-    /// named. Returns `None` for anything else, including OR FAIL, OR ROLLBACK, upserts and RETURNING.
+    /// named. Returns `None` for anything else, including OR FAIL, OR ROLLBACK, upserts and
+    /// RETURNING.
     pub fn parse(sql: &'a str) -> Option<Self> {
         let mut rest = tokens(sql).peekable();
         let mut take = |word| rest.next_if(|token| token.eq_ignore_ascii_case(word)).is_some();

@@ -1,7 +1,8 @@
 //! [`CallbackRelay`]: runs user-defined functions on the thread that waits for their statement.
 //!
-//! SQLite invokes callbacks on one of the node's threads, but Python and JavaScript must run them on
-//! the caller's. Callbacks are identified by number, so Rust hides no object from a garbage collector.
+//! SQLite invokes callbacks on one of the node's threads, but Python and JavaScript must run them
+//! on the caller's. Callbacks are identified by number, so Rust hides no object from a garbage
+//! collector.
 
 use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,4 +1,4 @@
-//! [`Client`]: a node as a tool sees it.
+//! [`Client`]: the command line tool's handle to a node.
 
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use quorumlite_base::host::{absolute, system};
 use quorumlite_base::status::{Member, Status};
 use quorumlite_cluster::backup_file::{Target, ThrottledFile};
 
-use super::connection::{Connection, gone, unexpected};
+use super::connection::{Connection, disconnected, unexpected};
 use super::server;
 use super::session::ClientSession;
 use super::status::intern;
@@ -27,8 +27,8 @@ use crate::node::{AdminCommand, Node};
 use crate::script::ScriptSummary;
 use crate::session::SessionOptions;
 
-/// Bytes on their way within the process.
-const PIPE: usize = 1 << 20;
+/// The buffer size of the in-process pipe, in bytes.
+const PIPE_BYTES: usize = 1 << 20;
 
 /// A client of a node. Each call has its own connection, so dropping the call cancels it in the
 /// node. Calls fail as those of [`Node`] do, and with `Unavailable` (`ATTACH_FAILED`) if the node
@@ -41,21 +41,21 @@ pub struct Client {
 
 #[derive(Debug, Clone)]
 enum Endpoint {
-    Here(Node),
+    InProcess(Node),
     Directory(PathBuf),
 }
 
 impl Client {
-    /// For a node of this process. `timeout` is that of each call; the node's if unset.
+    /// A client of a node in this process. `timeout` applies to each call; the node's if unset.
     pub fn of(node: Node, timeout: Option<Duration>) -> Client {
-        Client { endpoint: Endpoint::Here(node), timeout }
+        Client { endpoint: Endpoint::InProcess(node), timeout }
     }
 
     /// Connects to the node that runs in `dir`. Returns `None` if no node listens there.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_PERMISSION`, `CONFIG_ATTACH`) where it is of another user or version; `Busy` (`BUSY_ATTACHED`);
-    /// `ATTACH_FAILED`.
+    /// `Config` (`CONFIG_PERMISSION`, `CONFIG_ATTACH`) if the node's user or version differs;
+    /// `Busy` (`BUSY_ATTACHED`); `ATTACH_FAILED`.
     pub async fn attach(dir: &Path, timeout: Option<Duration>) -> Result<Option<Client>> {
         let dir = absolute(dir.to_owned());
         let found = Connection::to(&dir, timeout).await?;
@@ -64,11 +64,11 @@ impl Client {
 
     async fn connection(&self) -> Result<Connection> {
         match &self.endpoint {
-            Endpoint::Directory(dir) => Connection::to(dir, self.timeout).await?.ok_or_else(gone),
-            Endpoint::Here(node) => {
-                let (node, (near, mut far)) = (node.clone(), tokio::io::duplex(PIPE));
+            Endpoint::Directory(dir) => Connection::to(dir, self.timeout).await?.ok_or_else(disconnected),
+            Endpoint::InProcess(node) => {
+                let (node, (near, mut far)) = (node.clone(), tokio::io::duplex(PIPE_BYTES));
                 env::spawn(async move { server::serve(node, &mut far).await });
-                Connection::over(Box::new(near)).await?.ok_or_else(gone)
+                Connection::over(Box::new(near)).await?.ok_or_else(disconnected)
             }
         }
     }
@@ -105,19 +105,19 @@ impl Client {
         self.call(RequestBody::Admin(Admin { name, node_id, index, force })).await.map(drop)
     }
 
-    /// As [`Node::backup`]. The file is written by this process, with its rights and where it sees `path`.
+    /// As [`Node::backup`]. This process resolves `path` and writes with its own permissions.
     pub async fn backup(
         &self,
         path: &Path,
         options: BackupOptions,
-        mut tell: impl FnMut(BackupProgress),
+        mut on_progress: impl FnMut(BackupProgress),
     ) -> Result<BackupSummary> {
-        if let Endpoint::Here(node) = &self.endpoint {
-            // It need not be copied once more.
+        if let Endpoint::InProcess(node) = &self.endpoint {
+            // The node writes the file directly, which saves a copy.
             let backup = node.begin_backup(Some(path.to_owned()), options);
             loop {
                 match backup.next().await? {
-                    BackupStep::Progress(now) => tell(now),
+                    BackupStep::Progress(now) => on_progress(now),
                     BackupStep::Bytes(_) => {}
                     BackupStep::Done(done) => return Ok(done),
                 }
@@ -129,8 +129,8 @@ impl Client {
         let write = async |bytes: Vec<u8>| {
             file.write_all(&bytes).map_err(|e| backup_failed("write", path, e))
         };
-        let done = self.backup_to(&options, tell, write).await?;
-        // On Windows it might keep its folder from going.
+        let done = self.backup_to(&options, on_progress, write).await?;
+        // On Windows an open file can prevent the removal of its folder.
         drop(file);
         let published = blocking::run(move || target.publish(&received, &Cancel::new())).await;
         published.map_err(|e| Error::closed().with_source(e))?.map(|_| done)
@@ -140,7 +140,7 @@ impl Client {
     pub async fn backup_to<E: From<Error>>(
         &self,
         options: &BackupOptions,
-        mut tell: impl FnMut(BackupProgress),
+        mut on_progress: impl FnMut(BackupProgress),
         mut write: impl AsyncFnMut(Vec<u8>) -> Result<(), E>,
     ) -> Result<BackupSummary, E> {
         let format = match options.format {
@@ -154,40 +154,40 @@ impl Client {
         connection.call(RequestBody::Backup(start), None).await?;
         loop {
             match connection.call(RequestBody::MoreBackup(()), None).await? {
-                Some(ReplyBody::Progress(now)) => tell(BackupProgress {
+                Some(ReplyBody::Progress(now)) => on_progress(BackupProgress {
                     stage: intern(now.stage),
                     done: now.done,
                     total: now.total,
                 }),
                 Some(ReplyBody::Chunk(bytes)) => write(bytes).await?,
-                last => return Ok(of_file(summary(last)?)),
+                last => return Ok(backup_summary(summary(last)?)),
             }
         }
     }
 
     /// As [`Node::load`]. The node reads the file.
     pub async fn load(&self, path: &Path) -> Result<BackupSummary> {
-        let found = system::canonicalize(path).and_then(|real| Ok((FileId::behind(&real)?, real)));
+        let found = system::canonicalize(path).and_then(|real| Ok((FileId::of_target(&real)?, real)));
         let (found, real) = found.map_err(|e| {
             Error::config("CONFIG_LOAD", format!("{} cannot be read: {e}", path.display()))
         })?;
         let (device, inode) = found.numbers();
         let file = FileToLoad { path: real.into_os_string().into_encoded_bytes(), device, inode };
-        summary(self.call(RequestBody::LoadFile(file)).await?).map(of_file)
+        summary(self.call(RequestBody::LoadFile(file)).await?).map(backup_summary)
     }
 
     /// As [`Node::load_from`].
     pub async fn load_from(&self, from: Box<dyn Read + Send>) -> Result<BackupSummary> {
-        if let Endpoint::Here(node) = &self.endpoint {
+        if let Endpoint::InProcess(node) = &self.endpoint {
             let options = LoadOptions { timeout: self.timeout, ..LoadOptions::default() };
             return node.load_from(from, options).await;
         }
-        self.upload(from, RequestBody::LoadUpload(())).await.map(of_file)
+        self.upload(from, RequestBody::LoadUpload(())).await.map(backup_summary)
     }
 
-    /// As [`Node::execute_script_from`]. A node of another process begins once it has all of it.
+    /// As [`Node::execute_script_from`]. A node in another process waits for the whole script.
     pub async fn execute_script(&self, from: Box<dyn Read + Send>) -> Result<ScriptSummary> {
-        if let Endpoint::Here(node) = &self.endpoint {
+        if let Endpoint::InProcess(node) = &self.endpoint {
             let options = WriteOptions { timeout: self.timeout, ..WriteOptions::default() };
             return node.execute_script_from(from, options).await;
         }
@@ -212,6 +212,6 @@ fn summary(replied: Option<ReplyBody>) -> Result<Summary> {
     }
 }
 
-fn of_file(summary: Summary) -> BackupSummary {
+fn backup_summary(summary: Summary) -> BackupSummary {
     BackupSummary { index: summary.index, bytes: summary.bytes }
 }

@@ -15,25 +15,24 @@ use tokio::io::AsyncWriteExt;
 
 use super::SOCKET;
 use super::wire::{
-    Frames, HELLO, Io, LONGEST_REQUEST, Reply, ReplyBody, Request, RequestBody, frames, to_micros,
+    Frames, HELLO, Io, MAX_REQUEST_BYTES, Reply, ReplyBody, Request, RequestBody, frames, to_micros,
 };
 
-/// How long a node may take to let a tool in, where nothing is said.
+/// The default timeout for connecting.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// One connection.
 pub(super) struct Connection {
     frames: Frames<Box<dyn Io>>,
-    /// That of the last request.
+    /// The ID of the last request.
     id: u64,
-    /// Its reply has not been read.
+    /// The reply to the last request is unread.
     is_waiting: bool,
 }
 
 impl Connection {
-    /// None where nobody is there.
+    /// Connects to the node in `dir`. Returns `None` if no node listens there.
     pub(super) async fn to(dir: &Path, timeout: Option<Duration>) -> Result<Option<Connection>> {
         let deadline = env::now() + timeout.unwrap_or(TIMEOUT).min(FOREVER);
         let attempts = async {
@@ -41,7 +40,7 @@ impl Connection {
                 let has_wake_socket = WakeSocket::wake(dir);
                 match local_socket::connect(dir, SOCKET).await {
                     Ok(stream) => {
-                        // Otherwise the socket has gone just now, and is rung for again.
+                        // On `None` the listener has just closed, so wake it again.
                         if let Some(connection) = Connection::over(Box::new(stream)).await? {
                             return Ok(Some(connection));
                         }
@@ -62,16 +61,16 @@ impl Connection {
         };
         env::timeout_at(deadline, attempts).await.unwrap_or_else(|_| {
             Err(failed(format!(
-                "the node in {} lets nobody in: its process is suspended or out of descriptors, or no socket can be made \
-                 in that directory, as its log says then",
+                "the node in {} accepts no connections: its process is suspended, is out of file \
+                 descriptors, or cannot create a socket in that directory (see its log)",
                 dir.display()
             )))
         })
     }
 
-    /// None where the connection ends without a word.
+    /// Performs the handshake. Returns `None` if the node disconnects without a reply.
     pub(super) async fn over(mut io: Box<dyn Io>) -> Result<Option<Connection>> {
-        // Who refuses does not wait for it, and has said why.
+        // A node that refuses the connection may have sent its error and closed already.
         let _ = io.write_all(HELLO).await;
         let mut connection = Connection { frames: frames(io), id: 0, is_waiting: false };
         match connection.reply().await {
@@ -86,9 +85,9 @@ impl Connection {
         body: RequestBody,
         timeout: Option<Duration>,
     ) -> Result<Option<ReplyBody>> {
-        // The node may be writing a long reply to a call that was dropped, and would not read a long request meanwhile.
+        // While the node writes a long reply to a dropped call, it cannot read a long request.
         if self.is_waiting {
-            self.exchange(RequestBody::Forget(()), None).await?;
+            self.exchange(RequestBody::Cancel(()), None).await?;
         }
         self.exchange(body, timeout).await
     }
@@ -100,19 +99,19 @@ impl Connection {
     ) -> Result<Option<ReplyBody>> {
         self.id += 1;
         let request = Request { id: self.id, timeout_us: timeout.map(to_micros), body: Some(body) };
-        if request.encoded_len() > LONGEST_REQUEST {
+        if request.encoded_len() > MAX_REQUEST_BYTES {
             let message = "more than 64 MB cannot be sent at once: send it in parts";
             return Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message));
         }
         self.is_waiting = true;
-        self.frames.send(encode(&request)).await.map_err(|e| gone().with_source(e))?;
+        self.frames.send(encode(&request)).await.map_err(|e| disconnected().with_source(e))?;
         self.reply().await
     }
 
     async fn reply(&mut self) -> Result<Option<ReplyBody>> {
         loop {
-            let frame = self.frames.next().await.ok_or_else(gone)?;
-            let frame = frame.map_err(|e| gone().with_source(e))?;
+            let frame = self.frames.next().await.ok_or_else(disconnected)?;
+            let frame = frame.map_err(|e| disconnected().with_source(e))?;
             let reply = Reply::decode(frame).map_err(|_| unexpected())?;
             if reply.id == self.id {
                 self.is_waiting = false;
@@ -129,12 +128,12 @@ fn failed(message: String) -> Error {
     Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
 }
 
-pub(super) fn gone() -> Error {
-    let message = "the node was closed, or its process has ended. An open transaction is rolled back; a write that was \
-                   under way may have been applied";
+pub(super) fn disconnected() -> Error {
+    let message = "the node was closed, or its process has ended. An open transaction is rolled back; a write \
+                   in progress may have been applied";
     failed(message.to_owned()).with_retryable(false)
 }
 
 pub(super) fn unexpected() -> Error {
-    malformed("an answer of the node")
+    malformed("a reply from the node")
 }

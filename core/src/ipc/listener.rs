@@ -1,8 +1,8 @@
 //! The listener on the socket in the data directory.
 //!
 //! Programs that copy a directory (`shutil.copytree`, `fs.cp`) fail on a socket, and a killed
-//! process leaves its socket behind. So on systems with a [`WakeSocket`], the socket file exists only
-//! briefly after a client asks for it. Established connections outlive the file.
+//! process leaves its socket behind. So on systems with a [`WakeSocket`], the socket file exists
+//! only briefly after a client asks for it. Established connections outlive the file.
 
 use std::io;
 use std::path::PathBuf;
@@ -22,41 +22,41 @@ use crate::node::Node;
 
 /// How long the socket stays after the last wake-up.
 const LINGER: Duration = Duration::from_secs(1);
-/// The descriptors are the application's.
+/// Clients count towards the application's file descriptor limit.
 pub(super) const MAX_CLIENTS: usize = 100;
-/// After a wake-up, which everybody can make as often as he likes.
+/// Limits the rate of wake-ups, which any user can send.
 const WAKE_UP_PAUSE: Duration = Duration::from_millis(1);
-/// After a failure that may pass, such as the want of a descriptor.
-const PAUSE: Duration = Duration::from_millis(100);
-/// How often a wake-up socket is asked for that somebody else has: a child of the process before may, until it runs its program.
-const ATTEMPTS: u32 = 20;
+/// The delay after a transient failure, such as running out of file descriptors.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Attempts to bind the wake-up socket. A child of the previous process may hold it until `exec`.
+const BIND_ATTEMPTS: u32 = 20;
 
-/// Lets tools in until `core` shuts down, unless that is not wanted. They use `node`, which does not
-/// keep the node open. Nothing of this is worth to fail for.
+/// Accepts clients, if enabled, until `core` shuts down. They use `node`, which does not keep the
+/// node open. Failures are only logged.
 pub(crate) fn open(core: &ClusterCore, config: &Config, node: Node) {
     let dir = config.dir().to_owned();
-    if MemoryFolder::holds(&dir) {
+    if MemoryFolder::is_memory_path(&dir) {
         return;
     }
     if let Err(error) = remove_stale(&dir, SOCKET) {
-        tracing::warn!(%error, "the socket of an earlier process is left in the data directory");
+        tracing::warn!(%error, "cannot remove a stale socket from the data directory");
     }
-    // No tool could run beside an app.
+    // The command line tool does not run on mobile systems.
     if !config.socket || cfg!(any(target_os = "android", target_os = "ios")) {
         return;
     }
     let stop_clients = core.stop_clients.clone();
     let mut acceptor = Acceptor { node, dir, listener: None, clients: JoinSet::new() };
-    // Here, so that who sees the node open can attach.
+    // Bind before spawning, so that a client can attach as soon as the node is open.
     let wake_socket = WakeSocket::bind(&acceptor.dir);
     if wake_socket.as_ref().is_err_and(|e| e.kind() != io::ErrorKind::AddrInUse) {
         acceptor.listen();
     }
     env::spawn_tracked(&core.client_tasks, async move {
-        stop_clients.run_until_cancelled(acceptor.keep(wake_socket)).await;
+        stop_clients.run_until_cancelled(acceptor.accept_loop(wake_socket)).await;
         acceptor.listener = None;
         acceptor.clients.shutdown().await;
-        // Only enqueued writes make it fail.
+        // Closing can fail only if writes are queued.
         let _ = acceptor.node.close().await;
     });
 }
@@ -69,10 +69,10 @@ struct Acceptor {
 }
 
 impl Acceptor {
-    async fn keep(&mut self, mut wake_socket: io::Result<WakeSocket>) {
-        for _ in 0..ATTEMPTS {
+    async fn accept_loop(&mut self, mut wake_socket: io::Result<WakeSocket>) {
+        for _ in 0..BIND_ATTEMPTS {
             if wake_socket.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse) {
-                env::sleep(PAUSE).await;
+                env::sleep(RETRY_DELAY).await;
                 wake_socket = WakeSocket::bind(&self.dir);
             }
         }
@@ -90,15 +90,15 @@ impl Acceptor {
                     if self.listener.is_some() || !has_tried {
                         until = env::now() + LINGER;
                     }
-                    // Once in a while where it fails, and not for each wake-up.
+                    // If binding fails, retry once per `LINGER`, not on every wake-up.
                     if !std::mem::replace(&mut has_tried, true) {
                         self.listen();
                     }
                     env::sleep(WAKE_UP_PAUSE).await;
                 }
-                Some(come) = async { Some(self.listener.as_ref()?.accept().await) } => match come {
+                Some(accepted) = async { Some(self.listener.as_ref()?.accept().await) } => match accepted {
                     Ok(stream) => self.admit(stream),
-                    Err(_) => env::sleep(PAUSE).await,
+                    Err(_) => env::sleep(RETRY_DELAY).await,
                 },
                 () = env::sleep_until(until), if has_tried && wake_socket.is_some() => {
                     (self.listener, has_tried) = (None, false);
@@ -110,7 +110,7 @@ impl Acceptor {
     }
 
     fn listen(&mut self) {
-        // What has the directory's path now may be another node's.
+        // If the directory was moved, its path may now belong to another node.
         if self.listener.is_some()
             || !self.node.local.core().is_ok_and(|core| core.replica.identity.is_in_place())
         {
@@ -121,7 +121,7 @@ impl Acceptor {
             Err(error) => tracing::warn!(
                 %error,
                 dir = %self.dir.display(),
-                "no socket can be made in the data directory: the command line tool cannot attach"
+                "cannot create a socket in the data directory: the command line tool cannot attach"
             ),
         }
     }
@@ -129,7 +129,7 @@ impl Acceptor {
     fn admit(&mut self, mut stream: CloseOnFork<Stream>) {
         #[cfg(unix)]
         let me = rustix::process::geteuid().as_raw();
-        // Who is root can read the files anyway. Windows itself lets no other user open the pipe.
+        // Root can read the files anyway. Windows itself lets no other user open the pipe.
         #[cfg(unix)]
         if !stream.peer_cred().is_ok_and(|peer| [me, 0].contains(&peer.uid())) {
             let message = format!("only the user of the node's process ({me}) may attach to it");
@@ -137,7 +137,7 @@ impl Acceptor {
         }
         if self.clients.len() >= MAX_CLIENTS {
             let message =
-                format!("{MAX_CLIENTS} tools are attached to the node already: end some of them");
+                format!("{MAX_CLIENTS} clients are already attached to the node: close some");
             return server::refuse(stream, &Error::new(ErrorKind::Busy, "BUSY_ATTACHED", message));
         }
         let node = self.node.clone();

@@ -22,7 +22,7 @@ use tokio::io::AsyncReadExt;
 
 use super::generated::Members;
 use super::wire::{
-    Admin, Changes, FileToLoad, Frames, HELLO, Io, LONGEST_REQUEST, Progress, Reply, ReplyBody,
+    Admin, Changes, FileToLoad, Frames, HELLO, Io, MAX_REQUEST_BYTES, Progress, Reply, ReplyBody,
     Request, RequestBody, SessionStart, Summary, frames,
 };
 use crate::backup::{Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload};
@@ -31,18 +31,19 @@ use crate::node::{AdminCommand, Node};
 use crate::row_stream::RowStream;
 use crate::session::{Session, SessionOptions};
 
-/// How long a connection may keep a place without a word.
-const SILENCE: Duration = Duration::from_secs(10);
+/// How long a new connection may take to send its handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Says why a connection is not served. A new one has space for that.
-pub(super) fn refuse(stream: CloseOnFork<Stream>, why: &Error) {
-    let reply = Reply { id: 0, body: Some(ReplyBody::Error(why.into())) }.encode_to_vec();
+/// Sends the reason for refusing a connection. It fits in a new socket's buffer.
+pub(super) fn refuse(stream: CloseOnFork<Stream>, reason: &Error) {
+    let reply = Reply { id: 0, body: Some(ReplyBody::Error(reason.into())) }.encode_to_vec();
     let frame = [&(reply.len() as u32).to_be_bytes()[..], &reply].concat();
     #[cfg(unix)]
     let _ = socket2::SockRef::from(&*stream).send_with_flags(&frame, NO_SIGNAL);
-    // A pipe is written to only by waiting, and not closed before the other one has written: he might not read then.
+    // Pipes have only asynchronous writes. Closing before the client has written may lose the
+    // reply.
     #[cfg(windows)]
-    env::spawn(env::timeout(SILENCE, async move {
+    env::spawn(env::timeout(HANDSHAKE_TIMEOUT, async move {
         let mut stream = stream;
         stream.read_exact(&mut [0; HELLO.len()]).await?;
         tokio::io::AsyncWriteExt::write_all(&mut *stream, &frame).await
@@ -55,22 +56,22 @@ const NO_SIGNAL: i32 = libc::MSG_NOSIGNAL;
 #[cfg(not(any(windows, target_os = "linux", target_os = "android")))]
 const NO_SIGNAL: i32 = 0;
 
-/// Answers requests until the connection ends, or says what is none.
+/// Answers requests until the connection ends or sends a malformed one.
 pub(super) fn serve<'a>(node: Node, io: &'a mut dyn Io) -> Boxed<'a, ()> {
     boxed(async move {
         let mut hello = [0; HELLO.len()];
-        let heard = env::timeout(SILENCE, io.read_exact(&mut hello)).await;
+        let received = env::timeout(HANDSHAKE_TIMEOUT, io.read_exact(&mut hello)).await;
         let name = ..HELLO.len() - 1;
-        if !matches!(heard, Ok(Ok(_))) || hello[name] != HELLO[name] {
+        if !matches!(received, Ok(Ok(_))) || hello[name] != HELLO[name] {
             return;
         }
         let mut frames = frames(io);
-        let welcome = if hello == *HELLO { Ok(None) } else { Err(other_version()) };
+        let welcome = if hello == *HELLO { Ok(None) } else { Err(version_mismatch()) };
         if !reply(&mut frames, 0, welcome).await || hello != *HELLO {
             return;
         }
         let mut server =
-            ClientState { node, session: None, consistency: None, begun: Begun::Nothing };
+            ClientState { node, session: None, consistency: None, operation: Operation::Nothing };
         let mut next = request(&mut frames).await;
         while let Some(Request { id, timeout_us, body }) = next {
             let answer = tokio::select! {
@@ -92,7 +93,7 @@ pub(super) fn serve<'a>(node: Node, io: &'a mut dyn Io) -> Boxed<'a, ()> {
 async fn request(frames: &mut Frames<&mut dyn Io>) -> Option<Request> {
     let longest = frames.codec().max_frame_length();
     let frame = std::future::poll_fn(|cx| {
-        frames.codec_mut().set_max_frame_length(LONGEST_REQUEST);
+        frames.codec_mut().set_max_frame_length(MAX_REQUEST_BYTES);
         let frame = frames.poll_next_unpin(cx);
         frames.codec_mut().set_max_frame_length(longest);
         frame
@@ -100,7 +101,7 @@ async fn request(frames: &mut Frames<&mut dyn Io>) -> Option<Request> {
     Request::decode(frame.await?.ok()?).ok()
 }
 
-/// Whether it was sent.
+/// Returns whether the reply was sent.
 async fn reply(
     frames: &mut Frames<&mut dyn Io>,
     id: u64,
@@ -114,13 +115,13 @@ async fn reply(
 struct ClientState {
     node: Node,
     session: Option<Session>,
-    /// That of the session.
+    /// The session's consistency level.
     consistency: Option<Consistency>,
-    begun: Begun,
+    operation: Operation,
 }
 
-/// What the next request may go on with. Any other one ends it.
-enum Begun {
+/// The operation that the next request may continue. Any other request ends it.
+enum Operation {
     Nothing,
     Rows(Box<RowStream>),
     Backup(Backup),
@@ -133,15 +134,15 @@ impl ClientState {
         body: Option<RequestBody>,
         timeout: Option<Duration>,
     ) -> Result<Option<ReplyBody>> {
-        let (node, begun) = (&self.node, std::mem::replace(&mut self.begun, Begun::Nothing));
-        let session = || self.session.as_ref().ok_or_else(out_of_turn);
+        let (node, operation) = (&self.node, std::mem::replace(&mut self.operation, Operation::Nothing));
+        let session = || self.session.as_ref().ok_or_else(out_of_order);
         let load = LoadOptions { timeout, ..LoadOptions::default() };
-        let upload = |begun| match begun {
-            Begun::Upload(upload) => upload,
+        let upload = |operation| match operation {
+            Operation::Upload(upload) => upload,
             _ => node.begin_load(),
         };
-        Ok(match body.ok_or_else(other_version)? {
-            RequestBody::Forget(()) => None,
+        Ok(match body.ok_or_else(version_mismatch)? {
+            RequestBody::Cancel(()) => None,
             RequestBody::Session(start) => {
                 let options = session_options(start, timeout)?;
                 let level = options.consistency.unwrap_or(node.local.consistency());
@@ -150,20 +151,20 @@ impl ClientState {
                 Some(ReplyBody::Consistency(level.as_str().to_owned()))
             }
             RequestBody::Run(statement) => {
-                drop(begun);
+                drop(operation);
                 let (session, statement) = (session()?, statement_from_proto(statement)?);
                 let Some(rows) = session.query_stream(&statement).await? else {
                     let result = session.execute(statement.sql, statement.params).await?;
                     return Ok(Some(ReplyBody::Rows(rows_to_proto(result.rows()))));
                 };
                 let columns = rows_to_proto(&Rows::new(rows.columns().clone(), Vec::new()));
-                self.begun = Begun::Rows(Box::new(rows));
+                self.operation = Operation::Rows(Box::new(rows));
                 Some(ReplyBody::Columns(columns))
             }
             RequestBody::MoreRows(()) => {
-                let Begun::Rows(rows) = begun else { return Err(out_of_turn()) };
+                let Operation::Rows(rows) = operation else { return Err(out_of_order()) };
                 let Some(next) = rows.next_batch().await? else { return Ok(None) };
-                self.begun = Begun::Rows(rows);
+                self.operation = Operation::Rows(rows);
                 Some(ReplyBody::Rows(rows_to_proto(&next)))
             }
             RequestBody::Read(statement) => {
@@ -181,7 +182,7 @@ impl ClientState {
                 let (last, total) = (session()?.changes(), session()?.total_changes());
                 Some(ReplyBody::Changes(Changes { last, total }))
             }
-            RequestBody::InTransaction(()) => Some(ReplyBody::Yes(session()?.in_transaction())),
+            RequestBody::InTransaction(()) => Some(ReplyBody::InTransaction(session()?.in_transaction())),
             RequestBody::Status(()) => Some(ReplyBody::Status(Box::new(node.status()?.into()))),
             RequestBody::Members(()) => {
                 let members = node.members().await?.into_iter().map(Into::into).collect();
@@ -200,13 +201,13 @@ impl ClientState {
                     tables: start.tables,
                     ..BackupOptions::default()
                 };
-                self.begun = Begun::Backup(node.begin_backup(None, options));
+                self.operation = Operation::Backup(node.begin_backup(None, options));
                 None
             }
             RequestBody::MoreBackup(()) => {
-                let Begun::Backup(backup) = begun else { return Err(out_of_turn()) };
+                let Operation::Backup(backup) = operation else { return Err(out_of_order()) };
                 let step = backup.next().await?;
-                self.begun = Begun::Backup(backup);
+                self.operation = Operation::Backup(backup);
                 Some(match step {
                     BackupStep::Progress(now) => ReplyBody::Progress(Progress {
                         stage: now.stage.to_owned(),
@@ -219,15 +220,15 @@ impl ClientState {
             }
             RequestBody::LoadFile(file) => Some(summary(node.load(same_file(file)?, load).await?)),
             RequestBody::Chunk(bytes) => {
-                let upload = upload(begun);
+                let upload = upload(operation);
                 upload.write(bytes).await?;
-                self.begun = Begun::Upload(upload);
+                self.operation = Operation::Upload(upload);
                 None
             }
-            RequestBody::LoadUpload(()) => Some(summary(upload(begun).finish(load).await?)),
+            RequestBody::LoadUpload(()) => Some(summary(upload(operation).finish(load).await?)),
             RequestBody::RunUpload(()) => {
                 let options = WriteOptions { timeout, ..WriteOptions::default() };
-                let done = upload(begun).run(options).await?;
+                let done = upload(operation).run(options).await?;
                 Some(ReplyBody::Summary(Summary {
                     index: done.index,
                     bytes: 0,
@@ -256,26 +257,26 @@ fn summary(done: BackupSummary) -> ReplyBody {
     ReplyBody::Summary(Summary { index: done.index, bytes: done.bytes, ..Summary::default() })
 }
 
-/// The path, where it leads this process to the file that the tool means.
+/// Returns the path if it resolves to the same file here as in the client.
 fn same_file(file: FileToLoad) -> Result<PathBuf> {
     let path = path_of(file.path);
-    if FileId::behind(&path).is_ok_and(|found| found.numbers() == (file.device, file.inode)) {
+    if FileId::of_target(&path).is_ok_and(|found| found.numbers() == (file.device, file.inode)) {
         return Ok(path);
     }
     let path = path.display();
     let message = format!(
-        "the node's process does not see {path}: hand it over by `quorumlite load DIR - < FILE`"
+        "the node's process does not see {path}: send it with `quorumlite load DIR - < FILE`"
     );
     Err(Error::config("CONFIG_LOAD", message))
 }
 
-fn other_version() -> Error {
+fn version_mismatch() -> Error {
     let message = format!(
-        "the node runs Quorumlite {VERSION}, and does not understand this tool: use the one of that version"
+        "the node runs Quorumlite {VERSION}, which is incompatible: use that version of the tool"
     );
     Error::config("CONFIG_ATTACH", message)
 }
 
-fn out_of_turn() -> Error {
-    Error::config("CONFIG_ATTACH", "the tool goes on with what it has not begun")
+fn out_of_order() -> Error {
+    Error::config("CONFIG_ATTACH", "no session, cursor or backup is open for this request")
 }

@@ -12,20 +12,20 @@ use super::connection::{Connection, unexpected};
 use super::wire::{Batch, ReplyBody, RequestBody, SessionStart, to_micros};
 use crate::session::SessionOptions;
 
-/// Made by [`Client::session`](super::Client::session). Dropping it rolls back.
+/// Created by [`Client::session`](super::Client::session). Dropping it rolls back.
 ///
-/// Each call fails as that of a [`Session`](crate::Session) does, and with `ATTACH_FAILED` where the node has gone. A call that
-/// is dropped goes on in the node until the next one, such as [`ClientSession::forget`].
+/// Calls fail as on a [`Session`](crate::Session), and with `ATTACH_FAILED` if the node is gone. A
+/// dropped call keeps running until the next one, such as [`ClientSession::cancel`].
 pub struct ClientSession {
     connection: Mutex<Connection>,
 }
 
-/// What a statement gives.
+/// The result of a statement.
 #[derive(Debug)]
-pub struct Answer {
+pub struct StatementResult {
     /// The columns, with all rows or none of them.
     pub rows: Rows,
-    /// Whether [`ClientSession::more_rows`] has to be asked.
+    /// Whether the rows must be fetched with [`ClientSession::more_rows`].
     pub has_more: bool,
 }
 
@@ -49,18 +49,18 @@ impl ClientSession {
         }
     }
 
-    /// Carries out one statement, whatever it is.
-    pub async fn run(&self, statement: &Statement) -> Result<Answer> {
+    /// Runs one statement of any kind.
+    pub async fn run(&self, statement: &Statement) -> Result<StatementResult> {
         let (rows, has_more) =
             match self.call(RequestBody::Run(statement_to_proto(statement)), None).await? {
                 Some(ReplyBody::Rows(rows)) => (rows, false),
                 Some(ReplyBody::Columns(rows)) => (rows, true),
                 _ => return Err(unexpected()),
             };
-        Ok(Answer { rows: rows_from_proto(Some(rows))?, has_more })
+        Ok(StatementResult { rows: rows_from_proto(Some(rows))?, has_more })
     }
 
-    /// The next rows of the last statement; none at their end.
+    /// The next rows of the last statement, or `None` at the end.
     pub async fn more_rows(&self) -> Result<Option<Rows>> {
         match self.call(RequestBody::MoreRows(()), None).await? {
             Some(ReplyBody::Rows(rows)) => rows_from_proto(Some(rows)).map(Some),
@@ -69,9 +69,9 @@ impl ClientSession {
         }
     }
 
-    /// As [`ClientSession::run`], with all rows at once.
+    /// Like [`ClientSession::run`], but collects all rows.
     pub async fn execute(&self, statement: &Statement) -> Result<Rows> {
-        let Answer { rows: head, has_more } = self.run(statement).await?;
+        let StatementResult { rows: head, has_more } = self.run(statement).await?;
         if !has_more {
             return Ok(head);
         }
@@ -90,7 +90,7 @@ impl ClientSession {
         }
     }
 
-    /// Carries out several writes, all or none of them.
+    /// Runs several writes atomically.
     pub async fn execute_batch(&self, statements: &[Statement]) -> Result<()> {
         let statements = statements.iter().map(statement_to_proto).collect();
         self.call(RequestBody::Batch(Batch { statements }), None).await.map(drop)
@@ -106,12 +106,12 @@ impl ClientSession {
 
     /// Whether a transaction is open.
     pub async fn in_transaction(&self) -> Result<bool> {
-        Ok(self.call(RequestBody::InTransaction(()), None).await? == Some(ReplyBody::Yes(true)))
+        Ok(self.call(RequestBody::InTransaction(()), None).await? == Some(ReplyBody::InTransaction(true)))
     }
 
     /// Cancels a dropped call and discards unread rows.
-    pub async fn forget(&self) -> Result<()> {
-        self.call(RequestBody::Forget(()), None).await.map(drop)
+    pub async fn cancel(&self) -> Result<()> {
+        self.call(RequestBody::Cancel(()), None).await.map(drop)
     }
 
     async fn call(

@@ -4,11 +4,11 @@ use quorumlite_base::sync::Mutex;
 
 /// Interns a string that is a constant in the node's process. There are few of them.
 pub(super) fn intern(word: String) -> &'static str {
-    static KEPT: Mutex<Vec<&'static str>> = Mutex::new(Vec::new());
-    let mut kept = KEPT.lock();
-    kept.iter().copied().find(|known| *known == word).unwrap_or_else(|| {
+    static INTERNED: Mutex<Vec<&'static str>> = Mutex::new(Vec::new());
+    let mut interned = INTERNED.lock();
+    interned.iter().copied().find(|known| *known == word).unwrap_or_else(|| {
         let word: &'static str = word.leak();
-        kept.push(word);
+        interned.push(word);
         word
     })
 }

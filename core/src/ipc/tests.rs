@@ -1,4 +1,4 @@
-//! Tools at the socket of a node: those that behave, those that die, and what is no tool.
+//! A node's socket, with normal clients, disconnecting clients and malformed input.
 
 #[cfg(unix)]
 use std::fs;
@@ -12,7 +12,7 @@ use quorumlite_base::env::local_socket::WakeSocket;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::listener::MAX_CLIENTS;
-use super::wire::{HELLO, Io, LONGEST_REQUEST};
+use super::wire::{HELLO, Io, MAX_REQUEST_BYTES};
 use super::{Client, ClientSession, SOCKET};
 use crate::{Config, Node, SessionOptions, Statement, Value};
 
@@ -21,12 +21,12 @@ const ENDLESS: &str =
     "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT max(x) FROM c";
 
 async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
+    let operation = Instant::now();
     loop {
         if let Some(found) = look().await {
             return found;
         }
-        assert!(begun.elapsed() < TIMEOUT, "{what}");
+        assert!(operation.elapsed() < TIMEOUT, "{what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -65,7 +65,7 @@ async fn count(session: &ClientSession) -> Value {
 
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
-async fn the_socket_is_for_the_user_and_there_while_it_is_wanted() {
+async fn the_socket_is_private_and_created_on_demand() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("long".repeat(40));
     let (node, socket) = (open(&dir).await, dir.join(SOCKET));
@@ -91,7 +91,7 @@ async fn the_socket_is_for_the_user_and_there_while_it_is_wanted() {
 
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stale_socket_goes_and_a_node_needs_none() {
+async fn a_stale_socket_is_removed_and_the_socket_is_optional() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join(SOCKET);
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
@@ -100,7 +100,7 @@ async fn a_stale_socket_goes_and_a_node_needs_none() {
     assert!(Client::attach(dir.path(), Some(TIMEOUT)).await.unwrap().is_none());
     node.close().await.unwrap();
 
-    // As where the file system has no sockets.
+    // Simulates a file system without sockets.
     fs::write(&socket, "mine").unwrap();
     let node = open(dir.path()).await;
     let attached = Client::attach(dir.path(), Some(Duration::from_millis(100))).await;
@@ -121,16 +121,16 @@ async fn clients_connect_when_the_wake_socket_is_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_tool_has_begun_ends_with_it() {
+async fn disconnecting_cancels_a_clients_work() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(dir.path()).await;
     let (endless, tool) = (Statement::from(ENDLESS), session(dir.path()).await);
-    // As at Ctrl-C.
+    // Simulates Ctrl-C.
     tokio::select! {
         ended = tool.execute(&endless) => panic!("{ended:?}"),
         () = reads(&node, 1) => {}
     }
-    tool.forget().await.unwrap();
+    tool.cancel().await.unwrap();
     reads(&node, 0).await;
 
     for sql in ["BEGIN", "INSERT INTO t VALUES (1)"] {
@@ -148,7 +148,7 @@ async fn what_a_tool_has_begun_ends_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tools_neither_keep_a_node_open_nor_end_with_one_of_its_handles() {
+async fn clients_do_not_keep_a_node_open_and_outlive_single_handles() {
     let dir = tempfile::tempdir().unwrap();
     let (first, node) = (open(dir.path()).await, open(dir.path()).await);
     let (idle, busy) = (session(dir.path()).await, session(dir.path()).await);
@@ -166,11 +166,11 @@ async fn tools_neither_keep_a_node_open_nor_end_with_one_of_its_handles() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_ends_its_connection_and_nothing_else() {
+async fn malformed_input_closes_only_its_connection() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(dir.path()).await;
     let tool = session(dir.path()).await;
-    let too_long = (LONGEST_REQUEST as u32 + 1).to_be_bytes();
+    let too_long = (MAX_REQUEST_BYTES as u32 + 1).to_be_bytes();
     for garbage in [
         b"GET / HTTP/1.1\r\n\r\n".to_vec(),
         b"quorumlite\0\x63".to_vec(),
@@ -182,7 +182,7 @@ async fn garbage_ends_its_connection_and_nothing_else() {
         let ended = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut Vec::new())).await;
         assert!(ended.is_ok(), "{garbage:?}");
     }
-    // Each kind of request, empty and out of its turn.
+    // Each kind of request, empty and out of order.
     let mut stream = connect(dir.path()).await;
     let mut all = HELLO.to_vec();
     (3..30).for_each(|tag| all.extend([0, 0, 0, 3, (tag << 3) | 0x82, tag >> 4, 0]));

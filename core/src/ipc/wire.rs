@@ -11,12 +11,12 @@ use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
 use super::generated::{Members, Status as WireStatus};
 
-/// Its last byte is the version, which rises where an older node would misunderstand a request.
+/// The last byte is the version. Raise it if an older node would misinterpret a request.
 pub(super) const HELLO: &[u8; 12] = b"quorumlite\0\x02";
 /// In bytes: the longest statement of the shell fits.
-pub(super) const LONGEST_REQUEST: usize = 65 << 20;
+pub(super) const MAX_REQUEST_BYTES: usize = 65 << 20;
 /// In bytes: the largest result that is not a stream fits.
-const LONGEST_REPLY: usize = 1 << 30;
+const MAX_REPLY_BYTES: usize = 1 << 30;
 
 /// A socket, or a pipe within the process.
 pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -24,9 +24,9 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 pub(super) type Frames<T> = Framed<T, LengthDelimitedCodec>;
 
-/// The frames of a connection, in which each end looks at the length of requests.
+/// Frames a connection. Each end enforces the smaller limit for requests itself.
 pub(super) fn frames<T: Io>(io: T) -> Frames<T> {
-    LengthDelimitedCodec::builder().max_frame_length(LONGEST_REPLY).new_framed(io)
+    LengthDelimitedCodec::builder().max_frame_length(MAX_REPLY_BYTES).new_framed(io)
 }
 
 pub(super) fn to_micros(time: Duration) -> u64 {
@@ -35,10 +35,10 @@ pub(super) fn to_micros(time: Duration) -> u64 {
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Request {
-    /// Its reply has the same.
+    /// Echoed in the reply.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Of those requests that have a deadline; that of the node or the session if unset.
+    /// For requests with a deadline. Defaults to the timeout of the node or session.
     #[prost(uint64, optional, tag = "2")]
     pub timeout_us: Option<u64>,
     #[prost(
@@ -50,18 +50,18 @@ pub(super) struct Request {
 
 #[derive(Clone, PartialEq, Oneof)]
 pub(super) enum RequestBody {
-    /// Ends the rows, the backup or the upload that were begun.
+    /// Cancels the open row stream, backup or upload.
     #[prost(message, tag = "3")]
-    Forget(()),
-    /// In the place of the session before.
+    Cancel(()),
+    /// Starts a session, replacing any previous one.
     #[prost(message, tag = "4")]
     Session(SessionStart),
-    /// Any statement, with rows of any number.
+    /// Runs any statement, streaming its rows if possible.
     #[prost(message, tag = "5")]
     Run(Statement),
     #[prost(message, tag = "6")]
     MoreRows(()),
-    /// Writes, all or none.
+    /// Runs several writes atomically.
     #[prost(message, tag = "7")]
     Batch(Batch),
     #[prost(message, tag = "8")]
@@ -85,7 +85,7 @@ pub(super) enum RequestBody {
     LoadUpload(()),
     #[prost(message, tag = "18")]
     RunUpload(()),
-    /// A statement that must be a read, with all its rows.
+    /// Runs a read-only statement and returns all rows.
     #[prost(message, tag = "19")]
     Read(Statement),
     #[prost(message, tag = "20")]
@@ -136,12 +136,12 @@ pub(super) struct BackupStart {
     pub tables: Vec<String>,
 }
 
-/// By its path, since SQLite may keep a part of a database in a file beside it.
+/// Passed by path, because part of a database may be in a journal file beside it.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct FileToLoad {
     #[prost(bytes = "vec", tag = "1")]
     pub path: Vec<u8>,
-    /// With the inode: the same path may lead elsewhere for the node, as in a service with a `/tmp` of its own.
+    /// Device and inode detect that the node sees another file, as with a private `/tmp`.
     #[prost(uint64, tag = "2")]
     pub device: u64,
     #[prost(uint64, tag = "3")]
@@ -161,10 +161,10 @@ pub(super) struct Reply {
 pub(super) enum ReplyBody {
     #[prost(message, tag = "2")]
     Error(WireError),
-    /// All, or the next ones.
+    /// All rows, or the next batch of a stream.
     #[prost(message, tag = "3")]
     Rows(Rows),
-    /// Of rows that have to be asked for.
+    /// The columns of a stream, whose rows are fetched with `MoreRows`.
     #[prost(message, tag = "4")]
     Columns(Rows),
     #[prost(message, tag = "5")]
@@ -180,7 +180,7 @@ pub(super) enum ReplyBody {
     #[prost(message, tag = "10")]
     Progress(Progress),
     #[prost(bool, tag = "11")]
-    Yes(bool),
+    InTransaction(bool),
     /// The level at which a session reads.
     #[prost(string, tag = "12")]
     Consistency(String),
@@ -204,7 +204,7 @@ pub(super) struct Progress {
     pub total: u64,
 }
 
-/// Of a backup, a file that was loaded, or a script.
+/// The result of a backup, load or script.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Summary {
     #[prost(uint64, tag = "1")]

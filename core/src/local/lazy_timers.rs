@@ -1,5 +1,5 @@
-//! [`LazyTimers`]: starts timers only for operations that outlast a short delay. Most transactions end
-//! sooner, and a timer task for each would wake a thread every time.
+//! [`LazyTimers`]: starts timers only for operations that outlast a short delay. Most transactions
+//! end sooner, and a timer task for each would wake a thread every time.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! [`LocalNode`]: the state of one handle to a node in this process: its lifetime, default options and
-//! session position. Transactions, sessions, locks and backups are built on it.
+//! [`LocalNode`]: the state of one handle to a node in this process: its lifetime, default options
+//! and session position. Transactions, sessions, locks and backups are built on it.
 
 mod lazy_timers;
 mod open;
@@ -29,7 +29,7 @@ pub(crate) use read::STREAM_IDLE;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::write_queue::{Entering, WriteQueue};
+use crate::write_queue::{PendingAdmission, WriteQueue};
 
 /// A handle to a node in this process. Clones share the session position and close together.
 #[derive(Clone)]
@@ -40,24 +40,24 @@ pub(crate) struct LocalNode {
 struct Handle {
     core: Arc<ClusterCore>,
     slot: Slot,
-    /// It does not keep the node open: see [`crate::ipc`].
+    /// This handle does not keep the node open: see [`crate::ipc`].
     is_weak: bool,
-    /// Of a node in memory, until closing is asked for.
+    /// Holds the name of an in-memory node until `close` is called.
     memory: Mutex<Option<Arc<Claim>>>,
     /// The highest index that this handle has written or read.
     session: Arc<AtomicU64>,
-    /// Up to where its reads may have seen more than that. The local copy never goes back, so only other nodes wait for it.
+    /// The highest index that reads may have seen. Only other nodes can be behind it.
     read_upper_bound: AtomicU64,
     queue: Arc<WriteQueue>,
     lazy_timers: LazyTimers,
     closed: AtomicBool,
-    /// Closing has ended.
+    /// Cancelled when closing has finished.
     ended: CancellationToken,
-    /// Ends the reads of this handle.
+    /// Cancels this handle's reads.
     closing: Cancel,
-    /// Those that run, also where nobody waits for them any more.
+    /// Running reads, including abandoned ones.
     reads: TaskTracker,
-    /// Those that are under way.
+    /// Writes in flight.
     writes: TaskTracker,
     timeout: Duration,
     consistency: Consistency,
@@ -102,7 +102,7 @@ impl LocalNode {
         Ok(&self.handle.core)
     }
 
-    /// Ends what this handle reads.
+    /// Cancelled when this handle starts closing.
     pub(crate) fn closing(&self) -> &Cancel {
         &self.handle.closing
     }
@@ -122,7 +122,7 @@ impl LocalNode {
     }
 
     /// Gives a write its position in the queue.
-    pub(crate) fn enqueue(&self, statement: Statement, key: Option<&str>) -> Result<Entering> {
+    pub(crate) fn enqueue(&self, statement: Statement, key: Option<&str>) -> Result<PendingAdmission> {
         let core = self.core()?;
         let key =
             key.map(|key| Key::of_write(key, std::slice::from_ref(&statement))).transpose()?;
@@ -134,14 +134,13 @@ impl LocalNode {
         &self.handle.lazy_timers
     }
 
-    /// What the node was opened on.
+    /// The runtime on which the node was opened.
     pub(crate) fn runtime(&self) -> &env::Spawner {
         &self.handle.runtime
     }
 
-    /// What lies below the handle.
     #[cfg(test)]
-    pub(crate) fn core_of_test(&self) -> &Arc<ClusterCore> {
+    pub(crate) fn core_for_test(&self) -> &Arc<ClusterCore> {
         &self.handle.core
     }
 
@@ -153,7 +152,7 @@ impl LocalNode {
         timeout.unwrap_or(self.handle.timeout).min(FOREVER)
     }
 
-    /// The level of reads that name none.
+    /// The default consistency level.
     pub(crate) fn consistency(&self) -> Consistency {
         self.handle.consistency
     }
@@ -164,7 +163,7 @@ impl LocalNode {
     }
 
     pub(crate) fn advance_to(&self, index: u64) {
-        // Reads on other cores need not fetch it again where it stays.
+        // A needless store would invalidate the cache line on other cores.
         if index > self.position() {
             self.handle.session.fetch_max(index, Ordering::AcqRel);
         }
@@ -179,12 +178,12 @@ impl LocalNode {
         }
     }
 
-    /// What another node must have applied to show this handle nothing older than it has seen.
+    /// The index that another node must have applied to keep this handle's reads monotonic.
     pub(crate) fn position_upper_bound(&self) -> u64 {
         self.position().max(self.handle.read_upper_bound.load(Ordering::Acquire))
     }
 
-    /// The apply thread shares `statements`, where this node leads.
+    /// On the leader, `statements` is shared with the apply thread.
     pub(crate) async fn write(
         &self,
         statements: Arc<[Statement]>,
@@ -201,7 +200,7 @@ impl LocalNode {
         core.counters.wrote(&results);
         let seen = match &results {
             Ok(results) => results.last().map(|last| last.index),
-            // The caller may look for what was in the way.
+            // The caller may want to read the conflicting row.
             Err(error) => error.index(),
         };
         if let Some(index) = seen {
@@ -212,12 +211,12 @@ impl LocalNode {
 
     /// See [`Node::close`](crate::Node::close).
     pub(crate) fn close(&self) -> impl Future<Output = Result<()>> + Send + use<> {
-        // At once: who opens the name next must not find the old content because closing had not begun yet.
+        // Release the name before the first poll, so that reopening it gives an empty database.
         drop(self.handle.memory.lock().take());
         let handle = self.handle.clone();
         boxed(async move {
             if !handle.closed.swap(true, Ordering::AcqRel) {
-                // Also where the task is dropped, with its runtime.
+                // Also fires if the runtime drops the task.
                 let ended = handle.ended.clone().drop_guard();
                 let closing = handle.clone();
                 handle.runtime.spawn(async move {
@@ -240,7 +239,7 @@ impl Handle {
         let reads = env::timeout(CLOSE_WAIT, self.reads.wait());
         let writes = async {
             let ended = env::timeout(WRITES_WAIT, self.writes.wait()).await;
-            // Others need not wait for a read that does not end.
+            // Step down now, so that a stuck read does not delay the failover.
             if !self.is_weak {
                 self.core.step_down_if_last().await;
             }
@@ -251,7 +250,7 @@ impl Handle {
             writes.await
         };
         if let (Err(_), _) | (_, Err(_)) = tokio::join!(reads, writes) {
-            tracing::warn!("closing does not wait for calls any longer");
+            tracing::warn!("timed out waiting for running calls while closing");
         }
         if !self.is_weak {
             close(&self.core, &self.slot).await;
@@ -267,15 +266,14 @@ impl std::fmt::Debug for LocalNode {
     }
 }
 
-/// How long closing waits for reads that were told to end.
+/// How long closing waits for cancelled reads.
 const CLOSE_WAIT: Duration = Duration::from_secs(5);
-/// How long closing waits for writes that are under way: without a leader they may take until their
-/// deadlines.
+/// How long closing waits for writes in flight. Without a leader they run until their deadlines.
 const WRITES_WAIT: Duration = Duration::from_secs(2);
 
-/// Opening and closing take turns in the directory's slot.
+/// The directory's slot serializes opening and closing.
 async fn close(core: &ClusterCore, slot: &Slot) {
-    let _place = slot.lock().await;
+    let _slot_guard = slot.lock().await;
     if core.drop_handle() {
         core.shutdown().await;
     }

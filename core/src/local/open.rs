@@ -13,22 +13,22 @@ use quorumlite_cluster::{ClusterCore, Registry, canonical};
 use super::LocalNode;
 
 impl LocalNode {
-    /// Opens a handle, unless `abandoned` completes first. If this starts the node, `started` receives a
-    /// second handle that does not keep the node open.
+    /// Opens a handle, unless `abandoned` completes first. If this starts the node, `started`
+    /// receives a second handle that does not keep the node open.
     pub(crate) async fn open(
         config: Config,
         abandoned: impl Future<Output = ()> + Send,
         started: impl FnOnce(&ClusterCore, &Config, LocalNode) + Send,
     ) -> Result<LocalNode> {
-        // Sockets get whatever number is free.
+        // Otherwise a socket could get the descriptor of a closed standard stream.
         if let Err(e) = descriptors::fill_standard() {
-            tracing::warn!(error = %e, "descriptors 0 to 2 are not seen to");
+            tracing::warn!(error = %e, "cannot reserve file descriptors 0 to 2");
         }
         let memory = MemoryFolder::named(config.dir())?;
         let config = match &memory {
             Some(claim) => config.in_memory(claim.0.path()),
             None => {
-                // Once for all: a link on the way may be switched.
+                // Resolve the path once, because a symbolic link in it may change.
                 let dir = canonical(config.dir())?;
                 config.at(dir)
             }
@@ -65,7 +65,7 @@ fn still_opening(dir: &Path) -> Error {
         ErrorKind::Timeout,
         "TIMEOUT",
         format!(
-            "another call of this process is still opening or closing {}, and did not end in time",
+            "timed out: another call in this process is still opening or closing {}",
             dir.display()
         ),
     )

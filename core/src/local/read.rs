@@ -22,7 +22,7 @@ use crate::row_stream::RowStream;
 /// See [`ReadOptions::idle_timeout`].
 pub(crate) const STREAM_IDLE: Duration = Duration::from_secs(300);
 
-/// What was decided when a read began.
+/// The resolved options of one read.
 pub(crate) struct ReadContext {
     consistency: Consistency,
     timeout: Duration,
@@ -40,7 +40,7 @@ impl LocalNode {
         boxed(async move {
             let core = self.core()?;
             let read = self.begin_read(&options);
-            let (deadline, kept) = (read.deadline, self.handle.reads.token());
+            let (deadline, read_guard) = (read.deadline, self.handle.reads.token());
             let statement = Arc::new(statement);
             let work = async {
                 let level = read.consistency;
@@ -48,11 +48,11 @@ impl LocalNode {
                     let after = self.position_upper_bound();
                     return core
                         .reads
-                        .query_leader(&statement, after, deadline, &read.cancel, kept)
+                        .query_leader(&statement, after, deadline, &read.cancel, read_guard)
                         .await;
                 }
                 self.read_consistent(core, &read, &options, || {
-                    core.reads.query_local(statement.clone(), deadline, &read.cancel, kept.clone())
+                    core.reads.query_local(statement.clone(), deadline, &read.cancel, read_guard.clone())
                 })
                 .await
             };
@@ -73,13 +73,13 @@ impl LocalNode {
         boxed(async move {
             let core = self.core()?;
             let read = self.begin_read(&options);
-            let kept = self.handle.reads.token();
+            let read_guard = self.handle.reads.token();
             let readers = core.consensus.database().readers();
             let idle = options.idle_timeout.unwrap_or(STREAM_IDLE);
-            let pace = StreamTimeouts { batch: read.timeout, idle };
+            let stream_timeouts = StreamTimeouts { batch: read.timeout, idle };
             let work = async {
                 self.catch_up(core, &read, &options).await?;
-                readers.stream(statement, None, pace, read.deadline, &read.cancel, kept).await
+                readers.stream(statement, None, stream_timeouts, read.deadline, &read.cancel, read_guard).await
             };
             let rows = read.cancel.unless(work).await;
             core.counters.read(&rows);
@@ -100,34 +100,33 @@ impl LocalNode {
         }
     }
 
-    /// Carries out `read` on a local copy that is as new as wanted. It may begin more than once, and
-    /// the last one counts.
+    /// Runs `read` locally at the requested consistency. If it runs again, the last result counts.
     pub(crate) async fn read_consistent<T, F>(
         &self,
         core: &ClusterCore,
-        begun: &ReadContext,
+        context: &ReadContext,
         options: &ReadOptions,
         read: impl Fn() -> F,
     ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
-        let level = begun.consistency;
+        let level = context.consistency;
         if level == Consistency::Linearizable && !self.is_caught_up(core, level) {
-            return core.reads.read_linearizable(begun.deadline, read).await;
+            return core.reads.read_linearizable(context.deadline, read).await;
         }
-        self.catch_up(core, begun, options).await?;
+        self.catch_up(core, context, options).await?;
         read().await
     }
 
-    /// Waits until the local copy is as new as the read wants it.
+    /// Waits until the local replica meets the read's consistency level.
     pub(crate) async fn catch_up(
         &self,
         core: &ClusterCore,
         read: &ReadContext,
         options: &ReadOptions,
     ) -> Result<()> {
-        // What Raft said last outlives a failure, and so does the local copy.
+        // After a failure, Raft's last state and the replica are still readable, but stale.
         core.replica.check_running()?;
         if self.is_caught_up(core, read.consistency) {
             return core.reads.check_staleness(read.consistency, options.max_staleness);
@@ -137,12 +136,12 @@ impl LocalNode {
             Consistency::Linearizable => core.reads.shared_read_index(deadline).await?,
             Consistency::Strong => core.reads.log_barrier(deadline).await?,
             Consistency::Session => self.handle.session.load(Ordering::Acquire),
-            // What the node that believes that it leads has applied.
+            // The applied index of the presumed leader.
             Consistency::Weak => {
-                let look = Arc::new(Statement::from("SELECT 1"));
+                let probe = Arc::new(Statement::from("SELECT 1"));
                 let (_, index) = core
                     .reads
-                    .query_leader(&look, self.position_upper_bound(), deadline, &read.cancel, ())
+                    .query_leader(&probe, self.position_upper_bound(), deadline, &read.cancel, ())
                     .await?;
                 index.max(core.replica.replay_target.load(Ordering::Acquire))
             }
@@ -152,7 +151,7 @@ impl LocalNode {
         core.reads.check_staleness(read.consistency, options.max_staleness)
     }
 
-    /// Whether the local copy is as new as a read wants it, as far as that can be told without asking anybody.
+    /// Whether local state alone shows that the replica meets `consistency`.
     fn is_caught_up(&self, core: &ClusterCore, consistency: Consistency) -> bool {
         let applied = || core.consensus.database().applied_index();
         if matches!(consistency, Consistency::Weak | Consistency::Linearizable)
@@ -182,13 +181,13 @@ impl LocalNode {
         &self,
         statement: &Statement,
         options: &ReadOptions,
-        may_take_long: bool,
+        may_block: bool,
     ) -> Result<Option<Rows>> {
         let core = self.core()?;
         let refused = |e| {
             let answer = Err(e);
-            // An event loop asks again in the usual way, and that one is counted.
-            if may_take_long {
+            // An event loop retries asynchronously, and the error is counted then.
+            if may_block {
                 core.counters.read(&answer);
             }
             answer
@@ -208,12 +207,12 @@ impl LocalNode {
         let answer = match readers.try_read_inline(statement, self.timeout(options.timeout), cancel)
         {
             Some(answer) => Ok(answer),
-            None if !may_take_long => return Ok(None),
+            None if !may_block => return Ok(None),
             None => {
-                let _kept = self.handle.reads.token();
-                let Some(place) = readers.try_permit() else { return Ok(None) };
+                let _read_guard = self.handle.reads.token();
+                let Some(permit) = readers.try_permit() else { return Ok(None) };
                 let (read, _standard) = (self.begin_read(options), StandardFloats::new());
-                readers.read(statement, read.deadline, &read.cancel, place)
+                readers.read(statement, read.deadline, &read.cancel, permit)
             }
         };
         core.counters.read(&answer);
@@ -222,7 +221,7 @@ impl LocalNode {
         Ok(Some(rows))
     }
 
-    /// Reads this node's copy; `counted` is what `last_insert_rowid()` and its like answer.
+    /// Reads the local replica. `counted` supplies `last_insert_rowid()` and the change counts.
     pub(crate) async fn query_for_session(
         &self,
         statement: Statement,
@@ -233,7 +232,7 @@ impl LocalNode {
     ) -> Result<Rows> {
         let core = self.core()?;
         let read = self.begin_read(&options);
-        let (deadline, kept) = (read.deadline, self.reads().token());
+        let (deadline, read_guard) = (read.deadline, self.reads().token());
         let statement = Arc::new(statement);
         let calling = core.consensus.database().readers().admit(ReadKind::Callbacks, deadline);
         let _calling = match callbacks.is_empty() {
@@ -245,11 +244,11 @@ impl LocalNode {
             core.reads.on_reader(
                 deadline,
                 &read.cancel,
-                kept.clone(),
-                move |readers, cancel, place| {
+                read_guard.clone(),
+                move |readers, cancel, permit| {
                     let _lossy = lossy.then(lossy_text);
                     readers
-                        .read_for_session(&statement, counted, &callbacks, deadline, cancel, place)
+                        .read_for_session(&statement, counted, &callbacks, deadline, cancel, permit)
                 },
             )
         });
@@ -260,16 +259,16 @@ impl LocalNode {
         Ok(rows)
     }
 
-    /// Whether the content has foreign keys checked, as far as this node knows.
+    /// Whether the database is known to enforce foreign keys.
     pub(crate) fn checks_foreign_keys(&self) -> bool {
         self.core().is_ok_and(|core| {
             let database = core.consensus.database();
-            // One that is behind knows nothing of now.
+            // A lagging replica may have an outdated setting.
             database.applied_index() >= self.position() && database.readers().checks_foreign_keys()
         })
     }
 
-    /// What a statement takes and gives, by this node's schema.
+    /// Returns a statement's parameters and columns, using the local schema.
     pub(crate) fn describe(
         &self,
         sql: String,
@@ -279,11 +278,11 @@ impl LocalNode {
             let core = self.core()?;
             let options = ReadOptions::default();
             let read = self.begin_read(&options);
-            let (deadline, kept) = (read.deadline, self.reads().token());
+            let (deadline, read_guard) = (read.deadline, self.reads().token());
             let work = async {
                 self.catch_up(core, &read, &options).await?;
                 core.reads
-                    .on_reader(deadline, &read.cancel, kept, move |readers, cancel, _place| {
+                    .on_reader(deadline, &read.cancel, read_guard, move |readers, cancel, _permit| {
                         readers.describe(&sql, &callbacks, deadline, cancel)
                     })
                     .await

@@ -11,29 +11,29 @@ use quorumlite_cluster::random::random_u64;
 use quorumlite_sqlite::leases::Claim;
 
 use super::held::Lock;
-use super::keeper::{Taken, take};
+use super::keeper::{AcquireResult, take};
 use super::watch::{LeaseWatcher, check_name};
 use crate::local::LocalNode;
 
-const TTL: Duration = Duration::from_secs(15);
-const SHORTEST_TTL: Duration = Duration::from_millis(100);
-const LONGEST_TTL: Duration = Duration::from_secs(24 * 3600);
-/// What the cluster has to answer, however short the wait is to be.
-const ANSWER: Duration = Duration::from_secs(2);
-/// Between two requests of one waiter, where the clock of the log has not come as far as this node's.
-const PAUSE: Duration = Duration::from_millis(50);
+const DEFAULT_TTL: Duration = Duration::from_secs(15);
+const MIN_TTL: Duration = Duration::from_millis(100);
+const MAX_TTL: Duration = Duration::from_secs(24 * 3600);
+/// The cluster gets at least this long to respond, however short the timeout.
+const MIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The minimum delay between a waiter's requests, in case log time lags the local clock.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// How a lock is taken.
+/// The options for acquiring a lock.
 #[derive(Debug, Clone, Default)]
 pub struct LockOptions {
     /// How long the lock stays held after its last renewal: 0.1 s to a day, 15 s if unset. It must
     /// outlast a failover and the cluster's longest write.
     pub ttl: Option<Duration>,
-    /// How long to wait for it; the node's timeout if unset.
+    /// How long to wait for the lock; the node's timeout if unset.
     pub timeout: Option<Duration>,
 }
 
-/// Those of one handle who wait for the same lock. Only the first of them watches it, and asks when it is free.
+/// One handle's waiters, by lock name. Only the first watches the lock and requests it.
 #[derive(Default)]
 pub(crate) struct Queues(Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>);
 
@@ -64,15 +64,15 @@ pub(crate) async fn lock(
         let queue = queues.of(name);
         claim(node, name, &options)?;
         let first = env::timeout_at(deadline, queue.lock()).await;
-        let _first = first.map_err(|_| not_in_time(name, HELD))?;
+        let _first = first.map_err(|_| lock_timeout(name, HELD))?;
         loop {
-            let left = match ask_for_lock(node, name, &options, deadline).await? {
-                Taken::Yes(lock) => return Ok(lock),
-                Taken::No { left } => left,
+            let left = match request_lock(node, name, &options, deadline).await? {
+                AcquireResult::Acquired(lock) => return Ok(lock),
+                AcquireResult::Contended { left } => left,
             };
-            let free = seems_free(node, name, left.max(PAUSE));
+            let free = wait_until_free(node, name, left.max(RETRY_DELAY));
             let free = env::timeout_at(deadline, free).await;
-            free.map_err(|_| not_in_time(name, HELD))??;
+            free.map_err(|_| lock_timeout(name, HELD))??;
         }
     };
     node.closing().unless(waiting).await
@@ -84,31 +84,31 @@ pub(crate) async fn try_lock(
     name: &str,
     options: LockOptions,
 ) -> Result<Option<Lock>> {
-    let asked = ask_for_lock(node, name, &options, node.deadline(options.timeout));
-    Ok(match node.closing().unless(asked).await? {
-        Taken::Yes(lock) => Some(lock),
-        Taken::No { .. } => None,
+    let requested = request_lock(node, name, &options, node.deadline(options.timeout));
+    Ok(match node.closing().unless(requested).await? {
+        AcquireResult::Acquired(lock) => Some(lock),
+        AcquireResult::Contended { .. } => None,
     })
 }
 
-async fn ask_for_lock(
+async fn request_lock(
     node: &LocalNode,
     name: &str,
     options: &LockOptions,
     deadline: Instant,
-) -> Result<Taken> {
-    let deadline = deadline.max(env::now() + ANSWER);
+) -> Result<AcquireResult> {
+    let deadline = deadline.max(env::now() + MIN_REQUEST_TIMEOUT);
     take(node, claim(node, name, options)?, deadline).await.map_err(|e| match e.kind() {
-        ErrorKind::Timeout => not_in_time(name, e.message()).with_source(e),
+        ErrorKind::Timeout => lock_timeout(name, e.message()).with_source(e),
         _ => e,
     })
 }
 
 fn claim(node: &LocalNode, name: &str, options: &LockOptions) -> Result<Claim> {
     check_name(name)?;
-    let ttl = options.ttl.unwrap_or(TTL);
-    if !(SHORTEST_TTL..=LONGEST_TTL).contains(&ttl) {
-        let message = format!("the ttl of a lock is 0.1 s to a day, not {ttl:?}");
+    let ttl = options.ttl.unwrap_or(DEFAULT_TTL);
+    if !(MIN_TTL..=MAX_TTL).contains(&ttl) {
+        let message = format!("the ttl of a lock must be 0.1 s to a day, not {ttl:?}");
         return Err(Error::config("CONFIG_LOCK", message));
     }
     Ok(Claim {
@@ -119,26 +119,26 @@ fn claim(node: &LocalNode, name: &str, options: &LockOptions) -> Result<Claim> {
     })
 }
 
-/// Waits, by the local copy alone, until the lock is released, or was not renewed for as long as it had `left`.
-async fn seems_free(node: &LocalNode, name: &str, left: Duration) -> Result<()> {
-    let mut runs_out = env::now() + left;
-    let mut looks = LeaseWatcher::new(node, name)?;
-    let Some(mut known) = looks.now().await? else { return Ok(()) };
+/// Waits until the local replica shows the lock as released, or not renewed within `left`.
+async fn wait_until_free(node: &LocalNode, name: &str, left: Duration) -> Result<()> {
+    let mut expires_at = env::now() + left;
+    let mut watcher = LeaseWatcher::new(node, name)?;
+    let Some(mut known) = watcher.now().await? else { return Ok(()) };
     loop {
-        looks.wait(runs_out).await?;
-        let Some(lease) = looks.now().await? else { return Ok(()) };
+        watcher.wait(expires_at).await?;
+        let Some(lease) = watcher.now().await? else { return Ok(()) };
         if lease != known {
-            runs_out = env::now() + Duration::from_micros(lease.ttl_us.cast_unsigned());
+            expires_at = env::now() + Duration::from_micros(lease.ttl_us.cast_unsigned());
             known = lease;
-        } else if env::now() >= runs_out {
+        } else if env::now() >= expires_at {
             return Ok(());
         }
     }
 }
 
-const HELD: &str = "somebody else holds it, or is waiting for it; give it more time";
+const HELD: &str = "another caller holds it or is waiting for it; increase the timeout";
 
-fn not_in_time(name: &str, why: &str) -> Error {
-    let message = format!("the lock {name:?} was not taken in time: {why}");
+fn lock_timeout(name: &str, reason: &str) -> Error {
+    let message = format!("the lock {name:?} was not acquired in time: {reason}");
     Error::new(ErrorKind::Timeout, "TIMEOUT_LOCK", message).with_retryable(true)
 }

@@ -1,4 +1,4 @@
-//! [`Lock`]: a held lock. [`Tenure`]: the time until which the holder can rely on it.
+//! [`Lock`]: a held lock. [`LeaseState`]: the time until which the holder can rely on it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,15 +11,15 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::leases::{guard, lock_lost};
 use tokio_util::sync::CancellationToken;
 
-/// A lock that was taken by [`Node::lock`](crate::Node::lock). Dropping it releases it in the background.
+/// A lock from [`Node::lock`](crate::Node::lock). Dropping it releases it in the background.
 pub struct Lock {
     pub(super) name: String,
     pub(super) token: u64,
-    pub(super) tenure: Arc<Tenure>,
+    pub(super) state: Arc<LeaseState>,
 }
 
 impl Lock {
-    /// Its name.
+    /// The lock's name.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -40,26 +40,27 @@ impl Lock {
     /// no renewal was confirmed for four fifths of the ttl on the monotonic clock. The last fifth
     /// allows for clock drift and for stopping work.
     pub fn is_held(&self) -> bool {
-        self.tenure.left().is_some()
+        self.state.left().is_some()
     }
 
-    /// Waits until it [is held](Lock::is_held) no longer: lost, released, or closed with its node.
+    /// Waits until the lock is no longer [held](Lock::is_held): lost, released, or its node closed.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
-        let tenure = self.tenure.clone();
-        async move { tenure.over.cancelled().await }
+        let state = self.state.clone();
+        async move { state.ended.cancelled().await }
     }
 
     /// Releases the lock and waits until others can acquire it. If the cluster is unreachable, the
     /// lock expires. Idempotent; dropping the future does not stop the release.
     ///
     /// # Errors
-    /// `Conflict` (`LOCK_LOST`): it had been lost before, so that somebody else may have had it meanwhile. Said once.
+    /// `Conflict` (`LOCK_LOST`), once, if the lock was already lost and may have had another
+    /// holder.
     pub fn release(&self) -> impl Future<Output = Result<()>> + Send + use<> {
-        let was_lost = self.tenure.give_up();
+        let was_lost = self.state.request_release();
         let result = if was_lost { Err(lock_lost(&self.name, self.token)) } else { Ok(()) };
-        let tenure = self.tenure.clone();
+        let state = self.state.clone();
         async move {
-            tenure.released.cancelled().await;
+            state.released.cancelled().await;
             result
         }
     }
@@ -67,7 +68,7 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        self.tenure.give_up();
+        self.state.request_release();
     }
 }
 
@@ -78,13 +79,13 @@ impl fmt::Debug for Lock {
     }
 }
 
-/// A point in time from which on also that counts for which the machine sleeps.
+/// An instant whose elapsed time includes system suspend.
 #[derive(Clone, Copy)]
-pub(super) struct Moment(Instant, Duration);
+pub(super) struct BootInstant(Instant, Duration);
 
-impl Moment {
-    pub(super) fn now() -> Moment {
-        Moment(env::now(), suspended_time())
+impl BootInstant {
+    pub(super) fn now() -> BootInstant {
+        BootInstant(env::now(), suspended_time())
     }
 
     pub(super) fn elapsed(self) -> Duration {
@@ -92,52 +93,52 @@ impl Moment {
     }
 }
 
-/// What a [`Lock`] shares with the task that keeps it.
-pub(super) struct Tenure {
-    /// When the last request was made that the log has confirmed: its time there began later.
-    asked: Mutex<Moment>,
-    certain: Duration,
-    /// It is not held any more.
-    pub(super) over: CancellationToken,
-    /// Its holder is done with it.
-    pub(super) given_up: CancellationToken,
-    /// Its task has ended.
+/// The state shared by a [`Lock`] and its renewal task.
+pub(super) struct LeaseState {
+    /// When the last confirmed request was sent. The lease in the log starts later.
+    requested: Mutex<BootInstant>,
+    valid_for: Duration,
+    /// Cancelled when the lock is no longer held.
+    pub(super) ended: CancellationToken,
+    /// Cancelled when the holder releases or drops the lock.
+    pub(super) release_requested: CancellationToken,
+    /// Cancelled when the renewal task has ended.
     pub(super) released: CancellationToken,
 }
 
-impl Tenure {
-    pub(super) fn new(asked: Moment, ttl: Duration) -> Tenure {
-        let (over, given_up, released) = Default::default();
-        Tenure { asked: Mutex::new(asked), certain: ttl * 4 / 5, over, given_up, released }
+impl LeaseState {
+    pub(super) fn new(requested: BootInstant, ttl: Duration) -> LeaseState {
+        let (ended, release_requested, released) = Default::default();
+        LeaseState { requested: Mutex::new(requested), valid_for: ttl * 4 / 5, ended, release_requested, released }
     }
 
-    /// For how long it is held for certain; none from the first time on that it is not.
+    /// How long the lock is certain to stay held. Once `None`, always `None`.
     pub(super) fn left(&self) -> Option<Duration> {
-        self.left_since(*self.asked.lock())
+        self.left_since(*self.requested.lock())
     }
 
-    fn left_since(&self, asked: Moment) -> Option<Duration> {
-        let left = self.certain.checked_sub(asked.elapsed());
+    fn left_since(&self, requested: BootInstant) -> Option<Duration> {
+        let left = self.valid_for.checked_sub(requested.elapsed());
         if left.is_none() {
-            self.over.cancel();
+            self.ended.cancel();
         }
-        left.filter(|_| !self.over.is_cancelled())
+        left.filter(|_| !self.ended.is_cancelled())
     }
 
-    /// A renewal that was asked for then is confirmed. One that comes too late changes nothing.
-    pub(super) fn renewed(&self, asked: Moment) {
-        let mut last = self.asked.lock();
+    /// Records a confirmed renewal, unless the lease has already expired.
+    pub(super) fn renewed(&self, requested: BootInstant) {
+        let mut last = self.requested.lock();
         if self.left_since(*last).is_some() {
-            *last = asked;
+            *last = requested;
         }
     }
 
-    /// Says whether it had been lost, to the first who gives it up.
-    fn give_up(&self) -> bool {
-        let asked = self.asked.lock();
-        let was_lost = !self.given_up.is_cancelled() && self.left_since(*asked).is_none();
-        self.over.cancel();
-        self.given_up.cancel();
+    /// Returns whether the lock was already lost; true only on the first call.
+    fn request_release(&self) -> bool {
+        let requested = self.requested.lock();
+        let was_lost = !self.release_requested.is_cancelled() && self.left_since(*requested).is_none();
+        self.ended.cancel();
+        self.release_requested.cancel();
         was_lost
     }
 }

@@ -12,17 +12,17 @@ use tokio::sync::watch;
 use crate::local::{LocalNode, ReadOptions};
 use crate::transaction::command_time;
 
-/// Between two looks, however much is written.
-const PAUSE: Duration = Duration::from_millis(10);
-/// Between two looks where nothing is: clocks are set, and nodes stop.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// The minimum time between two polls.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The maximum time between two polls: without writes, clocks can still jump and nodes stop.
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Who holds a lock.
+/// The holder of a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockHolder {
-    /// The node on which it was taken.
+    /// The node on which the lock was acquired.
     pub node_id: String,
-    /// Its [token](crate::Lock::token).
+    /// The [fencing token](crate::Lock::token).
     pub token: u64,
 }
 
@@ -40,17 +40,17 @@ pub(crate) async fn next_lock_holder(
     known: Option<u64>,
 ) -> Result<Option<LockHolder>> {
     check_name(name)?;
-    let mut looks = LeaseWatcher::new(node, name)?;
+    let mut watcher = LeaseWatcher::new(node, name)?;
     loop {
-        let (holder, lasts) = holder_of(node, looks.now().await?)?;
+        let (holder, lasts) = holder_of(node, watcher.now().await?)?;
         if holder.as_ref().map(|holder| holder.token) != known {
             return Ok(holder);
         }
-        looks.wait(env::now() + lasts).await?;
+        watcher.wait(env::now() + lasts).await?;
     }
 }
 
-/// With how long that stays so unless something is written.
+/// The holder, and how long that answer is valid without further writes.
 fn holder_of(node: &LocalNode, lease: Option<Lease>) -> Result<(Option<LockHolder>, Duration)> {
     let now_us = command_time(node.core()?);
     Ok(match lease.map(|lease| (lease.left_us(now_us), lease)) {
@@ -62,7 +62,7 @@ fn holder_of(node: &LocalNode, lease: Option<Lease>) -> Result<(Option<LockHolde
     })
 }
 
-/// LeaseWatcher at one lock whenever this node has applied something.
+/// Reads one lock's lease whenever this node applies an entry.
 pub(super) struct LeaseWatcher<'a> {
     node: &'a LocalNode,
     name: &'a str,
@@ -74,22 +74,22 @@ impl<'a> LeaseWatcher<'a> {
         Ok(LeaseWatcher { node, name, applied: node.core()?.consensus.apply.applied() })
     }
 
-    /// The lease, in a state that is not older than what the handle has seen.
+    /// Reads the lease at session consistency.
     pub(super) async fn now(&mut self) -> Result<Option<Lease>> {
         let (node, core) = (self.node, self.node.core()?);
         core.replica.check_running()?;
         core.replica.wait_applied(node.position(), env::now() + FOREVER).await?;
         self.applied.mark_unchanged();
-        let (query, kept) = (Arc::new(Lease::query(self.name)), node.reads().token());
+        let (query, read_guard) = (Arc::new(Lease::query(self.name)), node.reads().token());
         let read = node.begin_read(&ReadOptions::default());
-        let (rows, _) = core.reads.query_local(query, read.deadline, &read.cancel, kept).await?;
+        let (rows, _) = core.reads.query_local(query, read.deadline, &read.cancel, read_guard).await?;
         Ok(Lease::of(&rows))
     }
 
-    /// Waits until there may be something new since the last look, at most `until` then.
+    /// Waits until the lease may have changed since the last read, or until `until`.
     pub(super) async fn wait(&mut self, until: Instant) -> Result<()> {
-        env::sleep(PAUSE).await;
-        let until = until.min(env::now() + LONGEST_PAUSE);
+        env::sleep(MIN_POLL_INTERVAL).await;
+        let until = until.min(env::now() + MAX_POLL_INTERVAL);
         let changed = env::timeout_at(until, self.applied.changed()).await;
         match (self.node.core()?.replica.stopped(), changed) {
             (Some(error), _) => Err(error),
@@ -101,7 +101,7 @@ impl<'a> LeaseWatcher<'a> {
 
 pub(super) fn check_name(name: &str) -> Result<()> {
     if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
-        let message = format!("the name of a lock has 1 to {LONGEST_NAME} bytes, and no NUL");
+        let message = format!("a lock name must have 1 to {LONGEST_NAME} bytes and no NUL");
         return Err(Error::config("CONFIG_LOCK", message));
     }
     Ok(())

@@ -11,15 +11,15 @@ use sha2::{Digest, Sha256};
 
 use crate::transaction::Transaction;
 
-/// Every language has whole numbers up to this one.
-const LAST_VERSION: u64 = (1 << 53) - 1;
+/// The largest integer that every binding represents exactly.
+const MAX_VERSION: u64 = (1 << 53) - 1;
 
 pub(super) type Function = Arc<dyn Fn(Transaction) -> Boxed<'static, Result<()>> + Send + Sync>;
 
 #[derive(Clone)]
 pub(super) enum Work {
     Sql(Arc<str>),
-    /// None where it is up to who drives a [`Migrator`](crate::Migrator).
+    /// `None` if the caller of a [`Migrator`](crate::Migrator) runs it.
     Function(Option<Function>),
 }
 
@@ -33,7 +33,7 @@ pub struct Migration {
 }
 
 impl Migration {
-    /// One that runs the statements of a text.
+    /// A migration that runs a SQL script.
     pub fn sql(version: u64, name: impl Into<String>, sql: impl Into<String>) -> Migration {
         Migration::of(version, name.into(), Work::Sql(sql.into().into()))
     }
@@ -65,14 +65,14 @@ impl Migration {
         Migration { version, name, work, keys_off: false }
     }
 
-    /// Of a text, without what a checkout on another system or an editor changes by itself. A function has none.
+    /// The SQL's checksum, ignoring a BOM, outer whitespace and CRLF. `None` for a function.
     pub(super) fn checksum(&self) -> Option<String> {
         let Work::Sql(sql) = &self.work else { return None };
         let sql = sql.trim_start_matches('\u{feff}').trim().replace("\r\n", "\n");
         Some(Sha256::digest(sql).iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
-    /// How messages name it.
+    /// The migration's name in messages.
     pub(super) fn title(&self) -> String {
         format!("migration {} ({})", self.version, self.name)
     }
@@ -87,14 +87,14 @@ impl fmt::Debug for Migration {
 /// All migrations of an application, including those already applied.
 #[derive(Debug, Clone)]
 pub enum Migrations {
-    /// The files of a folder that are called like `0001_people.sql`.
+    /// A folder of files with names like `0001_people.sql`.
     Folder(PathBuf),
-    /// These, in any order.
+    /// A list, in any order.
     List(Vec<Migration>),
 }
 
 impl Migrations {
-    /// In the order of their versions.
+    /// Loads the migrations, sorted by version.
     pub(super) async fn load(&self) -> Result<Vec<Migration>> {
         let mut all = match self.clone() {
             Migrations::List(all) => all,
@@ -105,12 +105,12 @@ impl Migrations {
         all.sort_by_key(|migration| migration.version);
         if let Some([one, other]) = all.windows(2).find(|two| two[0].version == two[1].version) {
             let (one, other) = (one.title(), other.title());
-            return Err(wrong(format!("{one} and {other} have one version: give each its own")));
+            return Err(invalid_migration(format!("{one} and {other} have the same version: renumber one")));
         }
         match all.last() {
-            None => Err(wrong("there is no migration at all: is this the right folder or list?")),
-            Some(last) if last.version > LAST_VERSION => {
-                Err(wrong(format!("{}: a version is {LAST_VERSION} at most", last.title())))
+            None => Err(invalid_migration("no migrations were found: check the folder or list")),
+            Some(last) if last.version > MAX_VERSION => {
+                Err(invalid_migration(format!("{}: the version exceeds {MAX_VERSION}", last.title())))
             }
             Some(_) => Ok(all),
         }
@@ -129,17 +129,17 @@ impl From<&Path> for Migrations {
     }
 }
 
-pub(super) fn wrong(message: impl Into<String>) -> Error {
+pub(super) fn invalid_migration(message: impl Into<String>) -> Error {
     Error::config("CONFIG_MIGRATION", message)
 }
 
-/// Reads all files that end in `.sql`, but for hidden ones and those that other tools have for the way back. Blocks.
+/// Reads all `.sql` files except hidden ones and other tools' down migrations. Blocks.
 ///
 /// # Errors
-/// `Config` where one cannot be read or has no number: to pass over it would hide a mistake.
+/// `Config` if a file is unreadable or has no version: skipping it would hide a mistake.
 fn read_folder(folder: &Path) -> Result<Vec<Migration>> {
     let failed = |path: &Path, e: std::io::Error| {
-        wrong(format!("migrations cannot be read from {}: {e}", path.display())).with_source(e)
+        invalid_migration(format!("migrations cannot be read from {}: {e}", path.display())).with_source(e)
     };
     let mut all = Vec::new();
     for entry in std::fs::read_dir(folder).map_err(|e| failed(folder, e))? {
@@ -148,7 +148,7 @@ fn read_folder(folder: &Path) -> Result<Vec<Migration>> {
         let file = file.to_string_lossy();
         let Some(stem) = stem(&file) else { continue };
         let (version, name) = numbered(stem).ok_or_else(|| {
-            wrong(format!("{} has no version: call it like 0001_people.sql", path.display()))
+            invalid_migration(format!("{} has no version: name it like 0001_people.sql", path.display()))
         })?;
         let sql = std::fs::read_to_string(&path).map_err(|e| failed(&path, e))?;
         all.push(Migration::sql(version, name, sql));
@@ -156,11 +156,11 @@ fn read_folder(folder: &Path) -> Result<Vec<Migration>> {
     Ok(all)
 }
 
-/// The name of a file without its endings, if it is that of a migration.
+/// The file name without extensions, if the file is a migration.
 fn stem(file: &str) -> Option<&str> {
     let (stem, ending) = file.rsplit_once('.')?;
-    let goes_back = stem.to_ascii_lowercase().ends_with(".down");
-    let counts = ending.eq_ignore_ascii_case("sql") && !file.starts_with('.') && !goes_back;
+    let is_down = stem.to_ascii_lowercase().ends_with(".down");
+    let counts = ending.eq_ignore_ascii_case("sql") && !file.starts_with('.') && !is_down;
     counts.then(|| stem.strip_suffix(".up").unwrap_or(stem))
 }
 

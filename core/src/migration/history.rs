@@ -22,7 +22,7 @@ const ALL: &str = "SELECT version, name, checksum FROM quorumlite_migrations";
 /// The result of [`Node::migrate`]: migration versions, in ascending order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MigrationReport {
-    /// Those that this call has applied.
+    /// Applied by this call.
     pub applied: Vec<u64>,
     /// Run and rolled back by a dry run; otherwise empty.
     pub pending: Vec<u64>,
@@ -32,7 +32,7 @@ pub struct MigrationReport {
     pub newer: Vec<u64>,
 }
 
-/// What records `migration`, in its own write. That fails where it is recorded already.
+/// The statements that record `migration` in its own write. They fail if it is already recorded.
 pub(super) fn record(migration: &Migration) -> [Statement; 2] {
     let version = Value::from(migration.version.cast_signed());
     let row = [version, migration.name.as_str().into(), migration.checksum().into()];
@@ -43,7 +43,7 @@ pub(super) fn record(migration: &Migration) -> [Statement; 2] {
 pub(super) struct History(BTreeMap<u64, (String, Option<String>)>);
 
 impl History {
-    /// As the cluster has it now; this node's copy is as new afterwards.
+    /// Reads the history linearizably, which also brings the local replica up to date.
     pub(super) async fn read(node: &Node, options: ReadOptions) -> Result<History> {
         let newest = ReadOptions { consistency: Some(Consistency::Linearizable), ..options };
         if node.query_with(EXISTS.into(), newest.clone()).await?.is_empty() {
@@ -58,10 +58,10 @@ impl History {
         Ok(History(records.collect()))
     }
 
-    /// Sorts the versions into those that are present, pending and newer. `all` are in their order.
+    /// Classifies versions as present, pending or newer. `all` must be sorted.
     ///
     /// # Errors
-    /// `Config`, where the two do not tell the same story.
+    /// `Config` if the history contradicts `all`.
     pub(super) fn compare(&self, all: &[Migration]) -> Result<MigrationReport> {
         let mut report = MigrationReport::default();
         for (&version, (name, checksum)) in &self.0 {
@@ -89,18 +89,18 @@ fn changed(migration: &Migration, name: &str) -> Error {
     let (title, checksum) = (migration.title(), migration.checksum());
     let how = match checksum {
         _ if migration.name != name => format!("it was called {name:?}"),
-        Some(checksum) => format!("its text has the checksum {checksum} now"),
-        None => "it was a text, and is a function now".to_owned(),
+        Some(checksum) => format!("its SQL now has the checksum {checksum}"),
+        None => "it was SQL and is now a function".to_owned(),
     };
     let message = format!(
-        "{title} is not the one that was applied ({how}): bring that back, and put the change into a new migration"
+        "{title} has changed since it was applied ({how}): restore it, and put the change into a new migration"
     );
     Error::config("CONFIG_MIGRATION_CHANGED", message)
 }
 
 fn missing(version: u64, name: &str) -> Error {
     let message = format!(
-        "migration {version} ({name}) was applied, and this program has later ones but not that: bring it back"
+        "migration {version} ({name}) was applied but is missing from this program: restore it"
     );
     Error::config("CONFIG_MIGRATION_MISSING", message)
 }
@@ -108,6 +108,6 @@ fn missing(version: u64, name: &str) -> Error {
 fn out_of_order(migration: &Migration, last: u64) -> Error {
     let title = migration.title();
     let message =
-        format!("{title} is not applied, but the later {last} is: give it a version after that");
+        format!("{title} is not applied, but the later {last} is: give it a higher version");
     Error::config("CONFIG_MIGRATION_ORDER", message)
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::{FOREIGN_KEYS_HOLD, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON};
+use quorumlite_sqlite::{ASSERT_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON};
 
-use super::definition::{Migration, Migrations, Work, wrong};
+use super::definition::{Migration, Migrations, Work, invalid_migration};
 use super::history::{History, MigrationReport};
 use super::text::{Origin, Statements, on_line};
 use crate::local::{ReadOptions, WriteOptions};
@@ -22,10 +22,10 @@ use crate::transaction::{Attempts, Transaction, TransactionOptions};
 
 const LOCK: &str = "quorumlite_migrations";
 const TIMEOUT: Duration = Duration::from_secs(600);
-/// How often one migration is begun again because the lock was lost.
-const LOSSES: u32 = 3;
+/// How many times one migration is retried after losing the lock.
+const MAX_LOCK_LOSSES: u32 = 3;
 
-/// How migrations are applied.
+/// The options of [`Node::migrate`].
 #[derive(Debug, Clone, Default)]
 pub struct MigrateOptions {
     /// Runs all pending migrations in one transaction on this node, then rolls back.
@@ -43,10 +43,10 @@ impl Node {
     /// [`MigrationReport::newer`].
     ///
     /// # Errors
-    /// That of the first one that fails; those before it stay applied. `Config`, before anything is applied, where the
-    /// history does not fit (`CONFIG_MIGRATION_CHANGED`, `_MISSING`, `_ORDER`) or they cannot be read
-    /// (`CONFIG_MIGRATION`); `Timeout` (`TIMEOUT_LOCK`) where somebody else migrates for too long. After any error it is
-    /// safe to call this again.
+    /// The error of the first failed migration; earlier ones stay applied. `Config`, before
+    /// anything is applied, if the history does not match (`CONFIG_MIGRATION_CHANGED`, `_MISSING`,
+    /// `_ORDER`) or the migrations are unreadable (`CONFIG_MIGRATION`). `Timeout` (`TIMEOUT_LOCK`)
+    /// if another migrator takes too long. Retrying is always safe.
     pub fn migrate(
         &self,
         migrations: impl Into<Migrations>,
@@ -79,18 +79,18 @@ impl Node {
 /// or a step's future, rolls back uncommitted work and releases the lock.
 pub struct Migrator(tokio::sync::Mutex<Option<Run>>);
 
-/// What [`Migrator::next`] wants.
+/// The result of [`Migrator::next`].
 #[derive(Debug)]
 pub enum MigrationStep {
-    /// Call the function of this migration. Where it returns, go on with [`Migrator::next`]; where it fails with a
-    /// `Conflict`, ask [`Migrator::again`]; otherwise [`Migrator::close`].
+    /// Call this migration's function. Then call [`Migrator::next`] on success, [`Migrator::again`]
+    /// on a `Conflict`, or [`Migrator::close`] on any other error.
     Call {
-        /// Which one.
+        /// The migration's version.
         version: u64,
-        /// What it is called with.
+        /// The function's argument.
         transaction: Transaction,
     },
-    /// Nothing: all is done.
+    /// No migrations remain.
     Done(MigrationReport),
 }
 
@@ -98,14 +98,14 @@ impl Migrator {
     /// Commits the previous step, then advances to the next external migration or to the end.
     ///
     /// # Errors
-    /// As [`Node::migrate`]; it is closed then.
+    /// As [`Node::migrate`]. An error closes the migrator.
     pub fn next(&self) -> impl Future<Output = Result<MigrationStep>> + Send {
         boxed(async move {
-            let mut place = self.0.lock().await;
-            let mut run = place.take().ok_or_else(|| wrong("these migrations have ended"))?;
+            let mut slot = self.0.lock().await;
+            let mut run = slot.take().ok_or_else(|| invalid_migration("the migrator is closed"))?;
             let step = run.next().await;
             match step {
-                Ok(MigrationStep::Call { .. }) => *place = Some(run),
+                Ok(MigrationStep::Call { .. }) => *slot = Some(run),
                 _ => run.end().await,
             }
             step
@@ -116,15 +116,15 @@ impl Migrator {
     /// not, the migrator is closed.
     pub fn again(&self) -> impl Future<Output = bool> + Send {
         boxed(async move {
-            let mut place = self.0.lock().await;
-            let Some(mut run) = place.take() else { return false };
+            let mut slot = self.0.lock().await;
+            let Some(mut run) = slot.take() else { return false };
             run.called = None;
             if run.again().await {
-                *place = Some(run);
+                *slot = Some(run);
             } else {
                 run.end().await;
             }
-            place.is_some()
+            slot.is_some()
         })
     }
 
@@ -148,7 +148,7 @@ impl Migrator {
                 let Some(migration) = called else { continue };
                 let result = match &migration.work {
                     Work::Function(Some(function)) => function(transaction).await,
-                    _ => Err(wrong("it has no function: that is for who drives a Migrator")),
+                    _ => Err(invalid_migration("an external migration has no function: run it with a Migrator")),
                 };
                 if let Err(error) = result
                     && !(error.kind() == ErrorKind::Conflict && self.again().await)
@@ -172,19 +172,19 @@ struct Run {
     migrations: Migrations,
     dry_run: bool,
     timeout: Duration,
-    /// In their order; empty until they are read.
+    /// Sorted by version; empty until loaded.
     all: Vec<Migration>,
     lock: Option<Lock>,
-    /// Since the last one was applied.
+    /// How often the lock was lost since the last applied migration.
     losses: u32,
-    /// Whether the content has foreign keys checked.
+    /// Whether the database enforces foreign keys.
     checks_keys: bool,
-    /// What was applied, or tried.
+    /// The versions applied so far, or executed in a dry run.
     done: Vec<u64>,
     attempts: Option<Attempts>,
-    /// That of one function, or of a whole dry run.
+    /// Spans one function, or a whole dry run.
     transaction: Option<Transaction>,
-    /// The one whose function was handed out.
+    /// The migration whose function the caller is running.
     called: Option<Migration>,
 }
 
@@ -192,18 +192,18 @@ impl Run {
     async fn next(&mut self) -> Result<MigrationStep> {
         if self.all.is_empty() {
             self.all = self.migrations.load().await?;
-            // That there is no quorum is said in the usual time, not in that of a migration.
+            // Report a missing quorum after the node's timeout, not the longer migration timeout.
             self.node.wait_for_leader(None).await?;
         }
         if let Some(migration) = self.called.take() {
             let finished = self.finish(&migration).await;
-            self.settle(&migration, finished).await?;
+            self.handle_result(&migration, finished).await?;
         }
         loop {
-            // Anew for each: after a lost lock others may have gone on.
-            let mut report = History::read(&self.node, self.reading()).await?.compare(&self.all)?;
+            // Read it every time: after a lost lock, another migrator may have made progress.
+            let mut report = History::read(&self.node, self.read_options()).await?.compare(&self.all)?;
             let is_next =
-                |m: &&Migration| report.pending.contains(&m.version) && !self.was_tried(m);
+                |m: &&Migration| report.pending.contains(&m.version) && !self.was_dry_run(m);
             let Some(migration) = self.all.iter().find(is_next).cloned() else {
                 if !self.dry_run {
                     report.present.retain(|version| !self.done.contains(version));
@@ -212,11 +212,11 @@ impl Run {
                 return Ok(MigrationStep::Done(report));
             };
             if self.done.contains(&migration.version) {
-                let why = "it was applied, and is gone from quorumlite_migrations: leave that table alone";
-                return Err(wrong(why).context(migration.title()));
+                let reason = "it was applied but is missing from quorumlite_migrations: do not modify that table";
+                return Err(invalid_migration(reason).context(migration.title()));
             }
-            let is_trying = self.transaction.is_some();
-            let Some(lock) = self.lock.as_ref().filter(|lock| lock.is_held() || is_trying) else {
+            let in_transaction = self.transaction.is_some();
+            let Some(lock) = self.lock.as_ref().filter(|lock| lock.is_held() || in_transaction) else {
                 self.take_lock().await?;
                 continue;
             };
@@ -224,7 +224,7 @@ impl Run {
             let statements = statements.map_err(|e| e.context(migration.title()))?;
             let result = match migration.work {
                 Work::Sql(_) => self.apply(statements).await,
-                Work::Function(_) => match self.try_out(statements).await {
+                Work::Function(_) => match self.run_in_transaction(statements).await {
                     Ok(transaction) => {
                         let version = migration.version;
                         self.called = Some(migration);
@@ -233,16 +233,16 @@ impl Run {
                     Err(error) => Err(error),
                 },
             };
-            self.settle(&migration, result).await?;
+            self.handle_result(&migration, result).await?;
         }
     }
 
-    fn was_tried(&self, migration: &Migration) -> bool {
+    fn was_dry_run(&self, migration: &Migration) -> bool {
         self.dry_run && self.done.contains(&migration.version)
     }
 
-    fn reading(&self) -> ReadOptions {
-        // A node that applies a long migration is behind for as long.
+    fn read_options(&self) -> ReadOptions {
+        // A node lags for as long as it takes to apply a migration.
         let (timeout, consistency) = (Some(self.timeout), Some(Consistency::Session));
         ReadOptions { timeout, consistency, ..ReadOptions::default() }
     }
@@ -251,18 +251,18 @@ impl Run {
         self.lock = None;
         let options = LockOptions { ttl: None, timeout: Some(self.timeout) };
         self.lock = Some(self.node.lock(LOCK, options).await?);
-        let rows = self.node.query_with(CONTENT_FOREIGN_KEYS.into(), self.reading()).await?;
+        let rows = self.node.query_with(CONTENT_FOREIGN_KEYS.into(), self.read_options()).await?;
         self.checks_keys = rows.get(0).is_none_or(|row| row[0].as_i64() != Some(0));
         Ok(())
     }
 
-    /// A text is one write, which meets no conflicts and is not bound by the memory of a transaction.
+    /// Applies SQL as one write, which avoids conflicts and a transaction's memory limit.
     async fn apply(&mut self, mut statements: Statements) -> Result<()> {
         if statements.keys_off && self.checks_keys {
-            statements.all.push((FOREIGN_KEYS_HOLD.into(), Origin::Ours));
+            statements.all.push((ASSERT_FOREIGN_KEYS.into(), Origin::Internal));
         }
         if self.dry_run {
-            return self.try_out(statements).await.map(drop);
+            return self.run_in_transaction(statements).await.map(drop);
         }
         let (statements, origins): (Vec<_>, Vec<_>) = statements.all.into_iter().unzip();
         let options = WriteOptions { timeout: Some(self.timeout), key: None };
@@ -270,11 +270,11 @@ impl Run {
         written.map(drop).map_err(|e| on_line(e, &origins))
     }
 
-    /// Runs them in the transaction, which is begun where there is none.
-    async fn try_out(&mut self, statements: Statements) -> Result<Transaction> {
+    /// Runs `statements` in the transaction, beginning one if needed.
+    async fn run_in_transaction(&mut self, statements: Statements) -> Result<Transaction> {
         let transaction = match self.transaction.clone() {
             Some(transaction) => {
-                // The one before may have switched them.
+                // The previous migration may have changed this setting.
                 let keys = if self.checks_keys { FOREIGN_KEYS_ON } else { FOREIGN_KEYS_OFF };
                 transaction.execute(keys, ()).await?;
                 transaction
@@ -288,7 +288,7 @@ impl Run {
                     ..TransactionOptions::default()
                 };
                 let attempts = self.attempts.get_or_insert_with(|| self.node.attempts(options));
-                self.transaction.insert(attempts.begin()?.lent()).clone()
+                self.transaction.insert(attempts.begin()?.managed()).clone()
             }
         };
         for (statement, origin) in statements.all {
@@ -302,13 +302,13 @@ impl Run {
         let transaction = self.transaction.as_ref().ok_or_else(Error::closed)?;
         transaction.check()?;
         if migration.keys_off && self.checks_keys {
-            transaction.execute(FOREIGN_KEYS_HOLD, ()).await?;
+            transaction.execute(ASSERT_FOREIGN_KEYS, ()).await?;
         }
-        if self.dry_run { Ok(()) } else { transaction.commit_lent().await.map(drop) }
+        if self.dry_run { Ok(()) } else { transaction.commit_managed().await.map(drop) }
     }
 
-    /// Notes how a migration has ended. Where this gives no error, it is done or will be begun again.
-    async fn settle(&mut self, migration: &Migration, result: Result<()>) -> Result<()> {
+    /// Records a migration's result. On `Ok` it is either done or will be retried.
+    async fn handle_result(&mut self, migration: &Migration, result: Result<()>) -> Result<()> {
         match result {
             Ok(()) => {
                 self.done.push(migration.version);
@@ -317,7 +317,7 @@ impl Run {
                     (self.transaction, self.attempts, self.losses) = (None, None, 0);
                 }
             }
-            Err(error) if error.code() == "LOCK_LOST" && self.losses < LOSSES => {
+            Err(error) if error.code() == "LOCK_LOST" && self.losses < MAX_LOCK_LOSSES => {
                 self.roll_back().await;
                 (self.lock, self.losses) = (None, self.losses + 1);
             }
@@ -346,7 +346,7 @@ impl Run {
     async fn end(mut self) {
         self.roll_back().await;
         if let Some(lock) = self.lock {
-            // That it was lost does not matter: every write had its guard.
+            // A lost lock is harmless, because every write included its guard.
             _ = lock.release().await;
         }
     }

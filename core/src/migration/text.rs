@@ -6,21 +6,20 @@ use quorumlite_sqlite::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, after_blanks, location, split_first,
 };
 
-use super::definition::{Migration, Work, wrong};
+use super::definition::{Migration, Work, invalid_migration};
 use super::history::record;
-use crate::session::{Answer, Control, Settings, control, pragma};
+use crate::session::{PragmaAction, Control, Settings, control, pragma};
 
 /// Where a statement comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// It says how foreign keys are checked, and errors do not count it.
+    /// A foreign key setting. Statement numbers in errors skip these.
     Switch,
-    Ours,
-    /// The text, counted from 1.
+    Internal,
+    /// A line of the migration's SQL, counted from 1.
     Line(usize),
 }
 
-/// See the module's documentation.
 pub(super) struct Statements {
     pub(super) all: Vec<(Statement, Origin)>,
     /// Foreign keys are off at the end.
@@ -28,13 +27,13 @@ pub(super) struct Statements {
 }
 
 impl Statements {
-    /// The record goes first: who comes second learns so before anything else is run.
+    /// The history row comes first, so a duplicate attempt fails before it runs anything else.
     ///
     /// # Errors
-    /// What the text has that cannot be part of one write.
+    /// If the SQL contains a statement that cannot be part of one write.
     pub(super) fn of(migration: &Migration, guard: String) -> Result<Statements> {
         let ours = [guard.into()].into_iter().chain(record(migration));
-        let all = ours.map(|statement| (statement, Origin::Ours)).collect();
+        let all = ours.map(|statement| (statement, Origin::Internal)).collect();
         let mut statements = Statements { all, keys_off: false };
         if migration.keys_off {
             statements.switch_keys(false);
@@ -44,7 +43,7 @@ impl Statements {
         let mut settings = Settings::new(false);
         loop {
             let next = after_blanks(rest);
-            if rest[..rest.len() - next.len()].lines().any(begins_way_back) {
+            if rest[..rest.len() - next.len()].lines().any(starts_down_section) {
                 return Ok(statements);
             }
             if next.is_empty() {
@@ -62,14 +61,14 @@ impl Statements {
     fn take(&mut self, sql: &str, line: usize, settings: &mut Settings) -> Result<()> {
         match control(sql).transpose()? {
             None => {}
-            // All of it is one transaction anyway.
+            // The whole migration is one transaction anyway.
             Some(Control::Begin { .. } | Control::Commit) => return Ok(()),
             Some(_) => {
-                return Err(wrong("a text has no ROLLBACK and no savepoints: write a function"));
+                return Err(invalid_migration("SQL migrations cannot use ROLLBACK or savepoints: write a function"));
             }
         }
         if let Some(pragma) = pragma(sql).transpose()? {
-            if let Some(on) = pragma.switches_keys() {
+            if let Some(on) = pragma.foreign_keys_value() {
                 self.switch_keys(on);
                 return Ok(());
             }
@@ -77,7 +76,7 @@ impl Statements {
             if std::mem::take(&mut settings.defer_foreign_keys) {
                 self.all.push((DEFER_FOREIGN_KEYS.into(), Origin::Switch));
             }
-            if answer != Answer::Write {
+            if answer != PragmaAction::Write {
                 return Ok(());
             }
         }
@@ -85,8 +84,8 @@ impl Statements {
         Ok(())
     }
 
-    /// Once off, they stay so. Some tools switch them on after the first of several tables that they rebuild: dropping
-    /// the next would then delete the rows that refer to it, whereas a reference left dangling is found at the end.
+    /// Foreign keys stay off once disabled. Some tools enable them between table rebuilds, and the
+    /// next DROP would then cascade. A dangling reference, in contrast, is detected at the end.
     fn switch_keys(&mut self, on: bool) {
         if !self.keys_off {
             self.keys_off = !on;
@@ -96,26 +95,26 @@ impl Statements {
     }
 }
 
-/// Whether it is the comment after which goose, sql-migrate and dbmate have what undoes a migration.
-fn begins_way_back(line: &str) -> bool {
+/// Whether `line` starts the down section of a goose, sql-migrate or dbmate file.
+fn starts_down_section(line: &str) -> bool {
     let line: String = line.split_whitespace().collect::<String>().to_ascii_lowercase();
     ["--+goosedown", "--+migratedown", "--migrate:down"].iter().any(|mark| line.starts_with(mark))
 }
 
 impl Origin {
-    /// Says in `error` that it is about a statement from here.
+    /// Adds the line number, if any, to `error`.
     pub(super) fn of(self, error: Error) -> Error {
         match self {
             Origin::Line(line) => error.context(format_args!("line {line}")),
-            Origin::Switch | Origin::Ours => error,
+            Origin::Switch | Origin::Internal => error,
         }
     }
 }
 
-/// Names the line in place of the statement, in the error of a write whose statements had these origins.
+/// Replaces the statement number in a write's error with its line number.
 pub(super) fn on_line(error: Error, origins: &[Origin]) -> Error {
     let Some((number, message)) = location(&error) else { return error };
     let mut counted = origins.iter().filter(|origin| **origin != Origin::Switch);
     let (origin, message) = (counted.nth(number.saturating_sub(1)), message.to_owned());
-    origin.unwrap_or(&Origin::Ours).of(error.with_message(message))
+    origin.unwrap_or(&Origin::Internal).of(error.with_message(message))
 }

@@ -25,10 +25,10 @@ impl Node {
     /// `user_version` and `application_id`. Quorumlite's internal tables are removed.
     ///
     /// # Errors
-    /// `Config`: `CONFIG_BACKUP_EXISTS` where there is a file and `overwrite` was not said, `CONFIG_BACKUP_PATH` where none
-    /// can be made there. `Unavailable` (`BACKUP_FAILED`) where the disk is full or fails. `Busy` (`BUSY_IMAGE`) where
-    /// reads or writes left no moment. `Corruption` where this node's database is damaged. In all cases what was there
-    /// stays.
+    /// `Config` if the file exists and `overwrite` is off (`CONFIG_BACKUP_EXISTS`) or cannot be
+    /// created (`CONFIG_BACKUP_PATH`). `Unavailable` (`BACKUP_FAILED`) if the disk is full or
+    /// fails. `Busy` (`BUSY_IMAGE`) if reads or writes prevented a snapshot. `Corruption` if the
+    /// local database is damaged. An existing file is left unchanged.
     pub async fn backup(
         &self,
         path: impl Into<PathBuf>,
@@ -41,7 +41,7 @@ impl Node {
     /// after the whole backup is checked. `overwrite` is ignored.
     ///
     /// # Errors
-    /// As [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) where `to` fails.
+    /// As [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) if `to` fails.
     pub async fn backup_to(
         &self,
         mut to: impl Write + Send + 'static,
@@ -79,8 +79,8 @@ impl Node {
     /// the database.
     ///
     /// # Errors
-    /// `Busy` (`BUSY_IMAGE`) and `Corruption` as for [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) where the process
-    /// gets no more memory.
+    /// `Busy` (`BUSY_IMAGE`) and `Corruption` as for [`Node::backup`]; `Unavailable`
+    /// (`BACKUP_FAILED`) if memory runs out.
     pub async fn serialize(&self) -> Result<Vec<u8>> {
         serialize(&self.local).await
     }
@@ -94,9 +94,9 @@ impl Node {
     /// of two copies. Members, settings and idempotency keys are kept.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_LOAD`) where the file cannot be read, or is damaged; those of the statement that made what cannot be
-    /// replicated; `Conflict` (`LOAD_SUPERSEDED`) where another file was loaded meanwhile; `Unavailable` and `Timeout` as for
-    /// [`Node::execute`].
+    /// `Config` (`CONFIG_LOAD`) if the file is unreadable or damaged; the statement's error for a
+    /// schema that cannot be replicated; `Conflict` (`LOAD_SUPERSEDED`) if another file was loaded
+    /// meanwhile; `Unavailable` and `Timeout` as for [`Node::execute`].
     pub async fn load(
         &self,
         path: impl Into<PathBuf>,

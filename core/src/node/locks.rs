@@ -14,8 +14,8 @@ impl Node {
     /// releases anything it has acquired.
     ///
     /// # Errors
-    /// `Timeout` (`TIMEOUT_LOCK`) where it was not to be had in time; `Config` (`CONFIG_LOCK`) for a name that has not 1 to
-    /// 255 bytes, and a `ttl` out of range; `Unavailable`, `Closed`.
+    /// `Timeout` (`TIMEOUT_LOCK`) if the lock was not acquired in time; `Config` (`CONFIG_LOCK`) if
+    /// the name is not 1 to 255 bytes or `ttl` is out of range; `Unavailable`; `Closed`.
     pub fn lock(
         &self,
         name: &str,
@@ -56,7 +56,7 @@ impl Node {
     /// (`None`: no holder), and returns the new holder. Short-lived holders may be missed.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_LOCK`) for the name; `Closed`; `Unavailable` where this node has stopped.
+    /// `Config` (`CONFIG_LOCK`) for the name; `Closed`; `Unavailable` if this node has stopped.
     pub fn next_lock_holder(
         &self,
         name: &str,

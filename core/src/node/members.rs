@@ -9,7 +9,7 @@ use quorumlite_cluster::proto::Method;
 
 use crate::node::Node;
 
-/// An administrative call as data, for [`Node::admin`]. A command ignores the fields it has no use for.
+/// An administrative call as data, for [`Node::admin`]. Unused fields are ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AdminCommand {
     /// The name of the [`Node`] method, such as `promote`.
@@ -43,7 +43,7 @@ impl Node {
         }
     }
 
-    /// Waits until some node leads, and returns its id.
+    /// Waits until the cluster has a leader, and returns its ID.
     ///
     /// # Errors
     /// `Unavailable` (`NO_LEADER`) when the timeout passes.
@@ -60,8 +60,8 @@ impl Node {
     /// retried.
     ///
     /// # Errors
-    /// `Config` where `node_id` is no member (`CONFIG_MEMBER`), is a learner, does not answer or lacks a part
-    /// of the log (`CONFIG_TRANSFER`); `Unavailable` (`TRANSFER_FAILED`) where it did not take over.
+    /// `Config` if `node_id` is not a member (`CONFIG_MEMBER`) or is a learner, unreachable or
+    /// behind (`CONFIG_TRANSFER`); `Unavailable` (`TRANSFER_FAILED`) if it did not take over.
     pub fn transfer_leadership<'a>(
         &'a self,
         node_id: &'a str,
@@ -79,8 +79,8 @@ impl Node {
     /// Makes a learner a voter once it has caught up. Does nothing to a voter.
     ///
     /// # Errors
-    /// `Config` where it is no member (`CONFIG_MEMBER`), does not answer (`CONFIG_QUORUM`), or the cluster
-    /// keeps its voters by itself and has them (`CONFIG_VOTERS`); `Unavailable` or `Timeout` without a quorum.
+    /// `Config` if it is not a member (`CONFIG_MEMBER`), is unreachable (`CONFIG_QUORUM`) or would
+    /// exceed the voter policy (`CONFIG_VOTERS`); `Unavailable` or `Timeout` without a quorum.
     pub async fn promote(&self, node_id: &str, timeout: Option<Duration>) -> Result<()> {
         self.change_member(Method::Promote, node_id, false, timeout).await
     }
@@ -106,8 +106,8 @@ impl Node {
     /// until they do.
     ///
     /// # Errors
-    /// `Config` where it is no member (`CONFIG_MEMBER`), is the last voter (`CONFIG_LAST_VOTER`), or too few
-    /// voters would answer (`CONFIG_QUORUM`); `Unavailable` or `Timeout` without a quorum.
+    /// `Config` for a non-member (`CONFIG_MEMBER`), the last voter (`CONFIG_LAST_VOTER`) or too few
+    /// reachable voters (`CONFIG_QUORUM`); `Unavailable` or `Timeout` without a quorum.
     pub async fn remove_member(
         &self,
         node_id: &str,
@@ -141,7 +141,7 @@ impl Node {
     /// learners or demoted explicitly are never promoted.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_VOTERS`) for a policy that makes no sense; `Unavailable` or `Timeout` without a quorum.
+    /// `Config` (`CONFIG_VOTERS`) if it is invalid; `Unavailable` or `Timeout` without a quorum.
     pub fn keep_voters(
         &self,
         policy: Option<VoterPolicy>,

@@ -1,4 +1,5 @@
-//! [`Node`]: the public handle. Each file documents one group of calls; the modules below implement them.
+//! [`Node`]: the public handle. Each file documents one group of calls; the modules below implement
+//! them.
 
 mod backups;
 mod locks;
@@ -41,8 +42,8 @@ impl Node {
     /// dropping the future does not stop the shutdown.
     ///
     /// # Errors
-    /// `Timeout` (`QUEUE_NOT_WRITTEN`): the node is closed, but some of the enqueued writes were not written in
-    /// time. Said once.
+    /// `Timeout` (`QUEUE_NOT_WRITTEN`), once, if queued writes did not finish. The handle is
+    /// closed.
     pub fn close(&self) -> impl Future<Output = Result<()>> + Send + use<> {
         self.local.close()
     }

@@ -11,8 +11,7 @@ impl Node {
     /// Reads with the node's default consistency.
     ///
     /// # Errors
-    /// `Sql` and `Forbidden` for the statement, `Timeout` and `Unavailable` as the consistency has
-    /// it.
+    /// `Sql` and `Forbidden` for the statement; `Timeout` and `Unavailable` depending on the level.
     pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
         self.query_with(Statement::new(sql, params), ReadOptions::default()).await
     }
@@ -35,8 +34,8 @@ impl Node {
     /// when the node closes.
     ///
     /// # Errors
-    /// As [`Node::query`], and `Busy` (`BUSY_STREAMS`) where no place among the streams became free
-    /// before the deadline: there are four for each core of the machine, 16 at least.
+    /// As [`Node::query`], and `Busy` (`BUSY_STREAMS`) if too many streams stay open until the
+    /// deadline. The limit is four per CPU core, and at least 16.
     pub fn query_stream(
         &self,
         statement: Statement,
@@ -59,8 +58,8 @@ impl Node {
         self.local.try_query(statement, options, true)
     }
 
-    /// Like [`Node::try_query_blocking`], for an event loop's thread: runs only SQL that finished quickly
-    /// last time, and gives up after 0.5 ms. Also returns `None` if the statement fails.
+    /// Like [`Node::try_query_blocking`], for an event loop's thread: runs only SQL that finished
+    /// quickly last time, and gives up after 0.5 ms. Also returns `None` if the statement fails.
     ///
     /// # Errors
     /// Those of [`Node::query`] that are not about the statement.

@@ -22,7 +22,7 @@ impl Node {
     /// applied it, or if none has halted there. `force` ignores the other members' state.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_VOID`) where it is refused, `Unavailable` or `Timeout` without a quorum.
+    /// `Config` (`CONFIG_VOID`) if it is refused; `Unavailable` or `Timeout` without a quorum.
     pub fn void_command(
         &self,
         index: u64,
@@ -44,7 +44,7 @@ impl Node {
     /// Does nothing on a node that has not halted.
     ///
     /// # Errors
-    /// The error that stops the node where it has to stop again; `Timeout`.
+    /// The error that stops the node, if it stops again; `Timeout`.
     pub fn retry_apply(
         &self,
         timeout: Option<Duration>,
@@ -59,7 +59,7 @@ impl Node {
     /// This can be called on any node, and returns when that node has applied the reset.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_CLOCK`) where the time is not ahead of the leader's clock; `Unavailable` or
+    /// `Config` (`CONFIG_CLOCK`) if log time is not ahead of the leader's clock; `Unavailable` or
     /// `Timeout` without a quorum.
     pub fn reset_clock(
         &self,
@@ -84,15 +84,15 @@ impl Node {
         boxed(async move {
             let database = self.local.core()?.consensus.database().clone();
             let cancel = Cancel::child([self.local.closing()]);
-            let kept = self.local.reads().token();
+            let read_guard = self.local.reads().token();
             let work = async {
                 // After an hour of waiting, the hash runs without a permit.
                 let deadline = env::now() + Duration::from_secs(3600);
-                let place = database.readers().admit(ReadKind::ContentHash, deadline).await.ok();
+                let permit = database.readers().admit(ReadKind::ContentHash, deadline).await.ok();
                 let (_on_drop, cancel) = (cancel.on_drop(), cancel.clone());
                 let hash = blocking::run(move || {
-                    let hash = database.content_hash_unless(&cancel);
-                    drop((place, kept));
+                    let hash = database.cancellable_content_hash(&cancel);
+                    drop((permit, read_guard));
                     hash
                 });
                 hash.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))

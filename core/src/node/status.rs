@@ -1,4 +1,4 @@
-//! What a [`Node`] tells those who look after it: its state now, its changes, its figures.
+//! Monitoring a [`Node`]: status, events and metrics.
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::error::Result;
@@ -8,8 +8,8 @@ use quorumlite_base::status::{Member, Status};
 use crate::node::Node;
 
 impl Node {
-    /// What [`Config::restore`](crate::Config::restore) has filled the directory with when this node was opened. None
-    /// where it had a database already, or began with an SQLite file or with nothing.
+    /// The backup that [`Config::restore`](crate::Config::restore) restored when this node opened.
+    /// `None` if the directory already had a database, or started from a SQLite file or empty.
     ///
     /// # Errors
     /// `Closed`.
@@ -17,7 +17,7 @@ impl Node {
         Ok(self.local.core()?.restored.clone())
     }
 
-    /// What this node knows about itself and its cluster. Never waits: neither for another node nor for a disk.
+    /// This node's view of itself and its cluster. Never waits for the network or the disk.
     ///
     /// # Errors
     /// `Closed`.
@@ -25,7 +25,7 @@ impl Node {
         Ok(self.local.core()?.reporter.status())
     }
 
-    /// The members, each asked whether it answers and what it has applied.
+    /// Lists the members, contacting each for its reachability and applied index.
     ///
     /// # Errors
     /// `Closed`.
@@ -33,11 +33,9 @@ impl Node {
         boxed(async move { Ok(self.local.core()?.reporter.ping_members().await) })
     }
 
-    /// What happens on this node and in its cluster from now on: who leads, who joins and leaves, who does not
-    /// answer, what is wrong. It begins with who leads, if somebody does, and with what is wrong now, so that
-    /// nothing gets lost between [`Node::status`] and the first event. It ends when this handle is closed.
-    ///
-    /// Each node tells what it sees itself.
+    /// Subscribes to the events that this node observes: leader and membership changes, unreachable
+    /// members and faults. The stream starts with the current leader and faults, so nothing is
+    /// missed between [`Node::status`] and the first event. It ends when this handle closes.
     ///
     /// # Errors
     /// `Closed`.
@@ -45,11 +43,11 @@ impl Node {
         Ok(self.local.core()?.observer.subscribe(self.local.closing()))
     }
 
-    /// The figures of this node in Prometheus's text format: what [`Node::status`] says in numbers, and counters
-    /// since it was opened. Never waits. `docs/operations.md` lists them, with what to watch.
+    /// This node's metrics in the Prometheus text format: the numbers of [`Node::status`], and
+    /// counters since the node opened. Never waits. `docs/operations.md` lists them.
     ///
-    /// The same figures go to the recorder of the crate `metrics` (0.25), every two seconds, if the application had
-    /// installed one when it opened the node.
+    /// They are also sent every two seconds to the `metrics` (0.25) recorder, if one was installed
+    /// before the node opened.
     ///
     /// # Errors
     /// `Closed`.

@@ -74,7 +74,7 @@ impl Node {
     /// fails with `Conflict`, run it again; [`Node::transaction`] does that automatically.
     ///
     /// # Errors
-    /// `Closed`; `Config` for an idempotency key that is none.
+    /// `Closed`; `Config` for an invalid idempotency key.
     pub fn begin(&self, options: TransactionOptions) -> Result<Transaction> {
         Transaction::new(&self.local, options, 0, Duration::MAX)
     }

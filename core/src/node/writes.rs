@@ -71,7 +71,7 @@ impl Node {
     /// This waits while the queue holds 16,384 writes or 16 MiB.
     ///
     /// # Errors
-    /// `Busy` (`BUSY_QUEUE`) where there was no space before the deadline: the write is not in the queue. `Closed`.
+    /// `Busy` (`BUSY_QUEUE`) if the queue stayed full, so the write was not queued; `Closed`.
     pub async fn enqueue(
         &self,
         sql: impl Into<String>,
@@ -96,7 +96,7 @@ impl Node {
     /// Waits until every write queued so far has succeeded or failed.
     ///
     /// # Errors
-    /// `Timeout` (`TIMEOUT_QUEUE`): some are still on their way, and go on. `Closed`.
+    /// `Timeout` (`TIMEOUT_QUEUE`) if some are still pending, which does not cancel them; `Closed`.
     pub async fn flush(&self, timeout: Option<Duration>) -> Result<()> {
         self.local.core()?;
         self.local.queue().flush(self.local.deadline(timeout)).await
@@ -110,8 +110,8 @@ impl Node {
     /// [`Session`](crate::Session). A dump's full-text indexes are rebuilt from their documents.
     ///
     /// # Errors
-    /// Those of the first statement that fails; the message names its line. `Sql` (`SQL_SCRIPT`) where the text ends
-    /// within a transaction, and for savepoints.
+    /// The error of the first failed statement, with its line. `Sql` (`SQL_SCRIPT`) if the script
+    /// ends inside a transaction or uses savepoints.
     pub async fn execute_script(
         &self,
         script: impl Into<String>,
@@ -120,7 +120,7 @@ impl Node {
         self.execute_script_from(Cursor::new(script.into()), options).await
     }
 
-    /// As [`Node::execute_script`], with the text of a file, which may be of any size.
+    /// Like [`Node::execute_script`], but reads a file of any size.
     ///
     /// # Errors
     /// As [`Node::execute_script_from`].
@@ -141,7 +141,7 @@ impl Node {
     /// gzip.
     ///
     /// # Errors
-    /// As [`Node::execute_script`], and `Unavailable` (`SCRIPT_READ`) where it cannot be read.
+    /// As [`Node::execute_script`], and `Unavailable` (`SCRIPT_READ`) if reading fails.
     pub async fn execute_script_from<R: Read + Send + 'static>(
         &self,
         script: R,

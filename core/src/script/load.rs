@@ -14,21 +14,21 @@ use quorumlite_cluster::backup_file::AutoDecompress;
 use quorumlite_cluster::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
 use quorumlite_sqlite::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, first_keyword, identifier,
-    last_insert_rowid_is, location, parameterized, tokens, unquote,
+    last_insert_rowid_directive, location, parameterized, tokens, unquote,
 };
 
-use super::statements::{Found, Statements};
+use super::statements::{ScriptStatement, Statements};
 use super::temporary::TemporaryTables;
 use super::virtual_tables::VirtualTables;
 use crate::local::{LocalNode, ReadOptions, WriteOptions};
 use crate::session::{
-    Answer, Control, OWN, REFERRING, Settings, Verb, control, dropped_table, pragma, too_late,
+    PragmaAction, Control, PRAGMA_PREFIX, CASCADING_TABLES, Settings, Verb, control, dropped_table, pragma, cascading_drop,
 };
 
-/// How long one command of a script may take where nothing is said: they may be large.
+/// The default timeout for each of a script's commands, which may be large.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a script did.
+/// The result of a script.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ScriptSummary {
     /// The statements that were run.
@@ -65,30 +65,30 @@ pub(crate) fn run_script(
             let part;
             (loader, part) = read.await.map_err(|e| Error::closed().with_source(e))?;
             let applied = summary.commands;
-            let Some(next) = part.map_err(|e| and_before(e, applied))? else {
+            let Some(next) = part.map_err(|e| note_applied(e, applied))? else {
                 return Ok(summary);
             };
             let part = match next {
                 Next::Write(part) => part,
-                Next::Read(Found { sql, line }) => {
-                    let read = read_out(node, sql, &options).await;
-                    read.map_err(|e| and_before(on_line(e, &[line]), applied))?;
+                Next::Read(ScriptStatement { sql, line }) => {
+                    let read = run_read(node, sql, &options).await;
+                    read.map_err(|e| note_applied(on_line(e, &[line]), applied))?;
                     summary.statements += 1;
                     continue;
                 }
             };
-            let Part { mut statements, lines, mut carried, drops } = part;
+            let Part { mut statements, lines, mut setup_count, drops } = part;
             for (table, line, gone) in drops {
                 let checked = check_drop(node, &table, &gone, &options).await;
-                checked.map_err(|e| and_before(on_line(e, &[line]), applied))?;
+                checked.map_err(|e| note_applied(on_line(e, &[line]), applied))?;
             }
-            if last_rowid != 0 && asks_for_rowid(&statements) {
-                statements.insert(0, last_insert_rowid_is(last_rowid).into());
-                carried += 1;
+            if last_rowid != 0 && uses_last_rowid(&statements) {
+                statements.insert(0, last_insert_rowid_directive(last_rowid).into());
+                setup_count += 1;
             }
             let results = node.write(statements.into(), options.clone()).await;
-            let results = results.map_err(|e| and_before(on_line(e, &lines), applied))?;
-            let own = results.iter().skip(carried);
+            let results = results.map_err(|e| note_applied(on_line(e, &lines), applied))?;
+            let own = results.iter().skip(setup_count);
             let mut inserted = own.clone().map(|result| result.last_insert_rowid);
             last_rowid = inserted.rfind(|rowid| *rowid != 0).unwrap_or(last_rowid);
             summary.statements += lines.len() as u64;
@@ -99,9 +99,8 @@ pub(crate) fn run_script(
     })
 }
 
-/// Reads all that a statement gives, of which a script only wants to know that it can be read. It sees what a write
-/// in its place would see.
-async fn read_out(node: &LocalNode, sql: String, options: &WriteOptions) -> Result<()> {
+/// Runs a read to check that it succeeds, and discards the rows. It sees what a write would see.
+async fn run_read(node: &LocalNode, sql: String, options: &WriteOptions) -> Result<()> {
     let read = ReadOptions {
         consistency: Some(Consistency::Linearizable),
         timeout: options.timeout,
@@ -112,7 +111,7 @@ async fn read_out(node: &LocalNode, sql: String, options: &WriteOptions) -> Resu
     Ok(())
 }
 
-/// As in a session: see [`too_late`]. `gone`: what the script has dropped before it.
+/// See [`cascading_drop`]. `gone` lists the tables that the script has already dropped.
 async fn check_drop(
     node: &LocalNode,
     table: &str,
@@ -120,40 +119,37 @@ async fn check_drop(
     options: &WriteOptions,
 ) -> Result<()> {
     let read = ReadOptions { timeout: options.timeout, ..ReadOptions::default() };
-    let referring = Statement::new(REFERRING, [Value::from(table)]);
+    let referring = Statement::new(CASCADING_TABLES, [Value::from(table)]);
     let rows = node.query_with(referring, read).await?;
     let mut children = rows.iter().filter_map(|row| row[0].as_str().map(String::from));
     let is_gone = |child: &str| gone.iter().any(|table| table.eq_ignore_ascii_case(child));
-    children.find(|child| !is_gone(child)).map_or(Ok(()), |child| Err(too_late(table, &child)))
+    children.find(|child| !is_gone(child)).map_or(Ok(()), |child| Err(cascading_drop(table, &child)))
 }
 
-/// Whether a script goes on with the rowid that a command before this one has inserted.
-fn asks_for_rowid(statements: &[Statement]) -> bool {
+/// Whether the statements may need the rowid that an earlier command inserted.
+fn uses_last_rowid(statements: &[Statement]) -> bool {
     let asks = |sql: &str| tokens(sql).any(|t| t.eq_ignore_ascii_case("last_insert_rowid"));
     statements.iter().any(|statement| asks(&statement.sql))
 }
 
-/// What a script does next.
 enum Next {
-    /// A statement that reads, before its transaction has written anything.
-    Read(Found),
+    /// A read that precedes the first write of its transaction.
+    Read(ScriptStatement),
     Write(Part),
 }
 
 /// One command.
 struct Part {
     statements: Vec<Statement>,
-    /// Those of the statements, but for the first ones, which are ours.
+    /// The line of each statement, except the generated ones at the start.
     lines: Vec<u64>,
-    carried: usize,
+    setup_count: usize,
     drops: Vec<Dropped>,
 }
 
-/// A table that is dropped though foreign keys were to be off, which they are not, with its line, and what was dropped
-/// before it.
+/// A table dropped after an ineffective `foreign_keys = OFF`, its line, and earlier dropped tables.
 type Dropped = (String, u64, Vec<String>);
 
-/// See the module's documentation.
 struct Loader<R> {
     source: Statements<R>,
     settings: Settings,
@@ -162,24 +158,24 @@ struct Loader<R> {
     statements: Vec<Statement>,
     lines: Vec<u64>,
     bytes: usize,
-    /// What goes before those that wait to be sent: how foreign keys are checked.
+    /// The foreign key settings to send before the pending statements.
     before: Vec<&'static str>,
     /// Between BEGIN and COMMIT.
     in_transaction: bool,
-    /// Whether the content has foreign keys checked.
+    /// Whether the database enforces foreign keys.
     checks_keys: bool,
-    /// They were switched off after BEGIN, which has no effect.
-    keys_were_to_be_off: bool,
+    /// Foreign keys were disabled after BEGIN, which has no effect.
+    foreign_keys_off_ignored: bool,
     drops: Vec<Dropped>,
-    /// What the transaction has dropped since it has made or renamed a table, which may have the name of one that is gone.
+    /// Tables dropped since the transaction's last CREATE or ALTER, which may reuse a name.
     gone: Vec<String>,
-    /// The tables that it has made so that rows go with those of others, with these.
+    /// The (child, parent) tables of the ON DELETE actions that the transaction has defined.
     referring: Vec<(String, String)>,
-    /// Some of the transaction is applied.
-    in_pieces: bool,
-    /// There were statistics of the planner, which are to be recreated.
+    /// Part of the transaction is already applied.
+    is_split: bool,
+    /// The script contains planner statistics, which ANALYZE will recreate.
     analyzes: bool,
-    /// Both as they were at BEGIN, for a ROLLBACK.
+    /// `virtual_tables` and `analyzes` at BEGIN, for a ROLLBACK.
     at_begin: (VirtualTables, bool),
     ended: bool,
 }
@@ -197,24 +193,24 @@ impl<R: Read> Loader<R> {
             before: Vec::new(),
             in_transaction: false,
             checks_keys: true,
-            keys_were_to_be_off: false,
+            foreign_keys_off_ignored: false,
             drops: Vec::new(),
             gone: Vec::new(),
             referring: Vec::new(),
-            in_pieces: false,
+            is_split: false,
             analyzes: false,
             at_begin: Default::default(),
             ended: false,
         }
     }
 
-    /// What comes next; none at the end.
+    /// The next read or command, or `None` at the end.
     fn next(&mut self) -> Result<Option<Next>> {
         while !self.ended {
-            let Some(Found { sql, line }) = self.source.next()? else {
+            let Some(ScriptStatement { sql, line }) = self.source.next()? else {
                 self.ended = true;
                 if self.in_transaction {
-                    return Err(script(if self.in_pieces {
+                    return Err(script(if self.is_split {
                         "the script ends before its COMMIT, and was too large for one write: most of it is applied"
                     } else {
                         "the script ends before its COMMIT: nothing after BEGIN is applied"
@@ -229,18 +225,18 @@ impl<R: Read> Loader<R> {
                 break;
             };
             if self.statements.is_empty() && reads(&sql) {
-                return Ok(Some(Next::Read(Found { sql, line })));
+                return Ok(Some(Next::Read(ScriptStatement { sql, line })));
             }
             let ends = self.take(sql, line).map_err(|e| e.context(format_args!("line {line}")))?;
             if ends && !self.statements.is_empty() {
                 return Ok(Some(Next::Write(self.part(self.statements.len()))));
             }
-            // What came last waits for the next command where it is too much for this one.
+            // If the last statement does not fit, it goes into the next command.
             let most = MAX_COMMAND_BYTES - RESERVED;
             if self.bytes > most || self.statements.len() >= MAX_STATEMENTS - 8 {
-                // What is committed with a chunk stays if a later one fails.
+                // A temporary table committed with this chunk would remain if a later one failed.
                 self.temporary.end()?;
-                self.in_pieces = true;
+                self.is_split = true;
                 let all = self.statements.len();
                 let fits = if self.bytes > most && all > 1 { all - 1 } else { all };
                 return Ok(Some(Next::Write(self.part(fits))));
@@ -253,7 +249,7 @@ impl<R: Read> Loader<R> {
         }
     }
 
-    /// Takes a statement; says whether a transaction ends with it, or before it.
+    /// Adds a statement. Returns whether a transaction ends with it or before it.
     fn take(&mut self, sql: String, line: u64) -> Result<bool> {
         if let Some(control) = control(&sql) {
             return match control? {
@@ -263,11 +259,11 @@ impl<R: Read> Loader<R> {
                 Control::Begin { .. } => {
                     self.temporary.end()?;
                     self.in_transaction = true;
-                    self.keys_were_to_be_off = false;
+                    self.foreign_keys_off_ignored = false;
                     self.gone.clear();
                     self.referring.clear();
                     self.at_begin = (self.virtual_tables.clone(), self.analyzes);
-                    self.in_pieces = false;
+                    self.is_split = false;
                     Ok(true)
                 }
                 Control::Commit if !self.in_transaction => {
@@ -276,12 +272,12 @@ impl<R: Read> Loader<R> {
                 Control::Commit => {
                     self.temporary.end()?;
                     self.in_transaction = false;
-                    self.keys_were_to_be_off = false;
+                    self.foreign_keys_off_ignored = false;
                     Ok(true)
                 }
-                Control::Rollback if self.in_transaction && !self.in_pieces => {
+                Control::Rollback if self.in_transaction && !self.is_split => {
                     self.in_transaction = false;
-                    self.keys_were_to_be_off = false;
+                    self.foreign_keys_off_ignored = false;
                     self.drops.clear();
                     self.statements.clear();
                     self.lines.clear();
@@ -290,42 +286,42 @@ impl<R: Read> Loader<R> {
                     (self.virtual_tables, self.analyzes) = std::mem::take(&mut self.at_begin);
                     Ok(false)
                 }
-                Control::Rollback => Err(script("there is nothing that could be rolled back")),
+                Control::Rollback => Err(script("cannot roll back: no transaction is active, or it is partly applied")),
                 Control::Savepoint(_) | Control::RollbackTo(_) | Control::Release(_) => {
-                    Err(script("a script has no savepoints: send its statements with a session"))
+                    Err(script("a script cannot use savepoints: run its statements in a session"))
                 }
             };
         }
         if let Some(pragma) = pragma(&sql) {
             let pragma = pragma?;
-            if self.settings.apply(&pragma, self.in_transaction)? == Answer::Write {
+            if self.settings.apply(&pragma, self.in_transaction)? == PragmaAction::Write {
                 self.push(sql.into(), line);
             }
             if self.in_transaction
-                && let Some(on) = pragma.switches_keys()
+                && let Some(on) = pragma.foreign_keys_value()
                 && self.settings.foreign_keys.unwrap_or(self.checks_keys)
             {
-                self.keys_were_to_be_off = !on;
+                self.foreign_keys_off_ignored = !on;
             }
-            // What waits was to be run with other settings.
-            let ends = pragma.name.starts_with(OWN) && !self.in_transaction;
+            // Pending statements must run with the earlier settings.
+            let ends = pragma.name.starts_with(PRAGMA_PREFIX) && !self.in_transaction;
             let foreign_keys = |of: &[&'static str]| {
                 of.iter().copied().find(|setting| *setting != DEFER_FOREIGN_KEYS)
             };
-            let others = foreign_keys(&self.before) != foreign_keys(&self.brought());
+            let others = foreign_keys(&self.before) != foreign_keys(&self.setup_statements());
             let ends = ends || (others && !self.in_transaction);
             if ends && !self.statements.is_empty() {
                 self.temporary.end()?;
             }
             return Ok(ends);
         }
-        if is_about_statistics(&sql) {
+        if restores_statistics(&sql) {
             self.analyzes = true;
             return Ok(false);
         }
         let sql = self.temporary.translate(sql);
         if self.in_transaction {
-            self.follow(&sql, line)?;
+            self.track_foreign_keys(&sql, line)?;
         }
         match self.virtual_tables.translate(&sql)? {
             Some(statements) => statements.into_iter().for_each(|s| self.push(s, line)),
@@ -334,21 +330,19 @@ impl<R: Read> Loader<R> {
         Ok(false)
     }
 
-    /// Notes what a statement of a transaction does to tables that refer to each other.
-    ///
-    /// # Errors
-    /// As in a session, where it drops one to which rows of the same transaction refer.
-    fn follow(&mut self, sql: &str, line: u64) -> Result<()> {
+    /// Tracks foreign keys and dropped tables. As in a session, fails if a DROP would
+    /// unintentionally cascade to a table of this transaction.
+    fn track_foreign_keys(&mut self, sql: &str, line: u64) -> Result<()> {
         let keyword = first_keyword(sql);
         if ["CREATE", "ALTER"].iter().any(|word| keyword.eq_ignore_ascii_case(word)) {
             self.gone.clear();
             self.referring.extend(references(sql));
         }
         let Some(table) = dropped_table(sql) else { return Ok(()) };
-        if self.keys_were_to_be_off {
+        if self.foreign_keys_off_ignored {
             let refers = |(_, to): &&(String, String)| to.eq_ignore_ascii_case(&table);
             if let Some((child, _)) = self.referring.iter().find(refers) {
-                return Err(too_late(&table, child));
+                return Err(cascading_drop(&table, child));
             }
             self.drops.push((table.clone(), line, self.gone.clone()));
         }
@@ -359,7 +353,7 @@ impl<R: Read> Loader<R> {
 
     fn push(&mut self, statement: Statement, line: u64) {
         if self.statements.is_empty() {
-            self.before = self.brought();
+            self.before = self.setup_statements();
             self.settings.defer_foreign_keys = false;
         }
         self.bytes += statement.size();
@@ -367,7 +361,7 @@ impl<R: Read> Loader<R> {
         self.lines.push(line);
     }
 
-    fn brought(&self) -> Vec<&'static str> {
+    fn setup_statements(&self) -> Vec<&'static str> {
         let Settings { foreign_keys, defer_foreign_keys, .. } = self.settings;
         let keys = foreign_keys.map(|on| if on { FOREIGN_KEYS_ON } else { FOREIGN_KEYS_OFF });
         keys.into_iter().chain(defer_foreign_keys.then_some(DEFER_FOREIGN_KEYS)).collect()
@@ -380,17 +374,17 @@ impl<R: Read> Loader<R> {
         self.bytes = rest.iter().map(Statement::size).sum();
         let own = std::mem::replace(&mut self.statements, rest);
         let lines = std::mem::replace(&mut self.lines, lines);
-        let carried = self.before.len();
+        let setup_count = self.before.len();
         let before = self.before.iter().map(|sql| Statement::from(*sql));
         let statements = before.chain(own).collect();
-        Part { statements, lines, carried, drops: std::mem::take(&mut self.drops) }
+        Part { statements, lines, setup_count, drops: std::mem::take(&mut self.drops) }
     }
 }
 
-/// For what is sent along with the statements, in bytes.
+/// Bytes reserved for a command's overhead.
 const RESERVED: usize = 1 << 10;
 
-/// The table that `sql` makes or changes, with each one that it refers to in a way by which its rows go along.
+/// The (child, parent) tables in `sql`, if it has an ON DELETE action that changes rows.
 fn references(sql: &str) -> Vec<(String, String)> {
     let words: Vec<&str> = tokens(sql).collect();
     let is = |word: &str, wanted: &str| word.eq_ignore_ascii_case(wanted);
@@ -405,13 +399,13 @@ fn references(sql: &str) -> Vec<(String, String)> {
     to.map(|to| (own.clone(), to)).collect()
 }
 
-/// Whether a statement only reads. What follows a write of its transaction has to go with that, which it may look at.
+/// Whether `sql` only reads. A read after a write must still join that write's command to see it.
 fn reads(sql: &str) -> bool {
     Verb::of(sql) == Verb::Read && pragma(sql).is_none()
 }
 
-/// Whether a dump fills the tables in which ANALYZE keeps what it found.
-fn is_about_statistics(sql: &str) -> bool {
+/// Whether `sql` restores the statistics tables of ANALYZE from a dump.
+fn restores_statistics(sql: &str) -> bool {
     let keyword = first_keyword(sql);
     let is = |words: &[&str]| words.iter().any(|word| keyword.eq_ignore_ascii_case(word));
     let mut tokens = tokens(sql).skip(1).take(3);
@@ -425,7 +419,7 @@ fn script(message: &str) -> Error {
     Error::new(ErrorKind::Sql, "SQL_SCRIPT", message)
 }
 
-/// Says on which line the statement is that failed.
+/// Adds the failed statement's line number to `error`.
 fn on_line(error: Error, lines: &[u64]) -> Error {
     let found = match lines {
         [line] => Some((*line, error.message().to_string())),
@@ -440,7 +434,7 @@ fn on_line(error: Error, lines: &[u64]) -> Error {
     }
 }
 
-fn and_before(error: Error, applied: u64) -> Error {
+fn note_applied(error: Error, applied: u64) -> Error {
     match applied {
         0 => error,
         _ => error.with_advice("the transactions before it are applied"),
@@ -458,7 +452,7 @@ mod tests {
         let mut parts = Vec::new();
         while let Some(next) = loader.next()? {
             parts.push(match next {
-                Next::Read(Found { sql, line }) => vec![format!("{line}: {sql}")],
+                Next::Read(ScriptStatement { sql, line }) => vec![format!("{line}: {sql}")],
                 Next::Write(part) => part.statements.into_iter().map(|s| s.sql).collect(),
             });
         }
@@ -466,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_is_one_command_unless_it_says_otherwise() {
+    fn a_script_is_one_command_by_default() {
         let of = |text| parts(text).expect(text);
         assert_eq!(of("CREATE TABLE t(a); INSERT INTO t VALUES (1)").len(), 1);
         assert_eq!(
@@ -484,7 +478,7 @@ mod tests {
             ),
             [vec![FOREIGN_KEYS_OFF, "DROP TABLE a"], vec![FOREIGN_KEYS_ON, "DROP TABLE b"]]
         );
-        // As Prisma's migrations have it.
+        // The pattern of Prisma's migrations.
         assert_eq!(
             of("PRAGMA foreign_keys=OFF; DROP TABLE a; PRAGMA foreign_keys=ON;"),
             [[FOREIGN_KEYS_OFF, "DROP TABLE a"]]
@@ -498,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_before_the_writes_of_its_transaction_is_read() {
+    fn leading_reads_bypass_the_log() {
         let of = |text| parts(text).expect(text);
         assert_eq!(
             of(
@@ -516,10 +510,10 @@ mod tests {
     }
 
     #[test]
-    fn what_a_script_cannot_have_is_told_with_its_line() {
+    fn script_errors_report_their_line() {
         for (text, message) in [
             ("BEGIN;\nDROP TABLE a", "ends before its COMMIT"),
-            ("\nSAVEPOINT a", "line 2: a script has no savepoints"),
+            ("\nSAVEPOINT a", "line 2: a script cannot use savepoints"),
             ("BEGIN;\nBEGIN", "line 2: cannot start a transaction"),
             ("COMMIT", "line 1: cannot commit"),
             ("PRAGMA key = 'x'", "line 1: the database file is not encrypted"),
@@ -530,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_transaction_goes_in_pieces() {
+    fn a_large_transaction_is_split() {
         let row = format!("INSERT INTO t VALUES (x'{}');\n", "00".repeat(1 << 20));
         let text = format!("BEGIN;\n{}COMMIT;", row.repeat(18));
         let mut loader = Loader::new(Cursor::new(text));

@@ -1,8 +1,7 @@
-//! Scripts: many statements in one text, such as what `.dump` of the `sqlite3` shell writes.
+//! SQL scripts, such as the output of the `sqlite3` shell's `.dump`.
 //!
-//! [`statements`] takes the text apart as it is read, [`virtual_tables`]
-//! understands how a dump makes them, [`temporary`] makes ordinary tables of temporary ones, and [`load`] sends it all in
-//! commands as large as they may be.
+//! [`statements`] splits the text, [`virtual_tables`] and [`temporary`] rewrite statements that
+//! cannot be replicated, and [`load`] sends the result in as few commands as possible.
 
 mod load;
 mod statements;

@@ -5,20 +5,19 @@ use std::io::Read;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_sqlite::{after_blanks, split_first};
 
-/// How much is read at once, in bytes; twice as much each time where a statement is longer.
-const PIECE: usize = 256 << 10;
+/// The read size in bytes. It doubles while a statement is incomplete.
+const CHUNK_BYTES: usize = 256 << 10;
 /// The longest statement: one command must hold it.
-const LONGEST: usize = 64 << 20;
+const MAX_STATEMENT_BYTES: usize = 64 << 20;
 
-/// See the module's documentation.
 pub(super) struct Statements<R> {
     source: R,
     text: String,
-    /// Bytes of a character that is not complete.
+    /// The bytes of an incomplete UTF-8 character.
     cut: Vec<u8>,
-    /// What of the text is done with.
+    /// The offset of the unconsumed text.
     at: usize,
-    /// The number of the line there, from 1.
+    /// The line number at that offset, from 1.
     line: u64,
     chunk: usize,
     ended: bool,
@@ -26,7 +25,7 @@ pub(super) struct Statements<R> {
 
 /// A statement, without its semicolon.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct ScriptStatement {
     pub(super) sql: String,
     /// The line on which it begins, from 1.
     pub(super) line: u64,
@@ -40,16 +39,16 @@ impl<R: Read> Statements<R> {
             cut: Vec::new(),
             at: 0,
             line: 1,
-            chunk: PIECE,
+            chunk: CHUNK_BYTES,
             ended: false,
         }
     }
 
-    /// The next one that is not empty.
+    /// The next non-empty statement.
     ///
     /// # Errors
-    /// `Sql` for a text that is not UTF-8 or a statement that is too long, `Unavailable` where it cannot be read.
-    pub(super) fn next(&mut self) -> Result<Option<Found>> {
+    /// `Sql` for invalid UTF-8 or an oversized statement, `Unavailable` if reading fails.
+    pub(super) fn next(&mut self) -> Result<Option<ScriptStatement>> {
         loop {
             let rest = &self.text[self.at..];
             let begin = rest.len() - after_blanks(rest).len();
@@ -64,15 +63,15 @@ impl<R: Read> Statements<R> {
             let end = (begin + first.len() + 1).min(rest.len());
             self.line += lines(&rest[..end]);
             self.at += end;
-            self.chunk = PIECE;
-            return Ok((!after_blanks(&sql).is_empty()).then_some(Found { sql, line }));
+            self.chunk = CHUNK_BYTES;
+            return Ok((!after_blanks(&sql).is_empty()).then_some(ScriptStatement { sql, line }));
         }
     }
 
     fn read(&mut self) -> Result<()> {
         self.text.drain(..std::mem::take(&mut self.at));
-        if self.text.len() > LONGEST {
-            return Err(wrong(self.line, "the statement is longer than a script may have"));
+        if self.text.len() > MAX_STATEMENT_BYTES {
+            return Err(invalid_script(self.line, "the statement is longer than 64 MiB"));
         }
         let mut bytes = std::mem::take(&mut self.cut);
         let before = bytes.len();
@@ -83,7 +82,7 @@ impl<R: Read> Statements<R> {
         let whole = match std::str::from_utf8(&bytes) {
             Ok(_) => bytes.len(),
             Err(e) if e.error_len().is_none() && !self.ended => e.valid_up_to(),
-            Err(_) => return Err(wrong(self.line, "the script is not UTF-8 text")),
+            Err(_) => return Err(invalid_script(self.line, "the script is not UTF-8 text")),
         };
         self.cut = bytes.split_off(whole);
         self.text += &String::from_utf8(bytes).unwrap_or_default();
@@ -100,7 +99,7 @@ fn lines(text: &str) -> u64 {
     memchr::memchr_iter(b'\n', text.as_bytes()).count() as u64
 }
 
-fn wrong(line: u64, what: &str) -> Error {
+fn invalid_script(line: u64, what: &str) -> Error {
     Error::new(ErrorKind::Sql, "SQL_SCRIPT", format!("after line {line}: {what}"))
 }
 
@@ -146,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_utf_8_is_refused() {
+    fn invalid_utf_8_is_rejected() {
         for text in [&b"SELECT '\xff'; SELECT 2"[..], b"SELECT '\xc3"] {
             assert_eq!(all(text).expect_err("it is refused").code(), "SQL_SCRIPT");
         }

@@ -8,12 +8,12 @@ use quorumlite_sqlite::{first_keyword, identifier, tokens};
 
 use crate::session::dropped_table;
 
-/// The names of those that are there.
+/// The names of the existing temporary tables.
 #[derive(Clone, Default)]
 pub(super) struct TemporaryTables(Vec<String>);
 
 impl TemporaryTables {
-    /// What is to be run in place of `sql`.
+    /// Returns the statement to run instead of `sql`.
     pub(super) fn translate(&mut self, sql: String) -> String {
         if let Some((name, ordinary)) = ordinary(&sql) {
             self.0.push(name);
@@ -27,10 +27,10 @@ impl TemporaryTables {
         sql
     }
 
-    /// The transaction ends, or a chunk of it is written.
+    /// Call this before committing a transaction or a chunk of one.
     ///
     /// # Errors
-    /// `Forbidden` (`FORBIDDEN_TEMP`) where one is still there: it would stay, on every node.
+    /// `Forbidden` (`FORBIDDEN_TEMP`) if a table still exists: it would persist on every node.
     pub(super) fn end(&self) -> Result<()> {
         let Some(name) = self.0.first() else { return Ok(()) };
         let message = format!(
@@ -41,7 +41,7 @@ impl TemporaryTables {
     }
 }
 
-/// The name of the temporary table that `sql` makes, and the statement that makes an ordinary one.
+/// If `sql` creates a temporary table, returns its name and the statement without TEMP.
 fn ordinary(sql: &str) -> Option<(String, String)> {
     if !first_keyword(sql).eq_ignore_ascii_case("CREATE") {
         return None;
@@ -49,7 +49,7 @@ fn ordinary(sql: &str) -> Option<(String, String)> {
     let mut words = tokens(sql).skip(1).peekable();
     words.next_if(|w| w.eq_ignore_ascii_case("TEMP") || w.eq_ignore_ascii_case("TEMPORARY"))?;
     words.next_if(|w| w.eq_ignore_ascii_case("TABLE"))?;
-    // An ordinary table of that name would be taken for it, and dropped in its place: it has to be an error.
+    // Remove IF NOT EXISTS, or an ordinary table of that name would be used and then dropped.
     if words.next_if(|w| w.eq_ignore_ascii_case("IF")).is_some() {
         words.nth(1);
     }
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_temporary_table_becomes_an_ordinary_one_that_must_go() {
+    fn a_temporary_table_is_rewritten_and_must_be_dropped() {
         let mut tables = TemporaryTables::default();
         let mut run = |sql: &str| tables.translate(sql.into());
         assert_eq!(run("CREATE TABLE temp(a)"), "CREATE TABLE temp(a)");

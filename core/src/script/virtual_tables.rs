@@ -9,14 +9,13 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_sqlite::{first_keyword, parameterized, string_literal, tokens, unquote};
 
-/// What the tables behind an FTS5 table end with.
-const SHADOWS: [&str; 5] = ["_data", "_idx", "_content", "_docsize", "_config"];
+/// The suffixes of FTS5 shadow tables.
+const SHADOW_SUFFIXES: [&str; 5] = ["_data", "_idx", "_content", "_docsize", "_config"];
 
-/// See the module's documentation.
 #[derive(Clone, Default)]
 pub(super) struct VirtualTables {
-    /// There is a table that has SQLite make the one in which it counts rowids.
-    counts_rowids: bool,
+    /// An AUTOINCREMENT table has made SQLite create `sqlite_sequence`.
+    has_sequence_table: bool,
     /// Full-text tables by their names in lower case.
     full_text: HashMap<String, FullText>,
 }
@@ -30,11 +29,10 @@ struct FullText {
 }
 
 impl VirtualTables {
-    /// What is to be run in place of `sql`: nothing, where that is done already. `None` where it has nothing to do with
-    /// virtual tables.
+    /// The statements, possibly none, to run instead of `sql`. `None` leaves it unchanged.
     ///
     /// # Errors
-    /// `Forbidden` (`FORBIDDEN_MODULE`) for those whose content cannot be had again.
+    /// `Forbidden` (`FORBIDDEN_MODULE`) for a virtual table whose content cannot be rebuilt.
     pub(super) fn translate(&mut self, sql: &str) -> Result<Option<Vec<Statement>>> {
         let keyword = first_keyword(sql);
         let is = |word: &str| keyword.eq_ignore_ascii_case(word);
@@ -43,11 +41,11 @@ impl VirtualTables {
             return self.create(&create).map(Some);
         }
         if is("CREATE") {
-            self.counts_rowids |= tokens(sql).any(|t| t.eq_ignore_ascii_case("AUTOINCREMENT"));
+            self.has_sequence_table |= tokens(sql).any(|t| t.eq_ignore_ascii_case("AUTOINCREMENT"));
         }
-        if is("DELETE") && !self.counts_rowids && into(sql).is_some_and(|t| is_sequence(&t)) {
-            // A dump empties it also where the tables are gone for which it was made.
-            self.counts_rowids = true;
+        if is("DELETE") && !self.has_sequence_table && into(sql).is_some_and(|t| is_sequence(&t)) {
+            // A dump clears `sqlite_sequence` even if no AUTOINCREMENT table remains.
+            self.has_sequence_table = true;
             let make =
                 ["CREATE TABLE {}(a INTEGER PRIMARY KEY AUTOINCREMENT)", "DROP TABLE {}", sql];
             let make =
@@ -58,12 +56,12 @@ impl VirtualTables {
             return Ok(None);
         }
         let table = if is("INSERT") || is("DELETE") { into(sql) } else { named_by_create(sql) };
-        let Some((table, shadow)) = table.and_then(|table| self.behind(&table)) else {
+        let Some((table, shadow)) = table.and_then(|table| self.shadow_owner(&table)) else {
             return Ok(None);
         };
         let name = identifier(&table.name);
         if is("INSERT") && shadow == "_config" {
-            // What its user has set: see https://www.sqlite.org/fts5.html#configuration_options
+            // Keep the user's options: https://www.sqlite.org/fts5.html#configuration_options
             let row = parameterized(sql.to_string()).params;
             let is_own = match &row {
                 Params::Positional(values) => {
@@ -85,7 +83,7 @@ impl VirtualTables {
         Ok(Some(vec![parameterized(sql)]))
     }
 
-    /// What is to be run when all rows are there.
+    /// The statements to run after all rows are loaded.
     pub(super) fn finish(&mut self) -> Vec<Statement> {
         let external = self.full_text.drain().map(|(_, table)| table).filter(|t| t.is_external);
         let rebuild = |table: FullText| {
@@ -133,10 +131,10 @@ impl VirtualTables {
         Ok(vec![Statement::new(sql, ())])
     }
 
-    /// The full-text table that keeps its content in `table`, and with which ending.
-    fn behind(&self, table: &str) -> Option<(&FullText, &'static str)> {
+    /// The full-text table that owns the shadow table `table`, and the suffix.
+    fn shadow_owner(&self, table: &str) -> Option<(&FullText, &'static str)> {
         let table = table.to_lowercase();
-        SHADOWS.iter().find_map(|shadow| {
+        SHADOW_SUFFIXES.iter().find_map(|shadow| {
             let name = table.strip_suffix(shadow)?;
             Some((self.full_text.get(name)?, *shadow))
         })
@@ -173,7 +171,7 @@ fn is_schema(table: &str) -> bool {
     ["sqlite_master", "sqlite_schema"].iter().any(|name| table.eq_ignore_ascii_case(name))
 }
 
-/// The last text in the row for the schema table: the CREATE.
+/// The CREATE statement in an INSERT into the schema table: its last string literal.
 fn created(sql: &str) -> Option<String> {
     let (mut at, mut last) = (0, None);
     while let Some(begin) = sql[at..].find('\'') {
@@ -184,7 +182,7 @@ fn created(sql: &str) -> Option<String> {
     last.filter(|text| first_keyword(text).eq_ignore_ascii_case("CREATE"))
 }
 
-/// What stands between the parentheses of a CREATE VIRTUAL TABLE, at the commas.
+/// The module arguments of a CREATE VIRTUAL TABLE.
 fn arguments(sql: &str) -> Vec<String> {
     let mut depth = 0;
     let mut found = vec![String::new()];
@@ -241,7 +239,7 @@ mod tests {
          'CREATE VIRTUAL TABLE ft USING fts5(title, \"the body\", tokenize=''porter'', note UNINDEXED)')";
 
     #[test]
-    fn a_full_text_table_gets_its_documents_again() {
+    fn full_text_documents_are_reinserted() {
         let mut tables = VirtualTables::default();
         let sql = |translated: Option<Vec<Statement>>| -> Vec<String> {
             translated.expect("it is understood").into_iter().map(|s| s.sql).collect()
@@ -272,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn one_with_external_content_is_made_anew_and_others_are_refused() {
+    fn external_content_is_rebuilt_and_other_modules_are_rejected() {
         let mut tables = VirtualTables::default();
         let of = |arguments: &str| {
             format!(

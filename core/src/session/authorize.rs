@@ -15,10 +15,7 @@ const SAVEPOINT: i32 = 32;
 
 const SQLITE_AUTH: i32 = 23;
 
-/// Whether `sql` is one of these, and is to do nothing.
-///
-/// # Errors
-/// `Sql` (`SQLITE_AUTH`) where it is denied.
+/// Whether `sql` is such a statement and the authorizer ignores it. `SQLITE_AUTH` if it is denied.
 pub(super) async fn is_ignored(callbacks: &Callbacks, sql: &str) -> Result<bool> {
     let Some(authorize) = callbacks.0.as_ref().and_then(|all| all.authorizer.clone()) else {
         return Ok(false);

@@ -4,7 +4,6 @@
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_sqlite::{identifier, multiple_statements, tokens};
 
-/// See the module's documentation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Control {
     Begin { immediate: bool },
@@ -15,10 +14,10 @@ pub(crate) enum Control {
     Release(String),
 }
 
-/// What `sql` wants of the transaction, if that is what it is about.
+/// Parses `sql` if it is a transaction control statement.
 ///
 /// # Errors
-/// As SQLite's parser has it; `Sql` (`SQL_MULTIPLE_STATEMENTS`) where something follows.
+/// SQLite's syntax errors; `Sql` (`SQL_MULTIPLE_STATEMENTS`) if another statement follows.
 pub(crate) fn control(sql: &str) -> Option<Result<Control>> {
     let mut words = Words(tokens(sql).skip_while(|token| *token == ";").peekable());
     let first = words.0.next()?;
@@ -76,7 +75,7 @@ impl<'a, I: Iterator<Item = &'a str>> Words<'a, I> {
         }
     }
 
-    /// `named`: SQLite takes a name here, and does nothing with it.
+    /// `named`: SQLite accepts and ignores a transaction name here.
     fn done(&mut self, control: Control, named: bool) -> Result<Control> {
         if named {
             self.0.next_if(|token| identifier(token).is_some());
@@ -96,7 +95,7 @@ fn near(token: &str) -> Error {
     failed(format!("near \"{token}\": syntax error"))
 }
 
-/// What SQLite says with its plainest code.
+/// An error with SQLite's generic code.
 pub(crate) fn failed(message: impl Into<String>) -> Error {
     const SQLITE_ERROR: i32 = 1;
     Error::new(ErrorKind::Sql, "SQLITE_ERROR", message).with_sqlite_code(SQLITE_ERROR)
@@ -106,9 +105,9 @@ pub(crate) fn failed(message: impl Into<String>) -> Error {
 mod tests {
     use super::*;
 
-    /// The spellings of the drivers and tools that speak SQLite.
+    /// The forms that SQLite drivers and tools use.
     #[test]
-    fn transaction_control_is_read_as_sqlite_reads_it() {
+    fn transaction_control_parses_as_in_sqlite() {
         let begin = |immediate| Control::Begin { immediate };
         let to = |name: &str| Control::RollbackTo(name.into());
         let savepoint = |name: &str| Control::Savepoint(name.into());
@@ -142,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_sqlite_does_not_take_is_refused_in_its_words() {
+    fn syntax_errors_match_sqlite() {
         for (sql, message) in [
             ("BEGIN foo", "near \"foo\": syntax error"),
             ("SAVEPOINT", "incomplete input"),

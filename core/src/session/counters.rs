@@ -8,22 +8,21 @@ use quorumlite_sqlite::{ChangeCounters, identifier, mentions, tokens};
 
 use crate::transaction::TransactionResult;
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    /// What is known of all before `open`.
+    /// The final values from before the open transaction.
     settled: ChangeCounters,
     /// The writes of the open transaction.
     open: Vec<TransactionResult>,
 }
 
 impl Counters {
-    /// Takes note of an INSERT, UPDATE or DELETE.
+    /// Records an INSERT, UPDATE or DELETE.
     pub(super) fn wrote(&mut self, result: &TransactionResult) {
         self.open.push(result.without_rows());
     }
 
-    /// There is no open transaction: the numbers are what they are.
+    /// Makes the values final once no transaction is open.
     pub(super) fn settle(&mut self) {
         if !self.open.is_empty() {
             self.settled = self.now();
@@ -31,7 +30,6 @@ impl Counters {
         }
     }
 
-    /// All of them.
     pub(super) fn now(&self) -> ChangeCounters {
         ChangeCounters {
             last_insert_rowid: self.last_insert_rowid(),
@@ -40,15 +38,15 @@ impl Counters {
         }
     }
 
-    /// Puts numbers in the place of the calls in `statement` that replicas cannot answer, which know nothing of what came
-    /// before the transaction: `total_changes()`, and `changes()` until it has changed rows itself. Nothing that changes
-    /// rows may run between this and the statement.
-    pub(super) fn put_into(&self, statement: &mut Statement) -> Replaced {
+    /// Substitutes values for calls that depend on session state, which replicas lack:
+    /// `total_changes()`, and `changes()` before the transaction's first write. No rows may change
+    /// between this call and the statement.
+    pub(super) fn substitute(&self, statement: &mut Statement) -> Replaced {
         let sql = &statement.sql;
         if !mentions(sql, "changes") {
             return Replaced::default();
         }
-        // Not where the transaction's own last write has succeeded: what SQL finds out by itself is no reason for a conflict.
+        // After a successful write in the transaction, leave `changes()` to SQL to avoid conflicts.
         let is_settled = self.open.last().is_none_or(TransactionResult::is_settled);
         let number = |token: &str| match &*name_in(token) {
             "total_changes" => Some(self.total_changes()),
@@ -79,7 +77,7 @@ impl Counters {
         Replaced(replaced)
     }
 
-    /// Those that `sql` names; the others are 0.
+    /// The counters that `sql` mentions; the others are 0.
     pub(super) fn named_in(&self, sql: &str) -> ChangeCounters {
         let mut counted = ChangeCounters::default();
         if !mentions(sql, "changes") && !mentions(sql, "last_insert_rowid") {
@@ -111,17 +109,17 @@ impl Counters {
     }
 }
 
-/// The name of a function that `token` may stand for, in lower case; empty where it is none.
+/// `token` as a lower-case function name, or empty if it cannot be one.
 fn name_in(token: &str) -> String {
     identifier(token).filter(|_| !token.starts_with('\'')).unwrap_or_default().to_ascii_lowercase()
 }
 
-/// What [`Counters::put_into`] has put into a statement, each with the call that stood there.
+/// The expressions that [`Counters::substitute`] inserted, each with the call it replaced.
 #[derive(Default)]
 pub(super) struct Replaced(Vec<(String, String)>);
 
 impl Replaced {
-    /// Gives the columns of the statement's result the names that they would have had.
+    /// Restores the result's original column names.
     pub(super) fn restore(&self, result: &mut TransactionResult) {
         if self.0.is_empty() {
             return;

@@ -11,20 +11,20 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::callbacks::{Callbacks, not_in_writes};
+use quorumlite_sqlite::callbacks::{Callbacks, forbidden_in_write};
 use quorumlite_sqlite::{
     ChangeCounters, DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, StatementInfo, Verb,
-    first_statement, is_independent_of_transaction, last_insert_rowid_is, mentions,
+    first_statement, is_independent_of_transaction, last_insert_rowid_directive, mentions,
 };
 
 use super::authorize::is_ignored;
 use super::control::{Control, control, failed};
 use super::counters::{Counters, Replaced};
 use super::description_cache::{DescriptionCache, SCHEMA_VERSION};
-use super::limited::{COLUMNS, Limited};
-use super::open::{Open, no_savepoint};
+use super::limited::{COLUMNS, LimitedWrite};
+use super::open::{OpenTransaction, no_savepoint};
 use super::options::SessionOptions;
-use super::pragmas::{Answer, CONTENT_FOREIGN_KEYS, Settings, pragma};
+use super::pragmas::{PragmaAction, CONTENT_FOREIGN_KEYS, Settings, pragma};
 use super::temporary::Temporary;
 use crate::driver::numbered;
 use crate::local::{LocalNode, ReadOptions, STREAM_IDLE, WriteOptions};
@@ -59,19 +59,20 @@ pub(super) struct Inner {
     descriptions: Mutex<DescriptionCache>,
     in_transaction: AtomicBool,
     pub(super) has_temporary: AtomicBool,
-    /// Ends what the session reads.
+    /// Cancels the session's reads.
     pub(super) closing: Cancel,
-    /// Ends its last transaction.
+    /// Cancels the latest transaction.
     transaction: Mutex<Cancel>,
 }
 
 pub(super) struct State {
-    pub(super) open: Option<Open>,
+    pub(super) open: Option<OpenTransaction>,
     pub(super) settings: Settings,
     pub(super) temporary: Temporary,
     closed: bool,
-    /// The last statement was a COMMIT that failed and ended its transaction. SQLite would have left
-    /// it open, so libraries send a ROLLBACK next. That must succeed, or its error hides the first.
+    /// The last statement was a COMMIT that failed and ended its transaction. SQLite would have
+    /// left it open, so libraries send a ROLLBACK next. That must succeed, or its error hides the
+    /// first.
     commit_failed: bool,
 }
 
@@ -101,12 +102,13 @@ impl Session {
         })
     }
 
-    /// Carries out one statement, whatever it is.
+    /// Runs one statement of any kind.
     ///
     /// # Errors
-    /// As [`Node::execute`](crate::Node::execute) and [`Node::query`](crate::Node::query); within a transaction as [`Transaction::execute`], and for COMMIT as
-    /// [`Transaction::commit`]. `Sql` (`SQLITE_ERROR`) for a COMMIT without a BEGIN and its like, in SQLite's words.
-    /// An error of a statement leaves the transaction open, unless [`Session::in_transaction`] says otherwise.
+    /// As [`Node::execute`](crate::Node::execute) and [`Node::query`](crate::Node::query), or in a
+    /// transaction as [`Transaction::execute`] and [`Transaction::commit`]. `Sql` (`SQLITE_ERROR`)
+    /// with SQLite's message for misuse such as COMMIT without BEGIN. Most errors leave the
+    /// transaction open: check [`Session::in_transaction`].
     ///
     /// [`Transaction::execute`]: crate::Transaction::execute
     /// [`Transaction::commit`]: crate::Transaction::commit
@@ -116,14 +118,14 @@ impl Session {
         params: impl Into<Params>,
     ) -> Result<TransactionResult> {
         let statement = Statement::new(sql, params);
-        let mut turn = self.turn().await;
-        let result = self.run(&mut turn.state, statement).await;
-        turn.state.forget_ended();
+        let mut guard = self.lock().await;
+        let result = self.run(&mut guard.state, statement).await;
+        guard.state.clear_ended();
         result
     }
 
-    /// Like [`Node::try_query_blocking`](crate::Node::try_query_blocking), outside a transaction. On `None`, call
-    /// [`Session::execute`].
+    /// Like [`Node::try_query_blocking`](crate::Node::try_query_blocking), outside a transaction.
+    /// On `None`, call [`Session::execute`].
     ///
     /// # Errors
     /// As [`Node::query`](crate::Node::query).
@@ -135,7 +137,8 @@ impl Session {
         self.try_query(statement, Cancel::child([&cancel, &self.inner.closing]), true)
     }
 
-    /// As [`Session::try_query_blocking`], within the bounds of [`Node::try_query_inline`](crate::Node::try_query_inline).
+    /// As [`Session::try_query_blocking`], within the bounds of
+    /// [`Node::try_query_inline`](crate::Node::try_query_inline).
     ///
     /// # Errors
     /// As [`Node::try_query_inline`](crate::Node::try_query_inline).
@@ -147,17 +150,17 @@ impl Session {
         &self,
         statement: &Statement,
         cancel: Cancel,
-        may_take_long: bool,
+        may_block: bool,
     ) -> Result<Option<TransactionResult>> {
         let Ok(state) = self.inner.state.try_lock() else { return Ok(None) };
         let callbacks = self.callbacks();
-        if !self.is_for_node(&state, &statement.sql) || callbacks.watches() || self.is_behind()? {
+        if !self.is_stateless_read(&state, &statement.sql) || callbacks.has_hooks() || self.is_behind()? {
             return Ok(None);
         }
-        // The read needs nothing more of the session, and what `cancel` asks on this thread may use that.
+        // Unlock first: `cancel` may run a callback on this thread that uses the session.
         drop(state);
-        match self.inner.node.try_query(statement, &self.read_options(cancel), may_take_long) {
-            Err(error) if callbacks.missed_by(&error).is_some() || self.is_for_lossy(&error) => {
+        match self.inner.node.try_query(statement, &self.read_options(cancel), may_block) {
+            Err(error) if callbacks.missing_callback(&error).is_some() || self.needs_lossy_retry(&error) => {
                 Ok(None)
             }
             rows => Ok(rows?.map(TransactionResult::of_rows)),
@@ -184,8 +187,8 @@ impl Session {
         statement: &'a Statement,
     ) -> impl Future<Output = Result<Option<RowStream>>> + Send {
         boxed(async move {
-            let turn = self.turn().await;
-            if !self.is_for_node(&turn.state, &statement.sql) || !self.callbacks().is_empty() {
+            let guard = self.lock().await;
+            if !self.is_stateless_read(&guard.state, &statement.sql) || !self.callbacks().is_empty() {
                 return Ok(None);
             }
             self.catch_up().await?;
@@ -194,18 +197,18 @@ impl Session {
         })
     }
 
-    /// Whether nothing that the session remembers matters to the answer: a read outside of a transaction.
-    fn is_for_node(&self, state: &State, sql: &str) -> bool {
+    /// Whether `sql` is a read outside a transaction that depends on no session state.
+    fn is_stateless_read(&self, state: &State, sql: &str) -> bool {
         Verb::of(sql) == Verb::Read
             && pragma(sql).is_none()
             && state.open.is_none()
             && !state.closed
-            && state.temporary.is_apart_from(sql)
+            && state.temporary.is_unused_by(sql)
             && self.inner.counters.lock().named_in(sql) == ChangeCounters::default()
     }
 
-    /// Whether the read that has failed so is one for [`SessionOptions::lossy_text`].
-    fn is_for_lossy(&self, error: &Error) -> bool {
+    /// Whether to retry a failed read with [`SessionOptions::lossy_text`].
+    fn needs_lossy_retry(&self, error: &Error) -> bool {
         self.inner.options.lossy_text && error.code() == "SQL_INVALID_UTF8"
     }
 
@@ -219,7 +222,7 @@ impl Session {
         }
     }
 
-    /// Carries out several writes, all or none of them.
+    /// Runs several writes atomically.
     ///
     /// # Errors
     /// As [`Session::execute`]; the message names the statement that failed, counted from 1.
@@ -228,15 +231,15 @@ impl Session {
         statements: impl IntoIterator<Item = S>,
     ) -> Result<Vec<TransactionResult>> {
         let statements: Vec<Statement> = statements.into_iter().map(Into::into).collect();
-        let mut turn = self.turn().await;
+        let mut guard = self.lock().await;
         let callbacks = self.callbacks();
-        for statement in statements.iter().take_while(|_| callbacks.watches()) {
+        for statement in statements.iter().take_while(|_| callbacks.has_hooks()) {
             if is_ignored(&callbacks, &statement.sql).await? {
-                return Err(not_in_writes("what the authorizer ignores"));
+                return Err(forbidden_in_write("what the authorizer ignores"));
             }
         }
-        let result = self.write(&mut turn.state, statements).await;
-        turn.state.forget_ended();
+        let result = self.write(&mut guard.state, statements).await;
+        guard.state.clear_ended();
         result
     }
 
@@ -256,18 +259,19 @@ impl Session {
         self.inner.counters.lock().changes()
     }
 
-    /// The rows that all of them changed.
+    /// The total number of rows that this session has changed.
     pub fn total_changes(&self) -> u64 {
         self.inner.counters.lock().total_changes()
     }
 
-    /// A log index that covers all that was written and read through this node's handle. Another session, on any
-    /// node, that was opened [`after`](SessionOptions::after) it sees at least that.
+    /// A log index that covers all that was written and read through this node's handle. Another
+    /// session, on any node, that was opened [`after`](SessionOptions::after) it sees at least
+    /// that.
     pub fn index(&self) -> u64 {
         self.inner.node.position_upper_bound().max(self.inner.options.after)
     }
 
-    /// Whether this node lacks what the session was opened after.
+    /// Whether this node has yet to apply [`SessionOptions::after`].
     fn is_behind(&self) -> Result<bool> {
         let Inner { node, options, .. } = &*self.inner;
         Ok(node.core()?.consensus.database().applied_index() < options.after)
@@ -276,41 +280,41 @@ impl Session {
     /// Returns a statement's parameters and columns without running it.
     ///
     /// # Errors
-    /// `Sql` where it does not compile.
+    /// `Sql` if the statement does not compile.
     pub async fn describe(&self, sql: impl Into<String>) -> Result<StatementInfo> {
         let sql = sql.into();
-        let mut turn = self.turn().await;
-        turn.state.check()?;
+        let mut guard = self.lock().await;
+        guard.state.check()?;
         let (first, tail) = first_statement(&sql);
         if let Some(control) = control(first) {
             return control.map(|_| StatementInfo::without_rows(tail));
         }
-        let mut beside = is_independent_of_transaction(first);
+        let mut outside_transaction = is_independent_of_transaction(first);
         if let Some(pragma) = pragma(first) {
-            // To compile some of them is to set them.
-            match turn.state.settings.clone().apply(&pragma?, turn.state.open.is_some())? {
-                Answer::Rows(rows) => return Ok(StatementInfo::of_rows(&rows, tail)),
-                Answer::Write => {
+            // Some PRAGMAs take effect when they are compiled.
+            match guard.state.settings.clone().apply(&pragma?, guard.state.open.is_some())? {
+                PragmaAction::Rows(rows) => return Ok(StatementInfo::of_rows(&rows, tail)),
+                PragmaAction::Write => {
                     let info = StatementInfo::without_rows(tail);
                     return Ok(StatementInfo { read_only: false, ..info });
                 }
-                Answer::Read => {}
-                Answer::ReadBeside => beside = true,
-                Answer::ForeignKeys => {
+                PragmaAction::Read => {}
+                PragmaAction::ReadLocal => outside_transaction = true,
+                PragmaAction::ForeignKeys => {
                     let rows = Rows::new(vec!["foreign_keys".to_string()], Vec::new());
                     return Ok(StatementInfo::of_rows(&rows, tail));
                 }
             }
         }
-        let moves = Limited::of(&sql).is_some_and(|limited| limited.moves_parameters());
+        let moves = LimitedWrite::of(&sql).is_some_and(|limited| limited.moves_parameters());
         let parameters = moves.then(|| numbered(&sql)).flatten().map(|(_, names)| names);
-        if turn.state.temporary.concerns(&sql) {
-            let info = self.describe_temporary(&mut turn.state, sql).await?;
+        if guard.state.temporary.is_used_by(&sql) {
+            let info = self.describe_temporary(&mut guard.state, sql).await?;
             return Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info });
         }
-        let sql = self.without_limit(&turn.state, &sql, false).await?.unwrap_or(sql);
-        let info = match &turn.state.open {
-            Some(open) if open.begun && !beside => {
+        let sql = self.without_limit(&guard.state, &sql, false).await?.unwrap_or(sql);
+        let info = match &guard.state.open {
+            Some(open) if open.begun && !outside_transaction => {
                 open.transaction.describe(sql, self.callbacks()).await?
             }
             _ => self.inner.node.describe(sql, self.callbacks()).await?,
@@ -318,18 +322,20 @@ impl Session {
         Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info })
     }
 
-    /// Like [`Session::describe`], but reuses earlier results while the schema version is unchanged.
-    /// Many query builders prepare every statement again, and describing one costs about 30 small reads.
+    /// Like [`Session::describe`], but reuses earlier results while the schema version is
+    /// unchanged. Many query builders prepare every statement again, and describing one costs about
+    /// 30 small reads.
     ///
     /// # Errors
     /// As [`Session::describe`].
     pub async fn describe_cached(&self, sql: &str) -> Result<Arc<StatementInfo>> {
-        let private = self.in_transaction() || self.has_temporary() || self.callbacks().watches();
+        let private = self.in_transaction() || self.has_temporary() || self.callbacks().has_hooks();
         let mut version = None;
         if !private && DescriptionCache::accepts(sql) {
             let options = self.read_options(self.inner.closing.clone());
             let (node, statement) = (&self.inner.node, Statement::from(SCHEMA_VERSION));
-            // This read takes microseconds. A thread switch would cost most of what the cache saves.
+            // This read takes microseconds. A thread switch would cost most of what the cache
+            // saves.
             let rows = match node.try_query(&statement, &options, true).transpose() {
                 Some(rows) => rows,
                 None => node.query_with(statement, options).await,
@@ -347,21 +353,22 @@ impl Session {
         Ok(info)
     }
 
-    /// What is sent in the place of a [`Limited`]. `by_place`: so its values are given.
+    /// Rewrites `sql` if it is a [`LimitedWrite`]. `by_position`: its parameters are bound by
+    /// position.
     async fn without_limit(
         &self,
         state: &State,
         sql: &str,
-        by_place: bool,
+        by_position: bool,
     ) -> Result<Option<String>> {
-        let Some(limited) = Limited::of(sql) else { return Ok(None) };
+        let Some(limited) = LimitedWrite::of(sql) else { return Ok(None) };
         let Some((table, _)) = limited.table() else { return Ok(None) };
         let columns = match &state.open {
             Some(open) if open.begun => open.transaction.query(COLUMNS, [table.into()]).await?,
             _ => self.read(&Statement::new(COLUMNS, [table.into()])).await?,
         };
-        if by_place && limited.moves_parameters() {
-            return Ok(numbered(sql).and_then(|(sql, _)| Limited::of(&sql)?.rewritten(&columns)));
+        if by_position && limited.moves_parameters() {
+            return Ok(numbered(sql).and_then(|(sql, _)| LimitedWrite::of(&sql)?.rewritten(&columns)));
         }
         Ok(limited.rewritten(&columns))
     }
@@ -371,19 +378,19 @@ impl Session {
     pub async fn close(&self) {
         self.inner.closing.cancel();
         self.inner.transaction.lock().cancel();
-        let mut turn = self.turn().await;
-        turn.state.closed = true;
-        turn.state.temporary = Temporary::default();
-        if let Some(open) = turn.state.open.take() {
+        let mut guard = self.lock().await;
+        guard.state.closed = true;
+        guard.state.temporary = Temporary::default();
+        if let Some(open) = guard.state.open.take() {
             open.transaction.rollback().await;
         }
     }
 
-    async fn turn(&self) -> Turn<'_> {
+    async fn lock(&self) -> SessionGuard<'_> {
         let mut state = self.inner.state.lock().await;
         let in_transaction = state.open.is_some();
         state.temporary.settle(in_transaction).await;
-        Turn { inner: &self.inner, state }
+        SessionGuard { inner: &self.inner, state }
     }
 
     fn run<'a>(
@@ -409,37 +416,37 @@ impl Session {
                 state.commit_failed = false;
                 return Ok(TransactionResult::of_rows(Rows::default()));
             }
-            let mut beside = is_independent_of_transaction(&statement.sql);
+            let mut outside_transaction = is_independent_of_transaction(&statement.sql);
             let mut writes = Verb::of(&statement.sql) != Verb::Read;
             if let Some(pragma) = pragma(&statement.sql) {
                 let pragma = pragma?;
                 match state.settings.apply(&pragma, state.open.is_some())? {
-                    Answer::Rows(rows) => {
+                    PragmaAction::Rows(rows) => {
                         let of_content = || self.inner.node.checks_foreign_keys();
                         if let Some(open) = &mut state.open
-                            && let Some(on) = pragma.switches_keys()
+                            && let Some(on) = pragma.foreign_keys_value()
                             && state.settings.foreign_keys.unwrap_or_else(of_content)
                         {
-                            open.keys_were_to_be_off = !on;
+                            open.foreign_keys_off_ignored = !on;
                         }
                         return Ok(TransactionResult::of_rows(rows));
                     }
-                    Answer::Read => {}
-                    Answer::ReadBeside if pragma.name == "data_version" => {
-                        // SQLite counts for each connection, and here another one may answer each time.
+                    PragmaAction::Read => {}
+                    PragmaAction::ReadLocal if pragma.name == "data_version" => {
+                        // SQLite's value is per connection, and reads use any pooled connection.
                         let index = self.inner.node.core()?.consensus.database().applied_index();
                         let index = i64::try_from(index).unwrap_or(i64::MAX);
                         let rows = Rows::new(vec![pragma.name], vec![vec![index.into()]]);
                         return Ok(TransactionResult::of_rows(rows));
                     }
-                    Answer::ReadBeside => {
+                    PragmaAction::ReadLocal => {
                         let is_new = state.open.as_ref().is_some_and(|open| open.changed_schema);
                         if is_new && pragma.name == "table_list" {
                             return Err(no_list());
                         }
-                        beside = true;
+                        outside_transaction = true;
                     }
-                    Answer::Write => {
+                    PragmaAction::Write => {
                         if state.settings.get("query_only") != 0
                             && pragma.name != "defer_foreign_keys"
                         {
@@ -447,7 +454,7 @@ impl Session {
                         }
                         writes = true;
                     }
-                    Answer::ForeignKeys => {
+                    PragmaAction::ForeignKeys => {
                         let rows = self.read(&CONTENT_FOREIGN_KEYS.into()).await?;
                         let rows = Rows::new(vec![pragma.name], rows.into_values());
                         return Ok(TransactionResult::of_rows(rows));
@@ -455,8 +462,8 @@ impl Session {
                 }
             }
             if writes
-                || (state.open.is_some() && !beside)
-                || state.temporary.concerns(&statement.sql)
+                || (state.open.is_some() && !outside_transaction)
+                || state.temporary.is_used_by(&statement.sql)
             {
                 return self.write(state, vec![statement]).await?.pop().ok_or_else(no_result);
             }
@@ -464,13 +471,13 @@ impl Session {
         })
     }
 
-    /// Waits until this node has what the session was opened after.
+    /// Waits until this node has applied [`SessionOptions::after`].
     pub(super) async fn catch_up(&self) -> Result<()> {
         let Inner { node, options, closing, .. } = &*self.inner;
         if !self.is_behind()? {
             return Ok(());
         }
-        // Only this session waits: nobody else answers for what it was told.
+        // Leave the handle's position alone: a wrong index must delay only this session.
         let deadline = node.deadline(options.timeout);
         closing.unless(node.core()?.replica.wait_applied(options.after, deadline)).await
     }
@@ -483,7 +490,7 @@ impl Session {
         let callbacks = self.callbacks();
         if counted == ChangeCounters::default() && callbacks.is_empty() {
             match node.query_with(statement.clone(), read.clone()).await {
-                Err(error) if self.is_for_lossy(&error) => {}
+                Err(error) if self.needs_lossy_retry(&error) => {}
                 rows => return rows,
             }
         }
@@ -491,7 +498,7 @@ impl Session {
         node.query_for_session(statement.clone(), counted, callbacks, lossy, read).await
     }
 
-    /// Writes, in the open transaction or at once. There a statement may read as well.
+    /// Writes in autocommit mode, or in the open transaction, which also accepts reads.
     fn write<'a>(
         &'a self,
         state: &'a mut State,
@@ -505,12 +512,12 @@ impl Session {
             if state.settings.get("query_only") != 0 && statements.iter().any(writes) {
                 return Err(read_only());
             }
-            if statements.iter().any(|s| state.temporary.concerns(&s.sql)) {
+            if statements.iter().any(|s| state.temporary.is_used_by(&s.sql)) {
                 return self.run_temporary(state, statements).await;
             }
             for statement in &mut statements {
-                let by_place = matches!(statement.params, Params::Positional(_));
-                if let Some(sql) = self.without_limit(state, &statement.sql, by_place).await? {
+                let by_position = matches!(statement.params, Params::Positional(_));
+                if let Some(sql) = self.without_limit(state, &statement.sql, by_position).await? {
                     statement.sql = sql;
                 }
             }
@@ -518,9 +525,9 @@ impl Session {
                 statements.iter().map(|s| Verb::of(&s.sql) == Verb::Change).collect();
             let first_change = counts.iter().position(|counts| *counts).unwrap_or(counts.len());
             let put = |statement: &mut Statement| match Verb::of(&statement.sql) {
-                // The schema would keep the numbers of now.
+                // DDL would store the current values in the schema.
                 Verb::Other => Replaced::default(),
-                _ => self.inner.counters.lock().put_into(statement),
+                _ => self.inner.counters.lock().substitute(statement),
             };
             let replaced: Vec<_> = statements.iter_mut().take(first_change + 1).map(put).collect();
             let callbacks = self.callbacks();
@@ -536,7 +543,7 @@ impl Session {
                 None => {
                     let asks = |s: &Statement| mentions(&s.sql, "last_insert_rowid");
                     let before = self.before(settings, statements.iter().any(asks));
-                    let written = self.write_alone(before, statements, &callbacks).await;
+                    let written = self.autocommit(before, statements, &callbacks).await;
                     let written = written.map_err(failed)?;
                     settings.defer_foreign_keys = false;
                     written
@@ -559,8 +566,8 @@ impl Session {
         })
     }
 
-    /// Sends what has to go before the first statement of a transaction, unless that is done.
-    pub(super) async fn begin_once(&self, open: &mut Open, settings: &mut Settings) -> Result<()> {
+    /// Sends the session's settings before the transaction's first statement.
+    pub(super) async fn begin_once(&self, open: &mut OpenTransaction, settings: &mut Settings) -> Result<()> {
         if !open.begun {
             for statement in self.before(settings, true) {
                 open.transaction.execute(statement.sql, ()).await?;
@@ -571,25 +578,24 @@ impl Session {
         Ok(())
     }
 
-    /// Writes outside of a transaction.
-    async fn write_alone(
+    async fn autocommit(
         &self,
         before: Vec<Statement>,
         statements: Vec<Statement>,
         callbacks: &Callbacks,
     ) -> Result<Vec<TransactionResult>> {
-        if callbacks.watches() {
-            return self.write_tried(&before, &statements, callbacks).await;
+        if callbacks.has_hooks() {
+            return self.autocommit_with_callbacks(&before, &statements, callbacks).await;
         }
         let Inner { node, options, .. } = &*self.inner;
         let options = WriteOptions { timeout: options.timeout, ..WriteOptions::default() };
-        // Only the schema says whether it calls a function.
+        // Keep a copy: the statements may call a user-defined function through the schema.
         let kept = (!callbacks.is_empty()).then(|| (before.clone(), statements.clone()));
         let skipped = before.len();
         let all: Vec<_> = before.into_iter().chain(statements).collect();
         match (node.write(all.into(), options).await, kept) {
-            (Err(error), Some((before, statements))) if callbacks.for_writes(&error).is_some() => {
-                self.write_tried(&before, &statements, callbacks).await
+            (Err(error), Some((before, statements))) if callbacks.missing_write_function(&error).is_some() => {
+                self.autocommit_with_callbacks(&before, &statements, callbacks).await
             }
             (written, _) => {
                 Ok(written?.into_iter().skip(skipped).map(TransactionResult::committed).collect())
@@ -597,8 +603,8 @@ impl Session {
         }
     }
 
-    /// The same as a transaction of its own, on whose trial the callbacks have their say.
-    async fn write_tried(
+    /// Autocommits through a transaction, whose speculative execution invokes the callbacks.
+    async fn autocommit_with_callbacks(
         &self,
         before: &[Statement],
         statements: &[Statement],
@@ -616,11 +622,11 @@ impl Session {
         Attempts::new(&self.inner.node, options).run(attempt).await
     }
 
-    /// What the session brings along, as statements that go before the others. `rowid`: they may ask for the last one.
+    /// Statements that set up the session's state, including its last rowid if `rowid` is set.
     fn before(&self, settings: &Settings, rowid: bool) -> Vec<Statement> {
         let mut before = Vec::new();
         match settings.foreign_keys {
-            // Most tools say so when they connect, and it holds anyway.
+            // Most tools set this when they connect, although it is already on.
             Some(true) if self.inner.node.checks_foreign_keys() => {}
             Some(true) => before.push(FOREIGN_KEYS_ON.into()),
             Some(false) => before.push(FOREIGN_KEYS_OFF.into()),
@@ -631,7 +637,7 @@ impl Session {
         }
         let last = self.inner.counters.lock().last_insert_rowid();
         if rowid && last != 0 {
-            before.push(last_insert_rowid_is(last).into());
+            before.push(last_insert_rowid_directive(last).into());
         }
         before
     }
@@ -652,17 +658,17 @@ impl Session {
             };
             let options = inner.options.of_transaction(immediate);
             let busy = u64::try_from(state.settings.get("busy_timeout")).unwrap_or(0);
-            let patience = Duration::from_millis(busy);
+            let reservation_timeout = Duration::from_millis(busy);
             let transaction =
-                Transaction::new(&inner.node, options, inner.options.after, patience)?;
+                Transaction::new(&inner.node, options, inner.options.after, reservation_timeout)?;
             *inner.transaction.lock() = transaction.canceller();
-            state.open = Some(Open {
+            state.open = Some(OpenTransaction {
                 transaction,
                 by_savepoint: savepoint.is_some(),
                 savepoints: savepoint.into_iter().map(|name| (name, false)).collect(),
                 begun: false,
                 changed_schema: false,
-                keys_were_to_be_off: false,
+                foreign_keys_off_ignored: false,
                 temporary_rowid: None,
             });
             return Ok(());
@@ -699,14 +705,14 @@ impl Session {
     }
 }
 
-/// The session while one of its calls has it.
-struct Turn<'a> {
+/// Exclusive access to the session for one call.
+struct SessionGuard<'a> {
     inner: &'a Inner,
     state: tokio::sync::MutexGuard<'a, State>,
 }
 
-impl Drop for Turn<'_> {
-    /// Lets others know how the call left the session, also where nobody has waited for its end.
+impl Drop for SessionGuard<'_> {
+    /// Publishes the session's state, even if the call was cancelled.
     fn drop(&mut self) {
         let is_open = self.state.open.is_some();
         if !is_open {
@@ -718,9 +724,9 @@ impl Drop for Turn<'_> {
 }
 
 impl State {
-    /// A transaction that has ended by itself is not open, once somebody was told. (One whose call was abandoned stays
-    /// open until then: what comes next must not be taken for statements of their own.)
-    fn forget_ended(&mut self) {
+    /// Clears a failed transaction once its error was returned. After a cancelled call it stays
+    /// open until then, so that its remaining statements are not autocommitted.
+    fn clear_ended(&mut self) {
         if self.open.as_ref().is_some_and(|open| open.transaction.has_ended()) {
             self.open = None;
         }
@@ -730,9 +736,8 @@ impl State {
         if self.closed { Err(session_closed()) } else { Ok(()) }
     }
 
-    /// # Errors
-    /// Why the open transaction has ended without anybody being told. Every statement fails with it, also one that could
-    /// be answered beside the transaction: whoever goes on would write the rest of it without its beginning.
+    /// Fails if the transaction has ended without the caller's knowledge. Even statements that do
+    /// not use it must fail, or the caller would apply the rest of it without the start.
     fn check_open(&self) -> Result<()> {
         self.open.as_ref().map_or(Ok(()), |open| open.transaction.check())
     }
@@ -746,7 +751,7 @@ fn no_list() -> Error {
     Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_PRAGMA",
-        "PRAGMA table_list does not know the tables that this transaction has made: read sqlite_schema instead",
+        "PRAGMA table_list cannot see this transaction's schema changes: read sqlite_schema instead",
     )
 }
 

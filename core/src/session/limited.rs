@@ -1,18 +1,18 @@
-//! [`Limited`]: an UPDATE or DELETE with a LIMIT, which only some builds of SQLite parse, and ours does not.
+//! [`LimitedWrite`]: an UPDATE or DELETE with a LIMIT, which our build of SQLite does not parse.
 //!
-//! Those that do carry it out as `WHERE rowid IN (SELECT rowid FROM … WHERE … ORDER BY … LIMIT …)`. A session sends that text,
-//! so the log has nothing in it that an older member would not understand.
+//! Other builds run it as `WHERE rowid IN (SELECT rowid FROM … WHERE … ORDER BY … LIMIT …)`. A
+//! session sends that form, so older members can apply it too.
 
 use quorumlite_base::statement::Rows;
 use quorumlite_sqlite::{identifier, mentions, offset_in, outermost, split_first, tokens, verb};
 
 use crate::driver::is_parameter;
 
-/// The columns of the table `?1`, and before them, with a 1, those of its key if it has no rowid.
+/// The key columns of table `?1` if it is WITHOUT ROWID (flagged 1), then all columns (flagged 0).
 pub(super) const COLUMNS: &str = "SELECT name, 1 FROM pragma_index_info(?1) UNION ALL SELECT name, 0 FROM pragma_table_xinfo(?1)";
 
-/// The parts of the text, in their order; each with its keyword, and empty where it is not there.
-pub(super) struct Limited<'a> {
+/// The statement's clauses in order, each with its keyword; empty if absent.
+pub(super) struct LimitedWrite<'a> {
     /// Up to the table.
     head: &'a str,
     /// With its schema and its alias.
@@ -27,9 +27,9 @@ pub(super) struct Limited<'a> {
     tail: &'a str,
 }
 
-impl<'a> Limited<'a> {
-    /// None for all other statements, also for an UPDATE with a FROM; SQLite says what is wrong with them.
-    pub(super) fn of(text: &'a str) -> Option<Limited<'a>> {
+impl<'a> LimitedWrite<'a> {
+    /// `None` for any other statement, including UPDATE FROM, so that SQLite reports any error.
+    pub(super) fn of(text: &'a str) -> Option<LimitedWrite<'a>> {
         let is = |token: &str, word: &str| token.eq_ignore_ascii_case(word);
         let keyword = verb(text);
         let updates = is(keyword, "UPDATE");
@@ -47,7 +47,7 @@ impl<'a> Limited<'a> {
         if words.windows(2).any(|pair| is(pair[1], "FROM") && !is(pair[0], "DISTINCT")) {
             return None;
         }
-        // These would be taken once they stand in a SELECT.
+        // These are errors here, but the rewritten SELECT would accept them.
         let of_select = ["UNION", "EXCEPT", "INTERSECT", "GROUP", "HAVING"];
         if words.iter().any(|word| of_select.iter().any(|other| is(word, other))) {
             return None;
@@ -64,8 +64,8 @@ impl<'a> Limited<'a> {
         });
         let indexed = hint.map_or(set, |pair| offset_in(sql, pair[0]));
         let table = offset_in(sql, words.first()?);
-        // Clauses in another order make no ranges.
-        Some(Limited {
+        // Clauses in the wrong order give invalid ranges.
+        Some(LimitedWrite {
             head: sql.get(..table)?,
             table: sql.get(table..indexed)?,
             indexed: sql.get(indexed..set)?,
@@ -77,7 +77,7 @@ impl<'a> Limited<'a> {
         })
     }
 
-    /// The name of the table, and whether its schema stands before it.
+    /// The table's name, and whether it is schema-qualified.
     pub(super) fn table(&self) -> Option<(String, bool)> {
         let words: Vec<&str> = tokens(self.table).take(3).collect();
         match words[..] {
@@ -86,12 +86,12 @@ impl<'a> Limited<'a> {
         }
     }
 
-    /// Whether parameters change their order: RETURNING comes to stand behind the LIMIT.
+    /// Whether rewriting reorders the parameters, by moving RETURNING after LIMIT.
     pub(super) fn moves_parameters(&self) -> bool {
         tokens(self.returning).any(is_parameter)
     }
 
-    /// What SQLite takes. `columns` answers [`COLUMNS`]; none where each name of the rowid is that of a column.
+    /// Rewrites it, given the result of [`COLUMNS`]. `None` if columns shadow all rowid aliases.
     pub(super) fn rewritten(&self, columns: &Rows) -> Option<String> {
         self.rewritten_in("main.", columns)
     }
@@ -108,9 +108,9 @@ impl<'a> Limited<'a> {
             true => ["_rowid_", "rowid", "oid"].into_iter().find(is_free)?.to_owned(),
             false => key.join(", "),
         };
-        // A common table of that name has no rowid: the outer one would be taken, and with it all rows.
+        // A CTE of that name has no rowid, so the outer rowid would be used and match every row.
         let schema = if self.table()?.1 { "" } else { schema };
-        let Limited { head, table, indexed, set, condition, returning, limit, tail } = self;
+        let LimitedWrite { head, table, indexed, set, condition, returning, limit, tail } = self;
         Some(format!(
             "{head}{table}{set} WHERE ({key}) IN (SELECT {key} FROM {schema}{table}{indexed} {condition} {limit}\n) \
              {returning}{tail}"

@@ -1,32 +1,30 @@
-//! [`Open`]: the open transaction of a session, with the savepoints that have names.
+//! [`OpenTransaction`]: a session's open transaction and its named savepoints.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::{dropped_table, last_insert_rowid_is};
+use quorumlite_sqlite::{dropped_table, last_insert_rowid_directive};
 
 use super::control::failed;
 use crate::transaction::{Transaction, TransactionResult};
 
-/// See the module's documentation.
-pub(super) struct Open {
+pub(super) struct OpenTransaction {
     pub(super) transaction: Transaction,
-    /// The names, and whether the transaction has marked the place: it does so before the next statement.
+    /// Each name, and whether the savepoint exists yet: it is created before the next statement.
     pub(super) savepoints: Vec<(String, bool)>,
     /// It was opened by a SAVEPOINT, and ends with its RELEASE.
     pub(super) by_savepoint: bool,
-    /// What has to go before its first statement was sent.
+    /// The session's settings have been sent.
     pub(super) begun: bool,
-    /// It has made or dropped something.
     pub(super) changed_schema: bool,
-    /// Somebody has switched foreign keys off within it, which has no effect.
-    pub(super) keys_were_to_be_off: bool,
-    /// The last row that was inserted is this one of a temporary table, and the transaction does not know yet.
+    /// Foreign keys were disabled inside the transaction, which has no effect.
+    pub(super) foreign_keys_off_ignored: bool,
+    /// The last inserted rowid, if it is a temporary table's and the transaction lacks it.
     pub(super) temporary_rowid: Option<i64>,
 }
 
-impl Open {
-    /// Runs statements; several are all or none of them.
+impl OpenTransaction {
+    /// Runs statements atomically.
     pub(super) async fn run(
         &mut self,
         mut statements: Vec<Statement>,
@@ -36,9 +34,9 @@ impl Open {
             *marked = true;
         }
         if let Some(rowid) = self.temporary_rowid.take() {
-            self.transaction.execute(last_insert_rowid_is(rowid), ()).await?;
+            self.transaction.execute(last_insert_rowid_directive(rowid), ()).await?;
         }
-        if self.keys_were_to_be_off {
+        if self.foreign_keys_off_ignored {
             for statement in &statements {
                 self.check_drop(&statement.sql).await?;
             }
@@ -51,13 +49,13 @@ impl Open {
         }
     }
 
-    /// The place of the newest savepoint called `name`.
+    /// The index of the newest savepoint called `name`.
     pub(super) fn savepoint(&self, name: &str) -> Result<usize> {
         let found = self.savepoints.iter().rposition(|(n, _)| n.eq_ignore_ascii_case(name));
         found.ok_or_else(|| no_savepoint(name))
     }
 
-    /// Takes back what came after savepoint `at`, and forgets those after it.
+    /// Rolls back to savepoint `at` and discards later ones.
     pub(super) async fn undo(&mut self, at: usize) -> Result<()> {
         while self.savepoints.len() > at {
             if self.savepoints.last().is_some_and(|(_, marked)| *marked) {
@@ -72,7 +70,7 @@ impl Open {
         Ok(())
     }
 
-    /// Forgets savepoint `at` and those after it.
+    /// Releases savepoint `at` and later ones.
     pub(super) async fn release(&mut self, at: usize) -> Result<()> {
         while self.savepoints.len() > at {
             if self.savepoints.last().is_some_and(|(_, marked)| *marked) {
@@ -83,20 +81,20 @@ impl Open {
         Ok(())
     }
 
-    /// A rebuild of a table that has switched foreign keys off too late would delete the rows that refer to it,
-    /// without a word; some migration tools do that.
+    /// Some migration tools disable foreign keys after BEGIN. Their table rebuild would then
+    /// silently delete the referencing rows.
     async fn check_drop(&self, sql: &str) -> Result<()> {
         let Some(table) = dropped_table(sql) else { return Ok(()) };
-        let rows = self.transaction.query(REFERRING, [Value::from(&*table)]).await?;
+        let rows = self.transaction.query(CASCADING_TABLES, [Value::from(&*table)]).await?;
         match rows.get(0).and_then(|row| row[0].as_str().map(String::from)) {
-            Some(child) => Err(too_late(&table, &child)),
+            Some(child) => Err(cascading_drop(&table, &child)),
             None => Ok(()),
         }
     }
 }
 
-/// A table of which rows would be changed or deleted with the table `?1`.
-pub(crate) const REFERRING: &str = "SELECT s.name FROM sqlite_schema AS s, pragma_foreign_key_list(s.name) AS f \
+/// The tables whose rows would be changed or deleted by dropping table `?1`.
+pub(crate) const CASCADING_TABLES: &str = "SELECT s.name FROM sqlite_schema AS s, pragma_foreign_key_list(s.name) AS f \
      WHERE s.type = 'table' AND lower(f.\"table\") = lower(?1) AND lower(s.name) <> lower(?1) \
      AND f.on_delete IN ('CASCADE', 'SET NULL', 'SET DEFAULT') ORDER BY s.name";
 
@@ -104,12 +102,12 @@ pub(super) fn no_savepoint(name: &str) -> Error {
     failed(format!("no such savepoint: {name}"))
 }
 
-pub(crate) fn too_late(table: &str, child: &str) -> Error {
+pub(crate) fn cascading_drop(table: &str, child: &str) -> Error {
     Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_DROP",
         format!(
-            "to drop {table} would change or delete the rows of {child} that refer to it: PRAGMA foreign_keys = OFF \
+            "dropping {table} would change or delete the rows of {child} that refer to it: PRAGMA foreign_keys = OFF \
              has no effect within a transaction, so send it before BEGIN"
         ),
     )

@@ -40,7 +40,6 @@ impl Default for SessionOptions {
 }
 
 impl SessionOptions {
-    /// Those of a transaction of the session.
     pub(super) fn of_transaction(&self, immediate: bool) -> TransactionOptions {
         TransactionOptions {
             mode: if immediate { TransactionMode::Immediate } else { TransactionMode::Optimistic },

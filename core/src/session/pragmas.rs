@@ -22,81 +22,81 @@ pub(crate) struct Pragma {
 }
 
 impl Pragma {
-    /// How it has foreign keys checked, if it says so.
-    pub(crate) fn switches_keys(&self) -> Option<bool> {
+    /// The new value, if this PRAGMA sets `foreign_keys`.
+    pub(crate) fn foreign_keys_value(&self) -> Option<bool> {
         let value = self.value.as_deref().filter(|_| self.name == "foreign_keys");
         value.and_then(switch)
     }
 }
 
-/// What is to be done about a PRAGMA.
+/// How to handle a PRAGMA.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Answer {
+pub(crate) enum PragmaAction {
     Rows(Rows),
-    /// The database answers.
+    /// Query the database.
     Read,
-    /// It is about this node and not about the content: a transaction need not see it.
-    ReadBeside,
-    /// It changes the content.
+    /// Query the database outside any transaction: the result is specific to this node.
+    ReadLocal,
+    /// Replicate it as a write.
     Write,
-    /// As the content has it: [`CONTENT_FOREIGN_KEYS`] tells.
+    /// Query the database's default with [`CONTENT_FOREIGN_KEYS`].
     ForeignKeys,
 }
 
 pub(crate) const CONTENT_FOREIGN_KEYS: &str = "PRAGMA quorumlite_foreign_keys";
 
-/// What a value may be, and how it is read back.
+/// The type of a PRAGMA's value.
 #[derive(Clone, Copy)]
 enum Kind {
     Switch,
     Number,
-    /// One of these, by name or by place.
+    /// One of these, by name or by index.
     Choice(&'static [&'static str]),
     /// One of these, read back by name.
     Name(&'static [&'static str]),
 }
 
-struct Remembered {
+struct StoredPragma {
     name: &'static str,
     kind: Kind,
-    begins: i64,
-    /// Setting it gives a row, too.
-    answers: bool,
+    initial: i64,
+    /// Setting it also returns a row.
+    returns_row: bool,
 }
 
-const fn remembered(name: &'static str, kind: Kind, begins: i64, answers: bool) -> Remembered {
-    Remembered { name, kind, begins, answers }
+const fn stored(name: &'static str, kind: Kind, initial: i64, returns_row: bool) -> StoredPragma {
+    StoredPragma { name, kind, initial, returns_row }
 }
 
-/// No effect here.
-const REMEMBERED: &[Remembered] = &[
-    remembered("synchronous", Kind::Choice(&["off", "normal", "full", "extra"]), 2, false),
-    remembered("busy_timeout", Kind::Number, 5000, true),
-    remembered("wal_autocheckpoint", Kind::Number, 1000, true),
-    remembered("journal_size_limit", Kind::Number, -1, true),
-    remembered("cache_size", Kind::Number, -2000, false),
-    remembered("cache_spill", Kind::Number, 483, false),
-    remembered("mmap_size", Kind::Number, 0, true),
-    remembered("temp_store", Kind::Choice(&["default", "file", "memory"]), 0, false),
-    remembered("locking_mode", Kind::Name(&["normal", "exclusive"]), 0, true),
-    remembered("secure_delete", Kind::Choice(&["off", "on", "fast"]), 0, true),
-    remembered("threads", Kind::Number, 0, true),
-    remembered("analysis_limit", Kind::Number, 0, true),
-    remembered("soft_heap_limit", Kind::Number, 0, true),
-    remembered("hard_heap_limit", Kind::Number, 0, true),
-    remembered("max_page_count", Kind::Number, 4_294_967_294, true),
-    remembered("automatic_index", Kind::Switch, 1, false),
-    remembered("trusted_schema", Kind::Switch, 0, false),
-    remembered("cell_size_check", Kind::Switch, 0, false),
-    remembered("read_uncommitted", Kind::Switch, 0, false),
-    remembered("query_only", Kind::Switch, 0, false),
-    remembered("fullfsync", Kind::Switch, 0, false),
-    remembered("checkpoint_fullfsync", Kind::Switch, 0, false),
-    remembered("count_changes", Kind::Switch, 0, false),
-    remembered("writable_schema", Kind::Switch, 0, false),
+/// PRAGMAs whose values are only stored in the session.
+const STORED: &[StoredPragma] = &[
+    stored("synchronous", Kind::Choice(&["off", "normal", "full", "extra"]), 2, false),
+    stored("busy_timeout", Kind::Number, 5000, true),
+    stored("wal_autocheckpoint", Kind::Number, 1000, true),
+    stored("journal_size_limit", Kind::Number, -1, true),
+    stored("cache_size", Kind::Number, -2000, false),
+    stored("cache_spill", Kind::Number, 483, false),
+    stored("mmap_size", Kind::Number, 0, true),
+    stored("temp_store", Kind::Choice(&["default", "file", "memory"]), 0, false),
+    stored("locking_mode", Kind::Name(&["normal", "exclusive"]), 0, true),
+    stored("secure_delete", Kind::Choice(&["off", "on", "fast"]), 0, true),
+    stored("threads", Kind::Number, 0, true),
+    stored("analysis_limit", Kind::Number, 0, true),
+    stored("soft_heap_limit", Kind::Number, 0, true),
+    stored("hard_heap_limit", Kind::Number, 0, true),
+    stored("max_page_count", Kind::Number, 4_294_967_294, true),
+    stored("automatic_index", Kind::Switch, 1, false),
+    stored("trusted_schema", Kind::Switch, 0, false),
+    stored("cell_size_check", Kind::Switch, 0, false),
+    stored("read_uncommitted", Kind::Switch, 0, false),
+    stored("query_only", Kind::Switch, 0, false),
+    stored("fullfsync", Kind::Switch, 0, false),
+    stored("checkpoint_fullfsync", Kind::Switch, 0, false),
+    stored("count_changes", Kind::Switch, 0, false),
+    stored("writable_schema", Kind::Switch, 0, false),
 ];
 
-/// They would change what statements mean, or how the file is laid out: only what holds anyway is taken.
+/// PRAGMAs that affect SQL semantics or the file format. Only these values are accepted.
 const FIXED: &[(&str, Kind, i64)] = &[
     ("recursive_triggers", Kind::Switch, 0),
     ("reverse_unordered_selects", Kind::Switch, 0),
@@ -111,7 +111,7 @@ const FIXED: &[(&str, Kind, i64)] = &[
     ("encoding", Kind::Name(&["utf-8"]), 0),
 ];
 
-/// They answer something that is not in the table above.
+/// PRAGMAs that read the replicated schema or data.
 const READ: &[&str] = &[
     "table_info",
     "table_xinfo",
@@ -122,8 +122,8 @@ const READ: &[&str] = &[
     "foreign_key_check",
 ];
 
-/// About this node, its files or its build. (What `table_list` says of some tables is another thing on each node.)
-const READ_BESIDE: &[&str] = &[
+/// PRAGMAs about this node, its files or its build. `table_list` can differ between nodes.
+const READ_LOCAL: &[&str] = &[
     "table_list",
     "integrity_check",
     "quick_check",
@@ -138,20 +138,20 @@ const READ_BESIDE: &[&str] = &[
     "data_version",
 ];
 
-/// Settings that are part of the content.
+/// Replicated settings.
 const CONTENT: &[&str] = &["user_version", "application_id"];
-/// And those of ours, which hold for what is written after them.
-pub(crate) const OWN: &str = "quorumlite_";
+/// The prefix of Quorumlite's replicated settings, which affect later writes.
+pub(crate) const PRAGMA_PREFIX: &str = "quorumlite_";
 
-/// What a connection remembers of its PRAGMAs.
+/// A session's PRAGMA values.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     values: HashMap<&'static str, i64>,
     /// The node is in memory.
     in_memory: bool,
-    /// Whether foreign keys are checked by what comes now, where the session has said so.
+    /// The session's override of foreign key enforcement.
     pub(crate) foreign_keys: Option<bool>,
-    /// The next transaction checks them at its end.
+    /// The next transaction checks foreign keys at commit.
     pub(crate) defer_foreign_keys: bool,
 }
 
@@ -161,71 +161,70 @@ impl Settings {
         Settings { values, in_memory, foreign_keys: None, defer_foreign_keys: false }
     }
 
-    /// What the setting `name` was set to, or begins with.
+    /// The value of `name`, or its default.
     pub(crate) fn get(&self, name: &str) -> i64 {
-        let begins = || REMEMBERED.iter().find(|r| r.name == name).map_or(0, |r| r.begins);
-        self.values.get(name).copied().unwrap_or_else(begins)
+        let initial = || STORED.iter().find(|r| r.name == name).map_or(0, |r| r.initial);
+        self.values.get(name).copied().unwrap_or_else(initial)
     }
 
-    /// Does what a PRAGMA asks of the connection, and says what else is to be done. `in_transaction`: some have no
-    /// effect there.
+    /// Applies a PRAGMA and returns the remaining action. Some have no effect `in_transaction`.
     ///
     /// # Errors
     /// `Forbidden` (`FORBIDDEN_PRAGMA`) with advice.
-    pub(crate) fn apply(&mut self, pragma: &Pragma, in_transaction: bool) -> Result<Answer> {
+    pub(crate) fn apply(&mut self, pragma: &Pragma, in_transaction: bool) -> Result<PragmaAction> {
         let name = &*pragma.name;
         let value = pragma.value.as_deref();
-        if let Some(remembered) = REMEMBERED.iter().find(|r| r.name == name) {
-            return Ok(Answer::Rows(self.remember(remembered, value)));
+        if let Some(stored) = STORED.iter().find(|r| r.name == name) {
+            return Ok(PragmaAction::Rows(self.store(stored, value)));
         }
         if let Some((_, kind, holds)) = FIXED.iter().find(|(fixed, ..)| *fixed == name) {
             return match value {
                 None if name == "case_sensitive_like" => Ok(nothing()),
                 None if matches!(name, "page_size" | "auto_vacuum" | "encoding") => {
-                    Ok(Answer::ReadBeside)
+                    Ok(PragmaAction::ReadLocal)
                 }
-                None => Ok(Answer::Rows(one(name, kind.shown(*holds)))),
+                None => Ok(PragmaAction::Rows(one(name, kind.shown(*holds)))),
                 Some(value) if kind.parsed(value) == Some(*holds) => Ok(nothing()),
                 Some(_) => Err(fixed(name)),
             };
         }
         Ok(match (name, value) {
-            _ if CONTENT.contains(&name) || name.starts_with(OWN) => {
-                value.map_or(Answer::Read, |_| Answer::Write)
+            _ if CONTENT.contains(&name) || name.starts_with(PRAGMA_PREFIX) => {
+                value.map_or(PragmaAction::Read, |_| PragmaAction::Write)
             }
             ("schema_version", Some(_)) => return Err(fixed(name)),
-            _ if READ.contains(&name) => Answer::Read,
-            _ if READ_BESIDE.contains(&name) => Answer::ReadBeside,
+            _ if READ.contains(&name) => PragmaAction::Read,
+            _ if READ_LOCAL.contains(&name) => PragmaAction::ReadLocal,
             ("foreign_keys", None) => match self.foreign_keys {
-                Some(on) => Answer::Rows(one(name, on.into())),
-                None => Answer::ForeignKeys,
+                Some(on) => PragmaAction::Rows(one(name, on.into())),
+                None => PragmaAction::ForeignKeys,
             },
             ("foreign_keys", Some(value)) => {
-                // As in SQLite, which says so only when it is read back.
+                // As in SQLite, this is silently ignored in a transaction.
                 if !in_transaction {
                     self.foreign_keys = switch(value).or(self.foreign_keys);
                 }
                 nothing()
             }
             ("defer_foreign_keys", None) if !in_transaction => {
-                Answer::Rows(one(name, self.defer_foreign_keys.into()))
+                PragmaAction::Rows(one(name, self.defer_foreign_keys.into()))
             }
             ("defer_foreign_keys", Some(value)) if !in_transaction => {
                 self.defer_foreign_keys = switch(value).unwrap_or(self.defer_foreign_keys);
                 nothing()
             }
-            ("defer_foreign_keys", _) => Answer::Write,
-            ("journal_mode", _) => Answer::Rows(one(name, journal_mode(self.in_memory).into())),
+            ("defer_foreign_keys", _) => PragmaAction::Write,
+            ("journal_mode", _) => PragmaAction::Rows(one(name, journal_mode(self.in_memory).into())),
             ("wal_checkpoint", _) => {
                 let columns = ["busy", "log", "checkpointed"].map(String::from);
-                Answer::Rows(Rows::new(
+                PragmaAction::Rows(Rows::new(
                     Vec::from(columns),
                     vec![vec![0.into(), 0.into(), 0.into()]],
                 ))
             }
             ("database_list", _) => {
                 let columns = ["seq", "name", "file"].map(String::from);
-                Answer::Rows(Rows::new(
+                PragmaAction::Rows(Rows::new(
                     Vec::from(columns),
                     vec![vec![0.into(), "main".into(), "".into()]],
                 ))
@@ -234,18 +233,18 @@ impl Settings {
                 return Err(no_encryption());
             }
             _ if name.starts_with("cipher_") => return Err(no_encryption()),
-            // SQLite takes no notice of those that it does not know, nor of these: optimize, shrink_memory,
+            // Ignore unknown PRAGMAs, as SQLite does, and also optimize, shrink_memory and
             // incremental_vacuum.
             _ => nothing(),
         })
     }
 
-    fn remember(&mut self, remembered: &Remembered, value: Option<&str>) -> Rows {
-        let Remembered { name, kind, answers, .. } = *remembered;
+    fn store(&mut self, stored: &StoredPragma, value: Option<&str>) -> Rows {
+        let StoredPragma { name, kind, returns_row, .. } = *stored;
         if let Some(value) = value {
             let now = kind.parsed(value).unwrap_or_else(|| self.get(name));
             self.values.insert(name, now);
-            if !answers {
+            if !returns_row {
                 return Rows::default();
             }
         }
@@ -256,15 +255,14 @@ impl Settings {
 }
 
 impl Kind {
-    /// What `value` means, if anything.
     fn parsed(self, value: &str) -> Option<i64> {
         match self {
             Kind::Switch => switch(value).map(i64::from),
             Kind::Number => value.parse().ok(),
             Kind::Choice(names) | Kind::Name(names) => {
                 let by_name = names.iter().position(|name| name.eq_ignore_ascii_case(value));
-                let by_place = || value.parse::<usize>().ok().filter(|i| *i < names.len());
-                by_name.or_else(by_place).and_then(|i| i64::try_from(i).ok())
+                let by_position = || value.parse::<usize>().ok().filter(|i| *i < names.len());
+                by_name.or_else(by_position).and_then(|i| i64::try_from(i).ok())
             }
         }
     }
@@ -279,10 +277,7 @@ impl Kind {
     }
 }
 
-/// The PRAGMA in `sql`, if it is one.
-///
-/// # Errors
-/// As SQLite's parser has it, for what follows its name.
+/// Parses `sql` if it is a PRAGMA. Syntax errors after the name match SQLite's.
 pub(crate) fn pragma(sql: &str) -> Option<Result<Pragma>> {
     let mut tokens = tokens(sql).skip_while(|token| *token == ";").peekable();
     tokens.next().filter(|word| word.eq_ignore_ascii_case("PRAGMA"))?;
@@ -317,7 +312,7 @@ pub(crate) fn pragma(sql: &str) -> Option<Result<Pragma>> {
     })
 }
 
-/// As `sqlite3GetBoolean()` has it.
+/// Follows `sqlite3GetBoolean()`.
 fn switch(value: &str) -> Option<bool> {
     let is = |words: &[&str]| words.iter().any(|word| value.eq_ignore_ascii_case(word));
     if is(&["on", "yes", "true"]) {
@@ -329,8 +324,8 @@ fn switch(value: &str) -> Option<bool> {
     }
 }
 
-fn nothing() -> Answer {
-    Answer::Rows(Rows::default())
+fn nothing() -> PragmaAction {
+    PragmaAction::Rows(Rows::default())
 }
 
 fn one(name: &str, value: Value) -> Rows {
@@ -352,7 +347,7 @@ fn no_encryption() -> Error {
         ErrorKind::Forbidden,
         "FORBIDDEN_PRAGMA",
         "the database file is not encrypted, and takes no key: leave the statement out, and put the data \
-         directory on an encrypted disk. What nodes send each other is encrypted",
+         directory on an encrypted disk. Traffic between nodes is encrypted",
     )
 }
 
@@ -360,26 +355,26 @@ fn no_encryption() -> Error {
 mod tests {
     use super::*;
 
-    fn ask(settings: &mut Settings, sql: &str) -> Result<Answer> {
+    fn ask(settings: &mut Settings, sql: &str) -> Result<PragmaAction> {
         settings.apply(&pragma(sql).expect(sql)?, false)
     }
 
     fn answer(settings: &mut Settings, sql: &str) -> Option<Value> {
         match ask(settings, sql).expect(sql) {
-            Answer::Rows(rows) => rows.get(0).map(|row| row[0].clone()),
+            PragmaAction::Rows(rows) => rows.get(0).map(|row| row[0].clone()),
             other => panic!("{sql}: {other:?}"),
         }
     }
 
     #[test]
-    fn foreign_keys_are_as_the_content_has_it_until_they_are_set() {
+    fn foreign_keys_default_to_the_database_setting() {
         let mut settings = Settings::new(false);
-        assert_eq!(ask(&mut settings, "PRAGMA foreign_keys").unwrap(), Answer::ForeignKeys);
+        assert_eq!(ask(&mut settings, "PRAGMA foreign_keys").unwrap(), PragmaAction::ForeignKeys);
     }
 
-    /// What sqlite3 3.5x answered to the same statements, one after the other.
+    /// The expected results come from running the same sequence in sqlite3 3.5x.
     #[test]
-    fn settings_are_answered_as_sqlite_answers_them() {
+    fn pragma_results_match_sqlite() {
         let mut settings = Settings::new(false);
         for (sql, expected) in [
             ("PRAGMA synchronous", Some(2.into())),
@@ -407,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_change_the_meaning_of_sql_is_refused() {
+    fn pragmas_that_change_semantics_are_rejected() {
         for sql in [
             "PRAGMA recursive_triggers = ON",
             "PRAGMA case_sensitive_like = 1",
@@ -424,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pragma_is_told_from_other_statements() {
+    fn pragmas_are_recognized() {
         assert!(pragma("SELECT 'PRAGMA x'").is_none());
         assert!(pragma("PRAGMA").is_none());
         for sql in ["PRAGMA a; SELECT 1", "PRAGMA a = 1; SELECT 1", "PRAGMA a(1); SELECT 1"] {

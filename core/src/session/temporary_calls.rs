@@ -14,7 +14,7 @@ use quorumlite_sqlite::{
 
 use super::control::Control;
 use super::handle::{Inner, Session, State};
-use super::limited::{COLUMNS, Limited};
+use super::limited::{COLUMNS, LimitedWrite};
 use super::temporary::InUse;
 use crate::driver::numbered;
 use crate::transaction::TransactionResult;
@@ -27,21 +27,21 @@ impl Session {
         self.inner.has_temporary.load(Ordering::Acquire)
     }
 
-    /// Carries out BEGIN and its like, for the temporary tables too.
+    /// Runs a transaction control statement, also on the temporary tables.
     pub(super) async fn control_all(&self, state: &mut State, control: Control) -> Result<()> {
-        let goes_back = matches!(control, Control::Rollback | Control::RollbackTo(_));
+        let rolls_back = matches!(control, Control::Rollback | Control::RollbackTo(_));
         let done = self.control(state, control).await;
         let Some((tables, _)) = &state.temporary.0 else { return done };
         match state.open.as_ref().map(|open| open.savepoints.len()) {
-            Some(depth) if goes_back && done.is_ok() => tables.undo(depth),
+            Some(depth) if rolls_back && done.is_ok() => tables.undo(depth),
             Some(depth) => tables.release(depth),
-            None if goes_back || done.is_err() => tables.undo(0),
+            None if rolls_back || done.is_err() => tables.undo(0),
             None => tables.commit(),
         }
         done
     }
 
-    /// Carries out statements of which one at least is about something temporary, all or none of them.
+    /// Atomically runs statements of which at least one uses a temporary object.
     pub(super) fn run_temporary<'a>(
         &'a self,
         state: &'a mut State,
@@ -49,8 +49,8 @@ impl Session {
     ) -> Boxed<'a, Result<Vec<TransactionResult>>> {
         boxed(async move {
             for statement in &mut statements {
-                let by_place = matches!(statement.params, Params::Positional(_));
-                if let Some(sql) = self.unlimited(state, &statement.sql, by_place).await? {
+                let by_position = matches!(statement.params, Params::Positional(_));
+                if let Some(sql) = self.unlimited(state, &statement.sql, by_position).await? {
                     statement.sql = sql;
                 }
             }
@@ -75,7 +75,7 @@ impl Session {
         })
     }
 
-    /// What such a statement takes and gives.
+    /// Describes a statement that uses a temporary object.
     pub(super) fn describe_temporary<'a>(
         &'a self,
         state: &'a mut State,
@@ -100,21 +100,22 @@ impl Session {
         })
     }
 
-    /// What is run in the place of a [`Limited`]. `by_place`: so its values are given.
+    /// Rewrites `sql` if it is a [`LimitedWrite`]. `by_position`: its parameters are bound by
+    /// position.
     async fn unlimited(
         &self,
         state: &mut State,
         sql: &str,
-        by_place: bool,
+        by_position: bool,
     ) -> Result<Option<String>> {
-        let Some(limited) = Limited::of(sql) else { return Ok(None) };
+        let Some(limited) = LimitedWrite::of(sql) else { return Ok(None) };
         let Some((table, _)) = limited.table() else { return Ok(None) };
         let columns = COLUMNS.replace("?1", &format!("'{}'", table.replace('\'', "''")));
         let mut columns = self.call_temporary(state, vec![columns.into()]).await?;
         let columns = columns.pop().map(|mut result| result.take_rows()).unwrap_or_default();
-        if by_place && limited.moves_parameters() {
+        if by_position && limited.moves_parameters() {
             let rewritten =
-                |(sql, _): (String, _)| Limited::of(&sql)?.rewritten_in("temp.", &columns);
+                |(sql, _): (String, _)| LimitedWrite::of(&sql)?.rewritten_in("temp.", &columns);
             return Ok(numbered(sql).and_then(rewritten));
         }
         Ok(limited.rewritten_in("temp.", &columns))
@@ -125,7 +126,7 @@ impl Session {
         state: &mut State,
         statements: Vec<Statement>,
     ) -> Result<Vec<TransactionResult>> {
-        // After a change of the schema in a batch, names may mean something else than now.
+        // Names may resolve differently after a schema change in the batch.
         let renames = statements.iter().rev().skip(1).any(|s| Verb::of(&s.sql) == Verb::Other);
         let reads_replicated =
             renames || statements.iter().any(|s| state.temporary.scope(&s.sql) != Scope::Temporary);
@@ -146,7 +147,7 @@ impl Session {
         let outcome = match open {
             Some(open) if reads_replicated => {
                 self.begin_once(open, settings).await?;
-                open.transaction.own(open.transaction.beside(run)).await?
+                open.transaction.abort_if_dropped(open.transaction.run_on_snapshot(run)).await?
             }
             _ => {
                 let outcome = self
@@ -154,7 +155,7 @@ impl Session {
                         run(snapshot, &[], deadline, cancel)
                     });
                 match open {
-                    Some(open) => open.transaction.own(outcome).await?,
+                    Some(open) => open.transaction.abort_if_dropped(outcome).await?,
                     None => outcome.await?,
                 }
             }
@@ -166,7 +167,7 @@ impl Session {
         Ok(results?.into_iter().map(TransactionResult::committed).collect())
     }
 
-    /// The counters that the first of `statements` begins with, where one of them asks.
+    /// The initial values of the counters that `statements` mention.
     fn counted_for(&self, statements: &[Statement]) -> ChangeCounters {
         let counters = self.inner.counters.lock();
         let named = statements.iter().map(|statement| counters.named_in(&statement.sql));
@@ -177,7 +178,7 @@ impl Session {
         })
     }
 
-    /// Calls `work` with a state of this node's copy. `is_read`: that has to be as new as the session's reads are.
+    /// Calls `work` with a local snapshot, at the session's consistency level if `is_read`.
     async fn with_snapshot<T: Send + 'static>(
         &self,
         is_read: bool,
@@ -203,10 +204,10 @@ impl Session {
                         .await?,
                 ),
             };
-            let kept = node.reads().token();
+            let read_guard = node.reads().token();
             core.reads
-                .on_reader(deadline, &read.cancel, kept, move |readers, cancel, place| {
-                    readers.with_snapshot(deadline, cancel, place, |snapshot| {
+                .on_reader(deadline, &read.cancel, read_guard, move |readers, cancel, permit| {
+                    readers.with_snapshot(deadline, cancel, permit, |snapshot| {
                         Ok((work(snapshot, deadline, cancel)?, snapshot.index()))
                     })
                 })
@@ -219,7 +220,7 @@ impl Session {
 }
 
 impl InUse {
-    /// A method, so that a closure which calls it takes the lock along.
+    /// A method, so that a closure which calls it also captures the lock guard.
     fn tables(&self) -> &TemporaryTables {
         &self.tables
     }

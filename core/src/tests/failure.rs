@@ -1,4 +1,4 @@
-//! Leaders that end for reasons of their own, in the middle of everything.
+//! Leaders that fail while operations are in progress.
 
 use std::time::{Duration, Instant};
 
@@ -9,28 +9,28 @@ use quorumlite_cluster::proto;
 use quorumlite_log::Log;
 use tokio::sync::mpsc;
 
-use super::{PATIENCE, at, close, cluster};
+use super::{TEST_TIMEOUT, at, close, cluster};
 use crate::{Config, Consistency, Error, Node, Role, Statement, TransactionOptions, params};
 
 const INSERT: &str = "INSERT INTO t VALUES (?)";
 
-/// Whoever asks a node that has failed learns the cause, and at once.
+/// Calls on a failed node return the cause immediately.
 async fn assert_stopped(node: &Node, cause: &str) {
     let began = Instant::now();
     while node.status().unwrap().state != "stopped" {
-        assert!(began.elapsed() < PATIENCE, "nobody notices");
+        assert!(began.elapsed() < TEST_TIMEOUT, "nobody notices");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     let began = Instant::now();
-    // Raft may have ended a moment before that is known: then nobody can say what became of this write.
+    // If Raft stopped just before the failure was published, the write's outcome is unknown.
     while let Err(e) = node.execute("DELETE FROM t WHERE 0", ()).await
         && e.code() == "STOPPED_MAYBE_APPLIED"
     {
-        assert!(e.message().contains(cause) && began.elapsed() < PATIENCE, "{e}");
+        assert!(e.message().contains(cause) && began.elapsed() < TEST_TIMEOUT, "{e}");
     }
     let mut errors = vec![node.execute(INSERT, params![0]).await.unwrap_err()];
     errors.extend(errors_of_reads(node).await);
-    assert!(began.elapsed() < PATIENCE);
+    assert!(began.elapsed() < TEST_TIMEOUT);
     for error in errors {
         assert_eq!(error.code(), "NODE_STOPPED");
         assert!(!error.retryable() && error.message().contains(cause), "{error}");
@@ -60,20 +60,20 @@ async fn count(node: &Node) -> i64 {
     rows.get(0).and_then(|row| row[0].as_i64()).unwrap()
 }
 
-/// What ends a node, and what it then says.
+/// The expected cause, and a function that makes the node fail.
 type Fault = (&'static str, fn(Node) -> BoxFuture<'static, ()>);
 
 const FAULTS: [Fault; 2] = [
     ("the apply thread panicked", |node| {
-        Box::pin(async move { node.core_of_test().consensus.apply.panic_applying().await })
+        Box::pin(async move { node.core_for_test().consensus.apply.panic_applying().await })
     }),
     ("Raft has ended", |node| {
-        Box::pin(async move { node.core_of_test().consensus.end_raft().await })
+        Box::pin(async move { node.core_for_test().consensus.end_raft().await })
     }),
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_on_the_others_go_on_whatever_ends_the_leader() {
+async fn follower_writes_survive_any_leader_failure() {
     const WRITES: i64 = 40;
     for (cause, fault) in FAULTS {
         let dir = tempfile::tempdir().unwrap();
@@ -104,12 +104,12 @@ async fn writes_on_the_others_go_on_whatever_ends_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_moves_on_from_a_leader_that_was_replaced_and_cannot_answer() {
+async fn a_write_is_resent_when_a_stalled_leader_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, follower, next] = &nodes;
     leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let held = leader.core_of_test().consensus.database().hold_up_applying();
+    let held = leader.core_for_test().consensus.database().pause_apply();
     let writes = [leader, follower].map(|node| {
         let node = node.clone();
         tokio::spawn(async move { node.execute(INSERT, params![1]).await })
@@ -118,7 +118,7 @@ async fn a_write_moves_on_from_a_leader_that_was_replaced_and_cannot_answer() {
     // The table may not be there yet.
     let read = || next.query_with("SELECT * FROM t".into(), at(Consistency::None, 30_000));
     while !read().await.is_ok_and(|rows| rows.len() == 2) {
-        assert!(began.elapsed() < PATIENCE, "they are not committed");
+        assert!(began.elapsed() < TEST_TIMEOUT, "they are not committed");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     next.transfer_leadership("n3", None).await.unwrap();
@@ -131,13 +131,13 @@ async fn a_write_moves_on_from_a_leader_that_was_replaced_and_cannot_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_whose_answer_is_lost_says_that_it_may_be_applied() {
+async fn a_lost_response_reports_maybe_applied() {
     let dir = tempfile::tempdir().unwrap();
-    let open = || Node::open(Config::new(dir.path()).timeout(PATIENCE));
+    let open = || Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT));
     let node = open().await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let consensus = &node.core_of_test().consensus;
-    let held = consensus.database().hold_up_applying();
+    let consensus = &node.core_for_test().consensus;
+    let held = consensus.database().pause_apply();
     let before = node.status().unwrap().commit_index;
     let write = || {
         let node = node.clone();
@@ -146,16 +146,16 @@ async fn a_write_whose_answer_is_lost_says_that_it_may_be_applied() {
     let committed = async |index: u64| {
         let began = Instant::now();
         while node.status().unwrap().commit_index < index {
-            assert!(began.elapsed() < PATIENCE, "it is not committed");
+            assert!(began.elapsed() < TEST_TIMEOUT, "it is not committed");
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    // The first keeps the apply thread busy until the second one waits behind its end.
+    // The first write keeps the apply thread busy until the second is queued behind the failure.
     let _first = write();
-    // Raft says that it is committed before the apply thread has it.
+    // Raft reports the commit before the apply thread receives it.
     let began = Instant::now();
     while *consensus.apply.queued_index().borrow() <= before {
-        assert!(began.elapsed() < PATIENCE, "it is not handed over");
+        assert!(began.elapsed() < TEST_TIMEOUT, "it is not handed over");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     consensus.apply.panic_applying().await;
@@ -172,55 +172,55 @@ async fn a_write_whose_answer_is_lost_says_that_it_may_be_applied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_members_is_completed_when_nobody_waits_for_it() {
+async fn an_abandoned_membership_change_completes() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
-    let consensus = &nodes[0].core_of_test().consensus;
+    let consensus = &nodes[0].core_for_test().consensus;
     drop(consensus.membership.begin_change(MemberChange::Demote("n3".to_owned())).await);
-    learns(&nodes[0], "n3").await;
+    wait_until_learner(&nodes[0], "n3").await;
     close(nodes).await;
 }
 
-/// Half-way it votes still.
-async fn learns(node: &Node, id: &str) {
+/// During joint consensus it still votes.
+async fn wait_until_learner(node: &Node, id: &str) {
     let role = || {
         let status = node.status().unwrap();
         status.members.iter().find(|member| member.node_id == id).map(|member| member.role)
     };
     let began = Instant::now();
     while role() != Some(Role::Learner) {
-        assert!(began.elapsed() < PATIENCE, "{:?}", role());
+        assert!(began.elapsed() < TEST_TIMEOUT, "{:?}", role());
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_leader_completes_a_change_of_members() {
+async fn the_next_leader_completes_a_membership_change() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
-    let consensus = &nodes[0].core_of_test().consensus;
+    let consensus = &nodes[0].core_for_test().consensus;
     let _begun = consensus.membership.begin_change(MemberChange::Demote("n3".to_owned())).await;
-    // It goes on voting: the majority of two takes both.
+    // It keeps voting: a majority of two needs both.
     consensus.leadership.transfer_leadership("n2").await.unwrap();
-    learns(&nodes[1], "n3").await;
+    wait_until_learner(&nodes[1], "n3").await;
     close(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_to_take_over_from_itself_goes_on() {
+async fn a_leader_survives_a_transfer_to_itself() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     let term = nodes[0].status().unwrap().term;
-    nodes[0].core_of_test().consensus.leadership.transfer_leadership("n1").await.unwrap();
+    nodes[0].core_for_test().consensus.leadership.transfer_leadership("n1").await.unwrap();
     nodes[0].execute(INSERT, params![1]).await.unwrap();
     assert_eq!(nodes[0].status().unwrap().term, term);
     close(nodes).await;
 }
 
-/// A later version wrote it, and leads: whatever comes after that is unknown here too.
+/// The leader runs a newer version, so later entries are unknown here too.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_does_not_know_a_kind_of_entry_stops_and_asks_to_be_upgraded() {
+async fn an_unknown_entry_kind_stops_a_follower_with_an_upgrade_error() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, other, follower] = &nodes;
@@ -234,7 +234,7 @@ async fn a_follower_that_does_not_know_a_kind_of_entry_stops_and_asks_to_be_upgr
             entries: vec![entry],
             ..Default::default()
         });
-        let consensus = &follower.core_of_test().consensus;
+        let consensus = &follower.core_for_test().consensus;
         let refused = consensus.service.append(append).await.unwrap_err();
         assert_eq!(refused.code(), "FORMAT_TOO_NEW");
         match follower.execute(INSERT, params![1]).await {
@@ -247,9 +247,9 @@ async fn a_follower_that_does_not_know_a_kind_of_entry_stops_and_asks_to_be_upgr
     close(nodes).await;
 }
 
-/// Between the log of such a node and its database there may be a gap, as after a crash.
+/// As after a crash, there may be a gap between its log and its database.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_of_a_node_that_has_failed_does_not_count_as_closed() {
+async fn a_failed_nodes_log_is_not_marked_closed() {
     let dir = tempfile::tempdir().unwrap();
     let was_closed =
         || Log::open(&dir.path().join("log"), Default::default()).unwrap().was_closed();
@@ -257,7 +257,7 @@ async fn the_log_of_a_node_that_has_failed_does_not_count_as_closed() {
         let node = Node::open(Config::new(dir.path())).await.unwrap();
         node.execute("CREATE TABLE IF NOT EXISTS t(a)", ()).await.unwrap();
         if fails {
-            node.core_of_test().consensus.apply.panic_applying().await;
+            node.core_for_test().consensus.apply.panic_applying().await;
             assert_stopped(&node, "the apply thread panicked").await;
         }
         node.close().await.unwrap();
@@ -265,16 +265,16 @@ async fn the_log_of_a_node_that_has_failed_does_not_count_as_closed() {
     }
 }
 
-/// Raft is stopped only some time after the disk has failed, and until then it says that it leads.
+/// Raft still reports leadership for a while after the disk has failed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_failed_answers_no_read_though_it_need_ask_nobody() {
+async fn a_failed_node_rejects_local_reads() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path())).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let options = TransactionOptions { read_only: true, ..Default::default() };
     let transaction = node.begin(options).unwrap();
     transaction.query("SELECT * FROM t", ()).await.unwrap();
-    node.core_of_test().consensus.fail_log();
+    node.core_for_test().consensus.fail_log();
     let mut errors = errors_of_reads(&node).await;
     let metrics = node.metrics_text().unwrap();
     let counted = metrics.lines().find(|line| line.starts_with("quorumlite_read_errors_total"));
@@ -290,41 +290,41 @@ async fn a_node_that_has_failed_answers_no_read_though_it_need_ask_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_has_failed_leaves_the_reads_of_others_to_the_next_one() {
+async fn forwarded_reads_fail_over_from_a_failed_leader() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
     follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let term = leader.core_of_test().consensus.leadership.term();
-    leader.core_of_test().consensus.fail_log();
+    let term = leader.core_for_test().consensus.leadership.term();
+    leader.core_for_test().consensus.fail_log();
     follower.query_with("SELECT * FROM t".into(), at(Consistency::Weak, 30_000)).await.unwrap();
-    assert!(follower.core_of_test().consensus.leadership.term() > term);
+    assert!(follower.core_for_test().consensus.leadership.term() > term);
     close(nodes).await;
 }
 
 #[tokio::test]
-async fn who_does_not_wait_for_the_end_of_close_does_not_stop_it() {
+async fn dropping_the_close_future_still_closes() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path())).await.unwrap();
     assert!(node.close().now_or_never().is_none(), "it takes a while");
     node.close().await.unwrap();
-    // That is refused as long as a node has the directory open.
+    // The check fails while a node has the directory open.
     crate::check(dir.path()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_heartbeat_that_has_waited_does_not_make_the_data_fresh() {
+async fn a_delayed_heartbeat_does_not_reset_staleness() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, other, follower] = &nodes;
     let index = leader.execute("CREATE TABLE t(a)", ()).await.unwrap().index;
-    follower.core_of_test().replica.wait_applied(index, Instant::now() + PATIENCE).await.unwrap();
+    follower.core_for_test().replica.wait_applied(index, Instant::now() + TEST_TIMEOUT).await.unwrap();
     let term = leader.status().unwrap().term;
-    // From here on it hears only what this test sends, and nobody is elected.
+    // From here on it receives only this test's messages, and no leader is elected.
     for gone in [other, leader] {
-        gone.core_of_test().consensus.end_raft().await;
+        gone.core_for_test().consensus.end_raft().await;
     }
-    let consensus = &follower.core_of_test().consensus;
+    let consensus = &follower.core_for_test().consensus;
     let heartbeat = async |timestamp| {
         let append = codec::encode(&proto::AppendRequest {
             vote: Some(proto::Vote { term, node_id: "n1".to_owned(), committed: true }),

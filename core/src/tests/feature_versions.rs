@@ -1,4 +1,4 @@
-//! The feature version where a raise is held up, given up, or comes too late.
+//! Feature version raises that are delayed, cancelled or outdated.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -11,7 +11,7 @@ use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
 use quorumlite_sqlite::FIRST_FEATURE_VERSION as OLD;
 
-use super::{PATIENCE, SECRET};
+use super::{TEST_TIMEOUT, SECRET};
 use crate::{Config, ErrorKind, Node};
 
 const NEW: u32 = OLD + 1;
@@ -24,10 +24,10 @@ fn config(
 ) -> Config {
     let id = format!("n{}", i + 1);
     let config = Config::new(dir.join(&id)).node_id(id).listen(&addresses[i]).peers(addresses);
-    config.secret(SECRET).timeout(PATIENCE).pretended_feature_versions(feature_versions)
+    config.secret(SECRET).timeout(TEST_TIMEOUT).pretended_feature_versions(feature_versions)
 }
 
-/// Members of which the first leads and the last does not know the newer feature version.
+/// A cluster whose first member leads and whose last lacks the newer feature version.
 async fn mixed<const N: usize>(dir: &Path) -> (Vec<String>, [Node; N]) {
     let addresses: Vec<_> = (0..N).map(|_| free_address()).collect();
     let newest = |i| if i + 1 == N { OLD } else { NEW };
@@ -38,23 +38,23 @@ async fn mixed<const N: usize>(dir: &Path) -> (Vec<String>, [Node; N]) {
 }
 
 fn feature_version(node: &Node) -> u32 {
-    node.core_of_test().consensus.membership.feature_version()
+    node.core_for_test().consensus.membership.feature_version()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_comes_in_beside_a_raise_that_was_given_up() {
+async fn no_node_joins_during_an_abandoned_raise() {
     let dir = tempfile::tempdir().unwrap();
     let (_, nodes) = mixed::<2>(dir.path()).await;
-    let consensus = &nodes[0].core_of_test().consensus;
+    let consensus = &nodes[0].core_for_test().consensus;
     let seen = consensus.membership.current_membership().await.unwrap();
-    let held = consensus.database().hold_up_applying();
+    let held = consensus.database().pause_apply();
     let short = Duration::from_millis(100);
     let before = consensus.last_log_index().max(consensus.database().applied_index());
     let mut raise = Box::pin(consensus.membership.raise_feature_version(&seen, NEW));
     let began = std::time::Instant::now();
-    // It is given up once it is in the log.
+    // Cancel the raise once it is in the log.
     while consensus.last_log_index() <= before {
-        assert!(began.elapsed() < PATIENCE, "it is not proposed");
+        assert!(began.elapsed() < TEST_TIMEOUT, "it is not proposed");
         let waited = tokio::time::timeout(short, raise.as_mut()).await;
         assert!(waited.is_err(), "it is not applied yet");
     }
@@ -71,10 +71,10 @@ async fn nobody_comes_in_beside_a_raise_that_was_given_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_raise_is_of_the_term_in_which_it_was_decided() {
+async fn a_raise_is_valid_only_in_its_term() {
     let dir = tempfile::tempdir().unwrap();
     let (_, nodes) = mixed::<2>(dir.path()).await;
-    let consensus = &nodes[0].core_of_test().consensus;
+    let consensus = &nodes[0].core_for_test().consensus;
     let seen = consensus.membership.current_membership().await.unwrap();
     for to in ["n2", "n1"] {
         nodes[0].transfer_leadership(to, None).await.unwrap();
@@ -91,19 +91,19 @@ async fn a_raise_is_of_the_term_in_which_it_was_decided() {
 async fn a_cluster_is_not_raised_while_a_member_has_halted() {
     let dir = tempfile::tempdir().unwrap();
     let (addresses, [one, two]) = mixed(dir.path()).await;
-    let database = one.core_of_test().consensus.database();
+    let database = one.core_for_test().consensus.database();
     database.halt(database.applied_index() + 1);
     two.close().await.unwrap();
     let two = Node::open(config(dir.path(), 1, &addresses, OLD..=NEW)).await.unwrap();
     for node in [&one, &two] {
         // One of them leads.
-        _ = node.core_of_test().upgrade.raise_feature_version().await;
+        _ = node.core_for_test().upgrade.raise_feature_version().await;
         assert_eq!(feature_version(node), OLD, "an older build may be what can go on");
     }
     one.retry_apply(None).await.unwrap();
     let began = std::time::Instant::now();
     while feature_version(&one) == OLD || feature_version(&two) == OLD {
-        assert!(began.elapsed() < PATIENCE, "nothing is in the way any more");
+        assert!(began.elapsed() < TEST_TIMEOUT, "nothing is in the way any more");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     for node in [one, two] {
@@ -112,11 +112,11 @@ async fn a_cluster_is_not_raised_while_a_member_has_halted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_of_a_forgotten_feature_version_is_taken_in() {
+async fn data_of_a_retired_feature_version_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config::new(dir.path()).pretended_feature_versions(NEW..=NEW);
     let node = Node::open(config).await.unwrap();
-    let consensus = &node.core_of_test().consensus;
+    let consensus = &node.core_for_test().consensus;
     let index = node.status().unwrap().last_log_index + 1;
     let append = proto::AppendRequest {
         entries: vec![proto::Entry { term: 1, index, body: vec![0].into(), voided: false }],
@@ -133,13 +133,13 @@ async fn nothing_of_a_forgotten_feature_version_is_taken_in() {
     node.close().await.unwrap();
 }
 
-/// It had answered that it knows the newer feature version, and was away when that came.
+/// It reported support for the newer feature version, and was offline during the raise.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_comes_back_as_an_older_build_gets_nothing_of_a_newer_feature_version() {
+async fn a_downgraded_member_receives_nothing_of_a_newer_feature_version() {
     let dir = tempfile::tempdir().unwrap();
     let (addresses, [one, two, three]) = mixed::<3>(dir.path()).await;
     three.close().await.unwrap();
-    let consensus = &one.core_of_test().consensus;
+    let consensus = &one.core_for_test().consensus;
     let seen = consensus.membership.current_membership().await.unwrap();
     consensus
         .membership
@@ -154,7 +154,7 @@ async fn a_member_that_comes_back_as_an_older_build_gets_nothing_of_a_newer_feat
     assert_eq!((refused.kind(), refused.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
     assert!(refused.message().contains("upgrade \"n3\""), "{refused}");
     assert_eq!(feature_version(&three), OLD);
-    assert!(three.core_of_test().consensus.failure().is_none(), "it still reads");
+    assert!(three.core_for_test().consensus.failure().is_none(), "it still reads");
     three.close().await.unwrap();
     let three = Node::open(config(dir.path(), 2, &addresses, OLD..=NEW)).await.unwrap();
     three.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();

@@ -1,5 +1,5 @@
-//! The work whose instructions `benchmarks/instructions.py` counts under callgrind. It is here because the program of
-//! these tests is built anyway, and because decoding is not public.
+//! The work whose instructions `benchmarks/instructions.py` counts under callgrind. It is here
+//! because the program of these tests is built anyway, and because decoding is not public.
 
 use std::hint::black_box;
 
@@ -8,19 +8,19 @@ use quorumlite_cluster::consensus::codec;
 use quorumlite_cluster::consensus::types::Payload;
 use quorumlite_cluster::proto;
 
-use crate::tests::PATIENCE;
+use crate::tests::TEST_TIMEOUT;
 use crate::{Config, Node, ReadOptions, Statement, params};
 
 const INSERT: &str = "INSERT INTO t(v) VALUES (?)";
 
-/// Callgrind writes down the count of all threads whenever this is called, and begins again.
+/// Callgrind dumps and resets the counts of all threads on each call.
 #[inline(never)]
 #[unsafe(no_mangle)]
 extern "C" fn quorumlite_counted() {
     black_box(());
 }
 
-/// Says after each count the number of operations and their name: `-` for the first, in which caches fill.
+/// Prints the operation count and name after each sample; `-` marks the warm-up.
 async fn count(name: &str, samples: usize, operations: usize, mut work: impl AsyncFnMut()) {
     for sample in 0..=samples {
         work().await;
@@ -33,7 +33,7 @@ fn insert() -> Statement {
     Statement::new(INSERT, params![vec![7_u8; 200]])
 }
 
-/// What a follower receives for 64 writes.
+/// The request that a follower receives for 64 writes.
 fn append() -> bytes::Bytes {
     let command = |sequence| proto::Command {
         client: vec![1; 16],
@@ -48,12 +48,12 @@ fn append() -> bytes::Bytes {
     codec::encode(&proto::AppendRequest { entries: vec![entry], ..Default::default() })
 }
 
-// On one thread, so that all 64 callers have asked before the proposer looks.
+// Single-threaded, so that all 64 writes are queued before the proposer runs.
 #[tokio::test(flavor = "current_thread")]
 #[ignore = "only for counting: make instructions"]
 async fn work() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(Config::new(dir.path()).timeout(4 * PATIENCE)).await.unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(4 * TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v BLOB)", ()).await.unwrap();
     let write = async || node.execute_with(insert(), Default::default()).await.unwrap();
 
@@ -62,7 +62,7 @@ async fn work() {
     })
     .await;
     count("a write in a group of 64", 7, 64, async || {
-        // Or tokio would let the proposer in between, at one caller or another.
+        // Otherwise tokio would yield to the proposer at an arbitrary point.
         tokio::task::unconstrained(join_all((0..64).map(|_| write()))).await;
     })
     .await;

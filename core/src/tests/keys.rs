@@ -1,8 +1,8 @@
-//! Idempotency keys as their users see them.
+//! Idempotency keys, through the public API.
 
 use std::time::{Duration, Instant};
 
-use crate::tests::{PATIENCE, close, cluster};
+use crate::tests::{TEST_TIMEOUT, close, cluster};
 use crate::{Config, ErrorKind, Node, Statement, TransactionOptions, WriteOptions, params};
 
 fn with_key(key: &str) -> WriteOptions {
@@ -19,25 +19,25 @@ async fn sum(node: &Node) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_timeout_the_key_tells_what_became_of_the_write() {
+async fn retrying_with_a_key_resolves_a_timeout() {
     let dir = tempfile::tempdir().unwrap();
-    let open = || Node::open(Config::new(dir.path()).timeout(PATIENCE));
+    let open = || Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT));
     let node = open().await.unwrap();
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a)", ()).await.unwrap();
-    let held = node.core_of_test().consensus.database().hold_up_applying();
+    let held = node.core_for_test().consensus.database().pause_apply();
     let hasty = WriteOptions { timeout: Some(Duration::from_millis(100)), ..with_key("k") };
     let began = Instant::now();
     let late = loop {
         let late = node.execute_with(insert(1), hasty.clone()).await.unwrap_err();
-        // On a busy machine its time may be over before it is proposed.
-        if late.code() != "TIMEOUT" || began.elapsed() > PATIENCE {
+        // On a busy machine the write may time out before it is proposed.
+        if late.code() != "TIMEOUT" || began.elapsed() > TEST_TIMEOUT {
             break late;
         }
     };
     assert_eq!((late.kind(), late.code()), (ErrorKind::Timeout, "TIMEOUT_MAYBE_APPLIED"));
     assert!(late.message().contains("same idempotency key"), "{late}");
     drop(held);
-    // Another client, as far as the cluster knows.
+    // Reopening gives the node a new client ID.
     node.close().await.unwrap();
     let node = open().await.unwrap();
     let done = node.execute_with(insert(1), with_key("k")).await.unwrap();
@@ -56,7 +56,7 @@ async fn after_a_timeout_the_key_tells_what_became_of_the_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_holds_on_every_node() {
+async fn a_key_deduplicates_across_nodes() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
@@ -72,9 +72,9 @@ async fn a_key_holds_on_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_that_has_committed_is_not_run_again_with_its_key() {
+async fn a_key_prevents_repeating_a_committed_transaction() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let options = || TransactionOptions { key: Some("k".into()), ..Default::default() };
     let late = node.begin(options()).unwrap();

@@ -1,4 +1,4 @@
-//! Changes of the members that come late, come twice, or take long.
+//! Late, duplicate and slow membership changes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,20 +14,20 @@ use quorumlite_cluster::proto::Method;
 use quorumlite_transport::srv::test_server as srv;
 use quorumlite_transport::{Build, ClusterId, Handler, Local, Peer, Security, Server, Tls};
 
-use super::{PATIENCE, SECRET, close, cluster, member};
+use super::{TEST_TIMEOUT, SECRET, close, cluster, member};
 #[cfg(feature = "dns-srv")]
 use crate::Config;
 use crate::{Node, Role, VoterPolicy};
 
-/// A node that says hello and answers pings, and takes nothing in.
-struct Deaf {
+/// A peer that answers handshakes and pings but accepts no entries.
+struct StalledPeer {
     node_id: String,
     cluster: ClusterId,
     build: Build,
     instance: Vec<u8>,
 }
 
-impl Local for Deaf {
+impl Local for StalledPeer {
     fn node_id(&self) -> String {
         self.node_id.clone()
     }
@@ -41,7 +41,7 @@ impl Local for Deaf {
     }
 }
 
-impl Handler for Deaf {
+impl Handler for StalledPeer {
     fn handle(&self, _: &Peer, method: u32, _: Bytes) -> BoxFuture<'static, Result<Bytes>> {
         let instance = self.instance.clone();
         Box::pin(async move {
@@ -53,21 +53,21 @@ impl Handler for Deaf {
     }
 }
 
-/// A node called `node_id` that never catches up, and how it asks to join the cluster of `of`.
-async fn deaf(of: &Node, node_id: &str) -> (Server, proto::JoinRequest) {
-    let core = of.core_of_test();
+/// A peer called `node_id` that never catches up, and its request to join the cluster of `of`.
+async fn stalled_peer(of: &Node, node_id: &str) -> (Server, proto::JoinRequest) {
+    let core = of.core_for_test();
     let cluster =
         u128::from_str_radix(&core.replica.identity.cluster_hex(), 16).unwrap().to_be_bytes();
     let instance = b"an open node    ".to_vec();
     let (node_id, build) = (node_id.to_owned(), core.replica.identity.build());
-    let deaf = Arc::new(Deaf { node_id, cluster, build, instance: instance.clone() });
+    let stalled_peer = Arc::new(StalledPeer { node_id, cluster, build, instance: instance.clone() });
     let address = free_address();
     let tls = Tls::from_config(&Security::Secret(SECRET.to_owned())).unwrap();
-    let server = Server::bind(&address, tls, deaf.clone(), deaf.clone()).await.unwrap();
+    let server = Server::bind(&address, tls, stalled_peer.clone(), stalled_peer.clone()).await.unwrap();
     let request = proto::JoinRequest {
-        node_id: deaf.node_id.clone(),
+        node_id: stalled_peer.node_id.clone(),
         address,
-        timeout_ms: PATIENCE.as_millis() as u64,
+        timeout_ms: TEST_TIMEOUT.as_millis() as u64,
         instance,
         directory: vec![7; 16],
         ..Default::default()
@@ -82,7 +82,7 @@ fn names(node: &Node) -> Vec<String> {
 async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let began = Instant::now();
     while !condition() {
-        assert!(began.elapsed() < PATIENCE, "{what}");
+        assert!(began.elapsed() < TEST_TIMEOUT, "{what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -91,10 +91,10 @@ async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 async fn others_join_and_leave_while_one_catches_up() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
-    let (server, request) = deaf(&nodes[0], "n4").await;
-    let leader = nodes[0].core_of_test().clone();
+    let (server, request) = stalled_peer(&nodes[0], "n4").await;
+    let leader = nodes[0].core_for_test().clone();
     let joining = tokio::spawn(async move {
-        leader.membership.join_on_leader(request, Instant::now() + PATIENCE).await
+        leader.membership.join_on_leader(request, Instant::now() + TEST_TIMEOUT).await
     });
     until("it is let in", || names(&nodes[0]).contains(&"n4".to_owned())).await;
     let first = nodes[0].status().unwrap().address.unwrap();
@@ -102,7 +102,7 @@ async fn others_join_and_leave_while_one_catches_up() {
     nodes[0].remove_member("n3", false, None).await.unwrap();
     assert_eq!(names(&nodes[0]), ["n1", "n2", "n4", "n5"]);
     assert!(!joining.is_finished(), "it still catches up");
-    // Who is removed meanwhile does not come back by itself.
+    // A node that is removed while joining does not rejoin by itself.
     nodes[0].remove_member("n4", false, None).await.unwrap();
     let refused = joining.await.unwrap().unwrap_err();
     assert_eq!(refused.code(), "FORBIDDEN_REMOVED");
@@ -113,12 +113,12 @@ async fn others_join_and_leave_while_one_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_request_to_make_way_removes_nobody_who_has_joined_meanwhile() {
+async fn a_late_replacement_request_does_not_remove_a_new_member() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
-    let directory = nodes[2].core_of_test().consensus.directory_id().to_vec();
-    let (server, request) = deaf(&nodes[0], "n3").await;
-    let leader = nodes[0].core_of_test();
+    let directory = nodes[2].core_for_test().consensus.directory_id().to_vec();
+    let (server, request) = stalled_peer(&nodes[0], "n3").await;
+    let leader = nodes[0].core_for_test();
     let make_way = async |directory: &[u8], replaces: Option<&[u8]>| {
         let request = proto::JoinRequest {
             prepare: true,
@@ -126,26 +126,26 @@ async fn a_late_request_to_make_way_removes_nobody_who_has_joined_meanwhile() {
             replaces: replaces.map(<[u8]>::to_vec),
             ..request.clone()
         };
-        leader.membership.join_on_leader(request, Instant::now() + PATIENCE).await
+        leader.membership.join_on_leader(request, Instant::now() + TEST_TIMEOUT).await
     };
-    // The member itself had asked, before it joined.
+    // A request that the member itself sent before it joined.
     let listed = make_way(&directory, Some(&directory)).await.unwrap().listed.unwrap();
     assert!(listed.directory == directory && listed.votes);
     // It is alive.
     let refused = make_way(&request.directory, Some(&directory)).await.unwrap_err();
     assert_eq!(refused.code(), "CONFIG_NODE_ID");
     nodes[2].close().await.unwrap();
-    // Another directory had asked, in place of one that is gone by now.
+    // A request from another directory to replace one that is already gone.
     for replaces in [None, Some(&[1; 16][..])] {
         let listed = make_way(&request.directory, replaces).await.unwrap().listed.unwrap();
         assert_eq!(listed.directory, directory);
         assert_eq!(names(&nodes[0]).len(), 3);
     }
-    // Nor does it take the member's place in another way.
+    // A join request does not replace the member either.
     let refused =
-        leader.membership.join_on_leader(request.clone(), Instant::now() + PATIENCE).await;
+        leader.membership.join_on_leader(request.clone(), Instant::now() + TEST_TIMEOUT).await;
     assert_eq!(refused.unwrap_err().code(), "MEMBER_REPLACED");
-    // It names the one that is there: that goes.
+    // A request that names the current directory removes it.
     assert_eq!(make_way(&request.directory, Some(&directory)).await.unwrap().listed, None);
     assert_eq!(names(&nodes[0]), ["n1", "n2"]);
     server.shutdown().await;
@@ -153,16 +153,16 @@ async fn a_late_request_to_make_way_removes_nobody_who_has_joined_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removal_that_comes_twice_is_no_error_and_removes_no_other_member() {
+async fn removal_is_idempotent() {
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = cluster(dir.path()).await;
     let removal = proto::MemberRequest {
         node_id: "n3".to_owned(),
-        timeout_ms: PATIENCE.as_millis() as u64,
-        directory: nodes[2].core_of_test().consensus.directory_id().to_vec(),
+        timeout_ms: TEST_TIMEOUT.as_millis() as u64,
+        directory: nodes[2].core_for_test().consensus.directory_id().to_vec(),
         force: false,
     };
-    let leader = nodes[0].core_of_test().clone();
+    let leader = nodes[0].core_for_test().clone();
     for _ in 0..2 {
         leader.membership.handle_change(Method::RemoveMember, &removal).await.unwrap();
         assert_eq!(names(&nodes[0]), ["n1", "n2"]);
@@ -182,27 +182,27 @@ async fn a_removal_that_comes_twice_is_no_error_and_removes_no_other_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removal_that_its_leader_has_begun_is_completed_as_one() {
+async fn an_interrupted_removal_completes_as_a_removal() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
-    let consensus = &nodes[0].core_of_test().consensus;
+    let consensus = &nodes[0].core_for_test().consensus;
     drop(consensus.membership.begin_change(MemberChange::Remove("n3".to_owned())).await);
     until("it is removed", || names(&nodes[0]) == ["n1", "n2"]).await;
     close(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_applied_what_the_cluster_has_not_does_not_join_again() {
+async fn a_diverged_node_cannot_rejoin() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
-    let (server, request) = deaf(&nodes[0], "n4").await;
+    let (server, request) = stalled_peer(&nodes[0], "n4").await;
     let status = nodes[0].status().unwrap();
     for (term, index) in [(status.term + 1, 2), (status.term, status.last_log_index + 1000)] {
         let applied = Some(proto::LogId { term, index });
         let request = proto::JoinRequest { applied, ..request.clone() };
-        let leader = nodes[0].core_of_test();
+        let leader = nodes[0].core_for_test();
         let refused =
-            leader.membership.join_on_leader(request, Instant::now() + PATIENCE).await.unwrap_err();
+            leader.membership.join_on_leader(request, Instant::now() + TEST_TIMEOUT).await.unwrap_err();
         assert_eq!(refused.code(), "CORRUPTION_HISTORY");
         assert_eq!(names(&nodes[0]).len(), 3);
     }
@@ -210,12 +210,12 @@ async fn who_has_applied_what_the_cluster_has_not_does_not_join_again() {
     close(nodes).await;
 }
 
-/// A newer version has written it, and may be the next to lead.
+/// The fields come from a newer version, which may lead next.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_later_versions_say_of_members_outlives_all_changes_by_this_one() {
+async fn membership_changes_preserve_unknown_fields() {
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = cluster(dir.path()).await;
-    let core = nodes[0].core_of_test().clone();
+    let core = nodes[0].core_for_test().clone();
     let consensus = &core.consensus;
     let seen = consensus.membership.current_membership().await.unwrap();
     let said = |id: &str| format!("of {id}, in words that are unknown here").into_bytes();
@@ -239,8 +239,8 @@ async fn what_later_versions_say_of_members_outlives_all_changes_by_this_one() {
     nodes[2].close().await.unwrap();
     nodes[2] = member(dir.path(), "n3", &free_address(), &[&first]).await;
     drop(consensus.membership.begin_change(MemberChange::Demote("n3".to_owned())).await);
-    let learns = || nodes[0].status().unwrap().members[2].role == Role::Learner;
-    until("it is completed", learns).await;
+    let wait_until_learner = || nodes[0].status().unwrap().members[2].role == Role::Learner;
+    until("it is completed", wait_until_learner).await;
     for m in consensus.membership.members() {
         assert_eq!(m.info.later, said(&m.node_id), "{m:?}");
     }
@@ -248,22 +248,22 @@ async fn what_later_versions_say_of_members_outlives_all_changes_by_this_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_voter_that_lacks_a_part_of_the_log_is_not_asked_to_lead() {
+async fn leadership_is_not_transferred_to_a_lagging_voter() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     nodes[2].close().await.unwrap();
     nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let consensus = &nodes[0].core_of_test().consensus;
+    let consensus = &nodes[0].core_for_test().consensus;
     let refused = consensus.leadership.transfer_leadership("n3").await.unwrap_err();
     assert_eq!(refused.code(), "CONFIG_TRANSFER");
-    // The leader did not stop to write.
+    // The leader still accepts writes.
     let term = nodes[0].status().unwrap().term;
     nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     assert_eq!(nodes[0].status().unwrap().term, term);
     close(nodes).await;
 }
 
-/// One name for all nodes, of which some are not there.
+/// One name resolves to all nodes, some of which are down.
 #[cfg(feature = "dns-srv")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_joins_through_the_srv_records_of_a_service() {
@@ -276,9 +276,9 @@ async fn a_node_joins_through_the_srv_records_of_a_service() {
     let two = member(dir.path(), "n2", &second, &["_quorumlite._tcp.example.com"]).await;
     assert_eq!(names(&two), ["n1", "n2"]);
 
-    // A name of which nothing is heard takes no time from the others.
+    // A name that gets no response does not delay the others.
     let asked = vec!["_silent._tcp.example.com".to_string(), first.clone()];
-    let greeted = two.core_of_test().peers.handshake_all(asked).await;
+    let greeted = two.core_for_test().peers.handshake_all(asked).await;
     assert!(greeted.iter().any(|(address, hello)| *address == first && hello.is_ok()));
 
     let unknown = Config::new(dir.path().join("n3")).listen(free_address()).secret(SECRET);
@@ -286,7 +286,7 @@ async fn a_node_joins_through_the_srv_records_of_a_service() {
     let error = Node::open(unknown.clone()).await.unwrap_err();
     assert_eq!(error.code(), "JOIN_FAILED");
     assert!(error.message().contains("no SRV records"), "{error}");
-    // Who begins a cluster must know all others.
+    // Bootstrapping needs an explicit list of peers.
     let peers = unknown.join([""; 0]).peers(["_quorumlite._tcp.example.com"]);
     assert_eq!(Node::open(peers).await.unwrap_err().code(), "CONFIG_PEERS");
     for node in [one, two] {

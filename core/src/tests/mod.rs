@@ -1,4 +1,4 @@
-//! Nodes whose parts are held up: what integration tests cannot reach.
+//! Tests that stall a node's internals, which integration tests cannot reach.
 
 mod failure;
 mod feature_versions;
@@ -23,8 +23,8 @@ use crate::{
     TransactionOptions, params,
 };
 
-/// No wait here takes longer than this.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// The limit for every wait in these tests.
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const SECRET: &str = "a secret that only these tests share";
 
 pub(crate) async fn member(dir: &Path, id: &str, listen: &str, join: &[&str]) -> Node {
@@ -33,7 +33,7 @@ pub(crate) async fn member(dir: &Path, id: &str, listen: &str, join: &[&str]) ->
         .listen(listen)
         .join(join.iter().copied())
         .secret(SECRET)
-        .timeout(PATIENCE);
+        .timeout(TEST_TIMEOUT);
     Node::open(config).await.expect("a node opens")
 }
 
@@ -61,7 +61,7 @@ pub(crate) async fn close(nodes: [Node; 3]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_leader_answers_at_once_what_it_must_know_by_itself() {
+async fn only_the_leader_serves_weak_reads_without_waiting() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let now = |node: &Node, level| {
@@ -81,11 +81,11 @@ async fn a_follower_and_its_leader_need_no_third_for_a_read_index() {
     for node in &nodes {
         node.query_with("SELECT 1".into(), at(Consistency::Linearizable, 30_000)).await.unwrap();
     }
-    let [leader, follower, third] = nodes.each_ref().map(|node| &node.core_of_test().consensus);
+    let [leader, follower, third] = nodes.each_ref().map(|node| &node.core_for_test().consensus);
     let follower_ack = follower.reads.follower_ack().unwrap();
     assert!(leader.reads.read_index_from_ack(follower_ack).await >= Some(written));
     assert_eq!(third.reads.read_index_from_ack(follower_ack).await, None, "it does not lead");
-    // What was said in one term says nothing in the next.
+    // An acknowledgement from one term is invalid in the next.
     nodes[0].transfer_leadership("n3", None).await.unwrap();
     let written = nodes[1].execute("INSERT INTO t VALUES (1)", ()).await.unwrap().index;
     assert_eq!(leader.reads.read_index_from_ack(follower_ack).await, None);
@@ -99,20 +99,20 @@ async fn a_follower_and_its_leader_need_no_third_for_a_read_index() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_sees_the_row_that_was_in_its_way() {
+async fn a_session_sees_the_conflicting_row() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
     follower.execute("CREATE TABLE t(a UNIQUE)", ()).await.unwrap();
     let read = || Statement::from("SELECT a FROM t WHERE a = 'ann'");
-    let held = follower.core_of_test().consensus.database().hold_up_applying();
+    let held = follower.core_for_test().consensus.database().pause_apply();
     leader.execute("INSERT INTO t VALUES ('ann')", ()).await.unwrap();
     let write = Statement::new("INSERT INTO t VALUES (?)", params!["ann"]);
     let error = follower.execute_with(write.clone(), Default::default()).await.unwrap_err();
     assert_eq!(error.code(), "SQLITE_CONSTRAINT_UNIQUE");
     let index = error.index().expect("an index");
     assert!(index > follower.status().unwrap().applied_index);
-    // It waits for that index; it does not say that there is no such row.
+    // The read waits for that index instead of missing the row.
     let session = at(Consistency::Session, 200);
     assert!(follower.try_query_blocking(&read(), &session).unwrap().is_none());
     let waited = follower.query_with(read(), session).await.unwrap_err();
@@ -126,14 +126,14 @@ async fn a_session_sees_the_row_that_was_in_its_way() {
         let error = node.execute_batch_with(batch.clone(), Default::default()).await.unwrap_err();
         assert!(error.index() > Some(index), "{error:?}");
     }
-    // What was never in the log has no place there.
+    // A write that never reached the log has no index.
     let refused = follower.execute("VACUUM", ()).await.unwrap_err();
     assert_eq!(refused.index(), None);
     close(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn max_staleness_is_about_the_data_not_about_the_last_contact() {
+async fn max_staleness_measures_data_age_not_last_contact() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
@@ -148,14 +148,14 @@ async fn max_staleness_is_about_the_data_not_about_the_last_contact() {
         let began = Instant::now();
         while let Err(error) = node.query_with(read(), none.clone()).await {
             assert_eq!(error.code(), "STALE");
-            assert!(began.elapsed() < PATIENCE, "{error}");
+            assert!(began.elapsed() < TEST_TIMEOUT, "{error}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
-    // They hear the leader all the time; the leader knows that it leads.
-    for held_up in [follower, leader] {
-        let other = if std::ptr::eq(held_up, leader) { follower } else { leader };
-        let held = held_up.core_of_test().consensus.database().hold_up_applying();
+    // Heartbeats keep flowing, so the leadership is never in doubt.
+    for stalled in [follower, leader] {
+        let other = if std::ptr::eq(stalled, leader) { follower } else { leader };
+        let held = stalled.core_for_test().consensus.database().pause_apply();
         let session = at(Consistency::None, 30_000);
         let write = other.execute_with(
             Statement::from("INSERT INTO t VALUES (1)"),
@@ -164,37 +164,37 @@ async fn max_staleness_is_about_the_data_not_about_the_last_contact() {
                 ..Default::default()
             },
         );
-        // Where the leader applies nothing, it answers nobody.
+        // A leader that cannot apply returns no result.
         let _ = write.await;
         let began = Instant::now();
         let error = loop {
-            match held_up.query_with(read(), none.clone()).await {
+            match stalled.query_with(read(), none.clone()).await {
                 Err(error) => break error,
-                Ok(_) => assert!(began.elapsed() < PATIENCE, "its data is never called old"),
+                Ok(_) => assert!(began.elapsed() < TEST_TIMEOUT, "its data is never called old"),
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         };
         assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "STALE"));
-        assert_eq!(held_up.try_query_blocking(&read(), &none).unwrap_err().code(), "STALE");
-        // Who does not ask how old it is gets it.
-        held_up.query_with(read(), session).await.unwrap();
+        assert_eq!(stalled.try_query_blocking(&read(), &none).unwrap_err().code(), "STALE");
+        // Without `max_staleness` the read succeeds.
+        stalled.query_with(read(), session).await.unwrap();
         drop(held);
         let began = Instant::now();
-        while let Err(error) = held_up.query_with(read(), none.clone()).await {
+        while let Err(error) = stalled.query_with(read(), none.clone()).await {
             assert_eq!(error.code(), "STALE");
-            assert!(began.elapsed() < PATIENCE, "its data stays old: {error}");
+            assert!(began.elapsed() < TEST_TIMEOUT, "its data stays old: {error}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
     close(nodes).await;
 }
 
-/// Compiling a write goes some calls deeper for each trigger that fires another one.
+/// Compiling a write recurses for each trigger that fires another.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_chain_of_triggers_ends_no_node() {
+async fn a_long_trigger_chain_crashes_no_node() {
     const DEPTH: usize = 950;
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     let table = |i| format!("CREATE TABLE k{i}(x INTEGER PRIMARY KEY, y)");
     let trigger = |i| {
         format!(
@@ -207,7 +207,7 @@ async fn a_long_chain_of_triggers_ends_no_node() {
     let chain = (0..=DEPTH).map(table).chain((1..DEPTH).map(trigger)).collect();
     node.execute_batch_with(statements(chain), Default::default()).await.unwrap();
     let insert = "INSERT INTO k0 VALUES (1, 2) ON CONFLICT(x) DO UPDATE SET y = 3";
-    // Nobody could compile that before the trigger is there.
+    // The chain cannot be compiled in advance, because the batch creates its first trigger.
     let batch = statements(vec![trigger(0), insert.to_owned()]);
     node.execute_batch_with(batch, Default::default()).await.unwrap();
     node.execute(insert, ()).await.unwrap();
@@ -220,12 +220,12 @@ async fn a_long_chain_of_triggers_ends_no_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reservation_starts_after_earlier_writes_are_applied() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let core = node.core_of_test();
+    let core = node.core_for_test();
     let began = Instant::now();
     let (reservation, released) = loop {
-        let held = core.consensus.database().hold_up_applying();
+        let held = core.consensus.database().pause_apply();
         let release = async {
             tokio::time::sleep(MAX_RESERVATION * 2).await;
             let released = Instant::now();
@@ -234,16 +234,16 @@ async fn a_reservation_starts_after_earlier_writes_are_applied() {
         };
         match tokio::join!(core.consensus.proposer.reserve_writes(7), release) {
             (Ok((_, reservation)), released) => break (reservation, released),
-            // A busy machine has held it up for longer than a write reservation waits.
-            (Err(e), _) => assert!(e.code() == "TIMEOUT" && began.elapsed() < PATIENCE, "{e}"),
+            // On a busy machine the stall can outlast the reservation's timeout.
+            (Err(e), _) => assert!(e.code() == "TIMEOUT" && began.elapsed() < TEST_TIMEOUT, "{e}"),
         }
     };
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     assert!(released.elapsed() >= MAX_RESERVATION, "the other write came in the middle of it");
     drop(reservation);
 
-    // Where that takes too long, the transaction goes on without a write reservation.
-    let held = core.consensus.database().hold_up_applying();
+    // If that takes too long, the transaction continues without a write reservation.
+    let held = core.consensus.database().pause_apply();
     let mode = TransactionMode::Immediate;
     let options = TransactionOptions { mode, ..TransactionOptions::default() };
     let transaction = node.begin(options).unwrap();
@@ -254,9 +254,9 @@ async fn a_reservation_starts_after_earlier_writes_are_applied() {
     node.close().await.unwrap();
 }
 
-/// As where its process was paused while it opened.
+/// Simulates a process that is paused while opening.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_node_opens_though_its_time_is_over() {
+async fn a_single_node_opens_after_its_timeout() {
     let dir = tempfile::tempdir().unwrap();
     for _ in 0..3 {
         let config = Config::new(dir.path()).timeout(Duration::from_nanos(1));
@@ -276,9 +276,9 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Whoever gives up on it would find the same transaction again, at the beginning.
+/// If opening timed out, each retry would replay the same transaction from the start.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_opens_though_a_write_of_before_takes_longer_than_its_timeout() {
+async fn a_node_opens_when_replay_exceeds_its_timeout() {
     // On a busy machine the write may be over before the files are copied and open.
     for _ in 0..5 {
         if opens_before_the_end_of_a_write().await {
@@ -291,18 +291,18 @@ async fn a_node_opens_though_a_write_of_before_takes_longer_than_its_timeout() {
 async fn opens_before_the_end_of_a_write() -> bool {
     let dir = tempfile::tempdir().unwrap();
     let node =
-        Node::open(Config::new(dir.path().join("killed")).timeout(PATIENCE * 2)).await.unwrap();
+        Node::open(Config::new(dir.path().join("killed")).timeout(TEST_TIMEOUT * 2)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let write = tokio::spawn({
         let node = node.clone();
         let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 6000000)";
         async move { node.execute(format!("INSERT INTO t {rows} SELECT sum(i % 7) FROM n"), ()).await }
     });
-    let applied = node.core_of_test().consensus.database().applied_index();
-    while node.core_of_test().consensus.apply.applying() <= Some(applied) {
+    let applied = node.core_for_test().consensus.database().applied_index();
+    while node.core_for_test().consensus.apply.applying() <= Some(applied) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    // What a kill at this moment leaves.
+    // The files that a kill would leave now.
     copy(&dir.path().join("killed"), &dir.path().join("left"));
     // It has an address that its membership does not know yet.
     let config = Config::new(dir.path().join("left")).timeout(Duration::from_millis(200));
@@ -313,12 +313,12 @@ async fn opens_before_the_end_of_a_write() -> bool {
         async move { read.await.unwrap().get(0).unwrap()[0].as_i64() }
     };
     let was_behind = rows(Consistency::None).await == Some(0);
-    // Nothing old is said where something new was asked for.
+    // Consistent reads do not return the old state.
     assert_eq!(rows(Consistency::Session).await, Some(1));
     assert_eq!(rows(Consistency::Linearizable).await, Some(1));
     let began = Instant::now();
     while again.members().await.unwrap().iter().any(|member| member.address.is_empty()) {
-        assert!(began.elapsed() < PATIENCE, "nobody could find it");
+        assert!(began.elapsed() < TEST_TIMEOUT, "nobody could find it");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     again.close().await.unwrap();
@@ -328,7 +328,7 @@ async fn opens_before_the_end_of_a_write() -> bool {
 }
 
 impl Node {
-    pub(crate) fn core_of_test(&self) -> &std::sync::Arc<quorumlite_cluster::ClusterCore> {
-        self.local.core_of_test()
+    pub(crate) fn core_for_test(&self) -> &std::sync::Arc<quorumlite_cluster::ClusterCore> {
+        self.local.core_for_test()
     }
 }

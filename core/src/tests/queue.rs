@@ -1,16 +1,16 @@
-//! Queued writes, on nodes whose parts are held up.
+//! Queued writes on stalled nodes.
 
 use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::tests::{PATIENCE, close, cluster};
+use crate::tests::{TEST_TIMEOUT, close, cluster};
 use crate::{Config, ErrorKind, Node, Statement, WriteOptions, params};
 
 const INSERT: &str = "INSERT INTO t(a) VALUES (?)";
 
-async fn alone(dir: &tempfile::TempDir) -> Node {
-    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+async fn single_node(dir: &tempfile::TempDir) -> Node {
+    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE)", ()).await.unwrap();
     node
 }
@@ -21,17 +21,17 @@ async fn values(node: &Node) -> Vec<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_queued_write_has_its_own_outcome_and_its_place() {
+async fn queued_writes_keep_their_order_and_fail_independently() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     nodes[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE)", ()).await.unwrap();
-    // The leader, and one that sends them there.
+    // The leader, and a follower that forwards.
     for (node, from) in [(&nodes[0], 0), (&nodes[1], 1000)] {
         let mut writes = Vec::new();
         for value in from..from + 1000 {
             writes.push(node.enqueue(INSERT, params![value]).await.unwrap());
             if value % 100 == 50 {
-                // The first is refused where it is written, the others by every replica.
+                // The first is rejected locally, the others by every replica.
                 for wrong in ["VACUUM", "INSERT INTO nowhere VALUES (?)", INSERT] {
                     writes.push(node.enqueue(wrong, params![value]).await.unwrap());
                 }
@@ -59,10 +59,10 @@ async fn each_queued_write_has_its_own_outcome_and_its_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_queued_writes_are_one_entry_of_the_log() {
+async fn queued_writes_share_a_log_entry() {
     let dir = tempfile::tempdir().unwrap();
-    let node = alone(&dir).await;
-    let held = node.core_of_test().consensus.database().hold_up_applying();
+    let node = single_node(&dir).await;
+    let held = node.core_for_test().consensus.database().pause_apply();
     let first = node.enqueue(INSERT, params![0]).await.unwrap();
     let writes: Vec<_> = (1..=500).map(|value| node.enqueue(INSERT, params![value])).collect();
     let mut handles = Vec::new();
@@ -80,16 +80,16 @@ async fn many_queued_writes_are_one_entry_of_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_queue_lets_nobody_in_before_there_is_room() {
+async fn a_full_queue_blocks_new_writes() {
     let dir = tempfile::tempdir().unwrap();
-    let node = alone(&dir).await;
-    let held = node.core_of_test().consensus.database().hold_up_applying();
+    let node = single_node(&dir).await;
+    let held = node.core_for_test().consensus.database().pause_apply();
     let large = || Statement::new("INSERT INTO t(a) VALUES (length(?))", params![vec![0; 9 << 20]]);
     let hasty = || WriteOptions { timeout: Some(Duration::from_millis(20)), ..Default::default() };
     let first = node.enqueue_with(large(), hasty()).await.unwrap();
     let full = node.enqueue_with(large(), hasty()).await.unwrap_err();
     assert_eq!((full.kind(), full.code()), (ErrorKind::Busy, "BUSY_QUEUE"));
-    // Behind one that waits, a small one waits too; both have their places already.
+    // A small write waits behind a large one; their order is already fixed.
     let second = node.enqueue_with(large(), WriteOptions::default());
     let third = node.enqueue_with(Statement::from("DELETE FROM t"), WriteOptions::default());
     let given_up = node.enqueue_with(large(), WriteOptions::default());
@@ -110,22 +110,22 @@ async fn a_full_queue_lets_nobody_in_before_there_is_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn closing_writes_what_is_in_the_queue_and_says_what_it_could_not() {
+async fn closing_flushes_the_queue_and_reports_losses() {
     let dir = tempfile::tempdir().unwrap();
-    let node = alone(&dir).await;
+    let node = single_node(&dir).await;
     for value in 0..2000 {
         node.enqueue(INSERT, params![value]).await.unwrap();
     }
     node.close().await.unwrap();
     assert_eq!(node.enqueue(INSERT, params![0]).await.unwrap_err().kind(), ErrorKind::Closed);
 
-    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     assert_eq!(values(&node).await, (0..2000).collect::<Vec<_>>());
-    // What a node writes by itself when it opens lies before this.
+    // The node's own startup entries precede this index.
     let last = node.execute("DELETE FROM t", ()).await.unwrap().index;
-    let held = node.core_of_test().consensus.database().hold_up_applying();
+    let held = node.core_for_test().consensus.database().pause_apply();
     let sent = node.enqueue(INSERT, params![2000]).await.unwrap();
-    while node.core_of_test().consensus.commit_index() <= last {
+    while node.core_for_test().consensus.commit_index() <= last {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     let unsent = node.enqueue(INSERT, params![2001]).await.unwrap();
@@ -138,17 +138,17 @@ async fn closing_writes_what_is_in_the_queue_and_says_what_it_could_not() {
     drop(held);
     let lost = closing.await.unwrap().unwrap_err();
     assert_eq!((lost.kind(), lost.code()), (ErrorKind::Timeout, "QUEUE_NOT_WRITTEN"));
-    assert!(lost.message().contains("1 were not sent, and 1 were on their way"), "{lost}");
+    assert!(lost.message().contains("1 were not sent, and 1 were in flight"), "{lost}");
     node.close().await.unwrap();
 }
 
-/// A writer that finds no space has not made a command of what it writes yet.
+/// A blocked writer has not built its command yet.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_waits_to_be_proposed_takes_a_bounded_place() {
+async fn the_proposal_queue_is_bounded() {
     let dir = tempfile::tempdir().unwrap();
-    let node = alone(&dir).await;
+    let node = single_node(&dir).await;
     node.execute("ALTER TABLE t ADD COLUMN b", ()).await.unwrap();
-    let consensus = &node.core_of_test().consensus;
+    let consensus = &node.core_for_test().consensus;
     let large = 16 << 20;
     let mut rooms = Vec::new();
     while let Some(room) = consensus.proposer.queue_permit(large, 0).now_or_never() {

@@ -1,4 +1,4 @@
-//! Reads: who may answer them, what they have seen, and that those which another node carries out end there, too.
+//! Read routing, session positions, and cancellation of forwarded reads.
 
 use std::time::{Duration, Instant};
 
@@ -6,27 +6,26 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::testing::free_address;
 use quorumlite_cluster::consensus::MemberChange;
 
-use super::{PATIENCE, at, close, cluster, member};
+use super::{TEST_TIMEOUT, at, close, cluster, member};
 use crate::{Config, Consistency, Node, ReadOptions, Statement, TransactionOptions};
 
-/// Counts for longer than anybody waits.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                        SELECT count(*) FROM n";
 
 fn running(node: &Node) -> usize {
-    node.core_of_test().consensus.database().readers().running()
+    node.core_for_test().consensus.database().readers().running()
 }
 
 async fn wait_for_running(node: &Node, reads: usize) {
     let began = Instant::now();
     while running(node) != reads {
-        assert!(began.elapsed() < PATIENCE, "{} run, not {reads}", running(node));
+        assert!(began.elapsed() < TEST_TIMEOUT, "{} run, not {reads}", running(node));
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_on_the_leader_ends_when_nobody_waits_for_it() {
+async fn an_abandoned_forwarded_read_is_cancelled() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
@@ -50,7 +49,7 @@ async fn a_read_on_the_leader_ends_when_nobody_waits_for_it() {
     cancel.cancel();
     assert_eq!(read.await.unwrap().unwrap_err().code(), "CANCELLED");
     wait_for_running(leader, 0).await;
-    // More than the leader carries out at once: those that wait there end, too.
+    // Exceed the leader's concurrency limit: queued reads are cancelled too.
     let reads: Vec<_> = (0..300)
         .map(|_| {
             let (node, weak) = (follower.clone(), weak.clone());
@@ -59,14 +58,14 @@ async fn a_read_on_the_leader_ends_when_nobody_waits_for_it() {
         .collect();
     let began = Instant::now();
     while running(leader) < 8 {
-        assert!(began.elapsed() < PATIENCE, "only {} run", running(leader));
+        assert!(began.elapsed() < TEST_TIMEOUT, "only {} run", running(leader));
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     reads.iter().for_each(|read| read.abort());
     let one = Statement::from("SELECT 1");
     follower.query_with(one, at(Consistency::Weak, 30_000)).await.unwrap();
     wait_for_running(leader, 0).await;
-    // Its handle is closed, while the node of the handle goes on.
+    // Its handle is closed while the node keeps running.
     let read = tokio::spawn({
         let (node, weak) = (follower.clone(), weak.clone());
         async move { node.query_with(ENDLESS.into(), weak).await }
@@ -78,9 +77,9 @@ async fn a_read_on_the_leader_ends_when_nobody_waits_for_it() {
     close(nodes).await;
 }
 
-/// A read that is alone begins before the leader has said what it must have seen.
+/// A read without concurrent reads starts before its read index arrives.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_linearizable_read_that_began_too_early_does_not_count() {
+async fn a_stale_speculative_read_is_discarded() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
@@ -89,9 +88,9 @@ async fn a_linearizable_read_that_began_too_early_does_not_count() {
         ("INSERT INTO t VALUES (1)", "SELECT count(*) FROM t"),
         ("ALTER TABLE t RENAME TO u", "SELECT count(*) FROM u"),
     ] {
-        let held = follower.core_of_test().consensus.database().hold_up_applying();
+        let held = follower.core_for_test().consensus.database().pause_apply();
         leader.execute(sql, ()).await.unwrap();
-        // It gets no answer of the past, nor an error of the past.
+        // It returns neither a stale result nor a stale error.
         let mut read = tokio::spawn({
             let (node, statement) = (follower.clone(), Statement::from(count));
             async move { node.query_with(statement, at(Consistency::Linearizable, 30_000)).await }
@@ -105,7 +104,7 @@ async fn a_linearizable_read_that_began_too_early_does_not_count() {
     close(nodes).await;
 }
 
-/// It is begun once, and not again whenever a write would be sent again.
+/// The read runs once and is not restarted at the resend interval of writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_on_the_leader_may_take_long() {
     let dir = tempfile::tempdir().unwrap();
@@ -123,7 +122,7 @@ async fn a_read_on_the_leader_may_take_long() {
         let begin = Instant::now();
         let read = follower.query_with(limited(rows), at(Consistency::Weak, 100_000)).await;
         assert_eq!(read.unwrap().get(0).unwrap()[0], crate::Value::Integer(rows as i64));
-        // A machine that has less to do than a moment ago is too quick to show anything.
+        // If the machine's load has dropped, the read is too short to prove anything.
         if begin.elapsed() > Duration::from_secs(5) {
             break;
         }
@@ -132,17 +131,17 @@ async fn a_read_on_the_leader_may_take_long() {
     close(nodes).await;
 }
 
-/// Raft lets it lead for a while after its removal, and for as long as it does not hear that this is committed.
+/// Raft keeps a removed leader for a while, at least until it learns that the removal committed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_leaves_one_member_behind_is_not_the_whole_cluster() {
+async fn a_removed_leader_is_not_a_single_node_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let first = free_address();
     let leaves = member(dir.path(), "n1", &first, &[]).await;
     let stays = member(dir.path(), "n2", &free_address(), &[&first]).await;
-    let consensus = &leaves.core_of_test().consensus;
+    let consensus = &leaves.core_for_test().consensus;
     let began = Instant::now();
     loop {
-        assert!(began.elapsed() < PATIENCE, "it does not leave");
+        assert!(began.elapsed() < TEST_TIMEOUT, "it does not leave");
         let seen = consensus.membership.current_membership().await.unwrap();
         let change =
             vec![MemberChange::Promote("n2".to_owned()), MemberChange::Remove("n1".to_owned())];
@@ -151,7 +150,7 @@ async fn a_leader_that_leaves_one_member_behind_is_not_the_whole_cluster() {
         }
     }
     while consensus.leadership.is_leader() {
-        assert!(began.elapsed() < PATIENCE, "it does not step down");
+        assert!(began.elapsed() < TEST_TIMEOUT, "it does not step down");
         let answer =
             leaves.try_query_blocking(&"SELECT 1".into(), &at(Consistency::Linearizable, 1000));
         assert!(!matches!(answer, Ok(Some(_))), "the other one may have written meanwhile");
@@ -166,7 +165,7 @@ async fn a_leader_that_leaves_one_member_behind_is_not_the_whole_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_index_of_a_session_covers_what_a_transaction_has_read() {
+async fn the_session_index_covers_transaction_reads() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [writer, reader, _] = &nodes;
@@ -180,9 +179,9 @@ async fn the_index_of_a_session_covers_what_a_transaction_has_read() {
     close(nodes).await;
 }
 
-/// SQLite shows a transaction to readers a moment before the applied index says so.
+/// SQLite makes a transaction visible just before the applied index advances.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_index_of_a_session_covers_a_write_that_was_committed_beside_its_read() {
+async fn the_session_index_covers_a_write_concurrent_with_its_read() {
     const WRITES: usize = 1500;
     let dir = tempfile::tempdir().unwrap();
     let writer = Node::open(Config::new(dir.path())).await.unwrap();
@@ -193,7 +192,7 @@ async fn the_index_of_a_session_covers_a_write_that_was_committed_beside_its_rea
         let (read, began) =
             (Statement::from("SELECT coalesce(max(rowid), 0) FROM t"), Instant::now());
         let mut first_sights = vec![(0, 0)];
-        while first_sights[first_sights.len() - 1].0 < WRITES && began.elapsed() < PATIENCE {
+        while first_sights[first_sights.len() - 1].0 < WRITES && began.elapsed() < TEST_TIMEOUT {
             let Some(rows) =
                 reader.try_query_blocking(&read, &at(Consistency::None, 30_000)).unwrap()
             else {
@@ -219,9 +218,9 @@ async fn the_index_of_a_session_covers_a_write_that_was_committed_beside_its_rea
     }
 }
 
-/// The follower's next read at `session` waits for that index, and would else go back in time.
+/// The follower's next `session` read waits for that index, which keeps reads monotonic.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_tells_a_follower_an_index_that_covers_what_it_has_read_for_it() {
+async fn a_forwarded_read_returns_an_index_that_covers_it() {
     const WRITES: usize = 600;
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;

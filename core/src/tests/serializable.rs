@@ -1,6 +1,5 @@
-//! That transactions are strictly serializable hangs on the comparison at their commit, and on the look at their tables
-//! where long reads are not compared: without either a checker finds what
-//! is wrong.
+//! Strict serializability depends on comparing results at commit, and on validating the read set of
+//! long reads. The checker must find a violation if either is disabled.
 
 #[path = "../../tests/support/alone.rs"]
 #[allow(dead_code)]
@@ -9,8 +8,8 @@ mod alone;
 #[allow(dead_code, clippy::disallowed_methods)]
 mod checker;
 
-use alone::ran_alone;
-use checker::{Ended, Step, Tried, check};
+use alone::ran_in_subprocess;
+use checker::{CommitOutcome, Step, Attempt, check};
 use quorumlite_base::env::InjectedBug;
 
 use crate::{Config, ErrorKind, Node, TransactionOptions};
@@ -22,9 +21,9 @@ const SCHEMA: &[&str] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_the_comparison_an_update_is_lost_and_the_checker_says_so() {
-    if ran_alone(
-        "tests::serializable::without_the_comparison_an_update_is_lost_and_the_checker_says_so",
+async fn skipping_result_comparison_loses_an_update() {
+    if ran_in_subprocess(
+        "tests::serializable::skipping_result_comparison_loses_an_update",
     ) {
         return;
     }
@@ -32,8 +31,8 @@ async fn without_the_comparison_an_update_is_lost_and_the_checker_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_the_look_at_the_tables_an_update_is_lost() {
-    if ran_alone("tests::serializable::without_the_look_at_the_tables_an_update_is_lost") {
+async fn skipping_read_set_validation_loses_an_update() {
+    if ran_in_subprocess("tests::serializable::skipping_read_set_validation_loses_an_update") {
         return;
     }
     let long = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 100000) \
@@ -41,9 +40,9 @@ async fn without_the_look_at_the_tables_an_update_is_lost() {
     is_found_by_the_checker(InjectedBug::SkipReadSetCheck, long).await;
 }
 
-async fn is_found_by_the_checker(mistake: InjectedBug, read: &str) {
+async fn is_found_by_the_checker(bug: InjectedBug, read: &str) {
     for blind in [false, true] {
-        InjectedBug::choose(blind.then_some(mistake));
+        InjectedBug::choose(blind.then_some(bug));
         let dir = tempfile::tempdir().unwrap();
         let node = Node::open(Config::new(dir.path())).await.unwrap();
         node.execute_batch(SCHEMA.iter().copied()).await.unwrap();
@@ -60,7 +59,7 @@ async fn is_found_by_the_checker(mistake: InjectedBug, read: &str) {
                 transaction.execute(&*sql, ()).await.unwrap();
                 steps.push(Step { sql, seen: None });
             }
-            tried.push(Tried { name: name.to_owned(), begun: 0, steps });
+            tried.push(Attempt { name: name.to_owned(), begun: 0, steps });
             begun.push(transaction);
         }
         for (transaction, tried) in begun.iter().zip(&tried) {
@@ -71,7 +70,7 @@ async fn is_found_by_the_checker(mistake: InjectedBug, read: &str) {
                     false
                 }
             };
-            ended.push(Ended { name: tried.name.clone(), at: 1, committed });
+            ended.push(CommitOutcome { name: tried.name.clone(), at: 1, committed });
         }
         let rows = node.query("SELECT name FROM history ORDER BY id", ()).await.unwrap();
         let name = |row: &Vec<crate::Value>| row[0].as_str().unwrap().to_owned();

@@ -1,4 +1,4 @@
-//! What tools that were written for SQLite rely on: scripts, PRAGMAs, declared types.
+//! Features that SQLite tools rely on: scripts, PRAGMAs and declared types.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,21 +6,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
-use super::{PATIENCE, at, close, cluster};
+use super::{TEST_TIMEOUT, at, close, cluster};
 use crate::{Config, Consistency, Node, Rows, SessionOptions, WriteOptions};
 
-async fn alone(dir: &str) -> Node {
-    Node::open(Config::new(dir).timeout(PATIENCE)).await.unwrap()
+async fn single_node(dir: &str) -> Node {
+    Node::open(Config::new(dir).timeout(TEST_TIMEOUT)).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_script_reads_without_the_log_where_it_has_written_nothing() {
-    let node = alone(":memory:").await;
+async fn script_reads_before_a_write_bypass_the_log() {
+    let node = single_node(":memory:").await;
     let run = |script: &str| node.execute_script(script.to_string(), WriteOptions::default());
     run("CREATE TABLE t(a); INSERT INTO t VALUES (1);").await.unwrap();
-    // What Raft says of its log may lag behind an answer.
+    // Raft's log metrics may lag behind a write's result.
     let before = node.status().unwrap().applied_index;
-    // More than an answer may hold, and what only a query may ask.
+    // More rows than a result may hold, and SQL that only reads may use.
     let many = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 70000) SELECT zeroblob(1000) FROM n";
     let script =
         format!("SELECT * FROM t; {many}; EXPLAIN SELECT * FROM t; SELECT sqlite_version();");
@@ -46,12 +46,12 @@ async fn a_script_reads_without_the_log_where_it_has_written_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn busy_timeout_bounds_the_wait_for_a_reservation() {
-    let node = alone(":memory:").await;
+    let node = single_node(":memory:").await;
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    // Each takes its quarter of a second: what comes behind them all has to wait for three.
+    // Each lasts 250 ms, so a request behind all of them waits three seconds.
     const RESERVATIONS: usize = 12;
     let take = |reservation| {
-        let core = node.core_of_test().clone();
+        let core = node.core_for_test().clone();
         async move { core.consensus.proposer.reserve_writes(reservation).await.unwrap() }
     };
     let mut reservations: FuturesUnordered<_> = (1..=RESERVATIONS as u64).map(take).collect();
@@ -79,11 +79,11 @@ async fn busy_timeout_bounds_the_wait_for_a_reservation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pragmas_say_where_the_database_is_and_not_its_path() {
+async fn pragmas_report_the_storage_kind_but_no_path() {
     let dir = tempfile::tempdir().unwrap();
     let on_disk = dir.path().to_str().unwrap();
     for (place, mode) in [(":memory:", "memory"), (on_disk, "wal")] {
-        let node = alone(place).await;
+        let node = single_node(place).await;
         let session = node.session(SessionOptions::default()).unwrap();
         for (sql, answer) in [
             ("PRAGMA journal_mode", vec![mode.into()]),
@@ -108,7 +108,7 @@ async fn pragmas_say_where_the_database_is_and_not_its_path() {
     }
 }
 
-/// Of reads here and on the leader, of writes here and there, of transactions and streams.
+/// Covers local and forwarded reads and writes, transactions and streams.
 #[tokio::test(flavor = "multi_thread")]
 async fn results_carry_the_declared_types_of_their_columns() {
     fn check(rows: &Rows) {

@@ -1,12 +1,12 @@
-//! What a node says of itself while parts of it are held up, or have failed.
+//! The status of a stalled or failed node.
 
 use std::time::{Duration, Instant};
 
-use crate::tests::{PATIENCE, close, cluster};
+use crate::tests::{TEST_TIMEOUT, close, cluster};
 use crate::{Config, EventKind, Node, Status};
 
 async fn eventually(what: &str, node: &Node, mut is: impl FnMut(&Status) -> bool) -> Status {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let status = node.status().unwrap();
         if is(&status) {
@@ -18,14 +18,14 @@ async fn eventually(what: &str, node: &Node, mut is: impl FnMut(&Status) -> bool
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_does_not_wait_for_a_disk_and_says_what_does() {
+async fn status_reports_a_stall_without_blocking() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let readers = node.core_of_test().consensus.database().readers().clone();
-    let held = node.core_of_test().consensus.database().hold_up_applying();
+    let readers = node.core_for_test().consensus.database().readers().clone();
+    let held = node.core_for_test().consensus.database().pause_apply();
     let mut writes = Vec::new();
-    // One more at each look: those that come together are one entry, and none of them has to wait.
+    // Add one write per poll: simultaneous writes share an entry, so none would wait.
     let behind = |s: &Status| {
         let node = node.clone();
         let write = async move { node.execute("INSERT INTO t VALUES (1)", ()).await.map(drop) };
@@ -53,11 +53,11 @@ async fn status_does_not_wait_for_a_disk_and_says_what_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_failed_says_why_in_status_and_events() {
+async fn status_and_events_report_the_cause_of_a_failure() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let events = nodes[1].events().unwrap();
-    nodes[1].core_of_test().consensus.apply.panic_applying().await;
+    nodes[1].core_for_test().consensus.apply.panic_applying().await;
     let stopped = async {
         loop {
             let event = events.next().await.expect("the node is open");
@@ -66,11 +66,11 @@ async fn a_node_that_has_failed_says_why_in_status_and_events() {
             }
         }
     };
-    let event = tokio::time::timeout(PATIENCE, stopped).await.expect("it is told");
+    let event = tokio::time::timeout(TEST_TIMEOUT, stopped).await.expect("it is told");
     assert!(event.message.contains("the apply thread panicked"), "{event:?}");
     let status = nodes[1].status().unwrap();
     assert_eq!((status.state, status.not_serving), ("stopped", Some(event.message)));
-    // Who listens only now hears of it, too.
+    // A late subscriber also gets the event.
     let late = nodes[1].events().unwrap();
     let late = std::iter::repeat_with(|| late.next());
     for next in late {

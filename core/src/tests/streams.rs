@@ -1,14 +1,14 @@
-//! Streams of transactions that only read: all of one state, beside the other reads.
+//! Streams of read-only transactions, which share one snapshot with other reads.
 
 use std::time::{Duration, Instant};
 
-use super::PATIENCE;
+use super::TEST_TIMEOUT;
 use crate::{Config, Node, Rows, Transaction, TransactionOptions};
 
 const ROWS: i64 = 30_000;
 
 async fn node(dir: &tempfile::TempDir) -> Node {
-    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)", ()).await.unwrap();
     let rows = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)";
     let fill = format!("INSERT INTO t {rows} SELECT i, 1 FROM n");
@@ -26,32 +26,32 @@ fn sum(rows: &Rows) -> i64 {
 }
 
 fn running(node: &Node) -> usize {
-    node.core_of_test().consensus.database().readers().running()
+    node.core_for_test().consensus.database().readers().running()
 }
 
 async fn until_none_runs(node: &Node) {
     let began = Instant::now();
     while running(node) > 0 {
-        assert!(began.elapsed() < PATIENCE, "{} run", running(node));
+        assert!(began.elapsed() < TEST_TIMEOUT, "{} run", running(node));
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
-/// With the log of SQLite in each condition in which a state can be taken: nothing, some or all of it in the main file.
+/// With none, some or all of the WAL checkpointed.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_streams_of_a_transaction_are_of_its_state() {
+async fn streams_read_the_transactions_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let node = node(&dir).await;
-    let database = node.core_of_test().consensus.database().clone();
+    let database = node.core_for_test().consensus.database().clone();
     for moved in [None, Some(false), Some(true)] {
         node.execute("UPDATE t SET v = 1", ()).await.unwrap();
         if moved.is_some() {
-            assert!(database.checkpoint_truncate(PATIENCE).unwrap());
+            assert!(database.checkpoint_truncate(TEST_TIMEOUT).unwrap());
         }
         if moved == Some(false) {
             node.execute("UPDATE t SET v = 1 WHERE id % 7 = 0", ()).await.unwrap();
         }
-        let transaction = reading(&node, PATIENCE);
+        let transaction = reading(&node, TEST_TIMEOUT);
         let early = transaction.query_stream("SELECT v FROM t", ()).await.unwrap();
         let first = early.next_batch().await.unwrap().expect("rows");
         for _ in 0..3 {
@@ -84,7 +84,7 @@ async fn a_stream_ends_with_its_transaction() {
     let dir = tempfile::tempdir().unwrap();
     let node = node(&dir).await;
     for way in ["commit", "rollback", "drop"] {
-        let transaction = reading(&node, PATIENCE);
+        let transaction = reading(&node, TEST_TIMEOUT);
         let stream = transaction.query_stream("SELECT v FROM t", ()).await.unwrap();
         assert!(stream.next_rows(1).await.unwrap().is_some());
         match way {
@@ -97,7 +97,7 @@ async fn a_stream_ends_with_its_transaction() {
         until_none_runs(&node).await;
     }
     // One that is read to its end has no error.
-    let transaction = reading(&node, PATIENCE);
+    let transaction = reading(&node, TEST_TIMEOUT);
     let stream = transaction.query_stream("SELECT 1", ()).await.unwrap();
     assert!(stream.next_batch().await.unwrap().is_some());
     assert!(stream.next_batch().await.unwrap().is_none());
@@ -109,7 +109,7 @@ async fn a_stream_ends_with_its_transaction() {
     let writes = node.begin(TransactionOptions::default()).unwrap();
     let error = writes.query_stream("SELECT 1", ()).await.unwrap_err();
     assert_eq!(error.code(), "CONFIG_TRANSACTION_STREAM");
-    let transaction = reading(&node, PATIENCE);
+    let transaction = reading(&node, TEST_TIMEOUT);
     let error = transaction.query_stream("DELETE FROM t", ()).await.unwrap_err();
     assert_eq!(error.code(), "FORBIDDEN_WRITE_IN_QUERY");
     assert_eq!(transaction.query("SELECT 1", ()).await.unwrap().len(), 1, "it goes on");
@@ -118,12 +118,12 @@ async fn a_stream_ends_with_its_transaction() {
 
 /// The pages that the stream reads must not be written over before it has ended.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_gives_way_only_after_its_streams() {
+async fn a_snapshot_is_released_only_after_its_streams() {
     let dir = tempfile::tempdir().unwrap();
     let node = node(&dir).await;
-    let transaction = reading(&node, PATIENCE);
+    let transaction = reading(&node, TEST_TIMEOUT);
     let stream = transaction.query_stream("SELECT v FROM t", ()).await.unwrap();
-    let database = node.core_of_test().consensus.database().clone();
+    let database = node.core_for_test().consensus.database().clone();
     assert!(!database.checkpoint_truncate(Duration::from_millis(1)).unwrap());
     assert!(database.checkpoint_interrupting(Duration::from_millis(1)).unwrap());
     let error = stream.next_rows(1).await.unwrap_err();
@@ -146,11 +146,11 @@ async fn a_transaction_is_not_idle_while_its_stream_is_read() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(transaction.query("SELECT 1", ()).await.unwrap().len(), 1);
-    // Nobody reads any more: the stream goes, and then the transaction.
+    // Once reading stops, the stream times out, and then the transaction.
     until_none_runs(&node).await;
     let error = loop {
         match stream.next_batch().await {
-            // They were read before that.
+            // These rows were read ahead.
             Ok(rows) => assert!(rows.is_some(), "it seems complete"),
             Err(error) => break error,
         }

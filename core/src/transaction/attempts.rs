@@ -1,4 +1,4 @@
-//! Running a callback until its transaction goes through.
+//! [`Attempts`]: retries a transaction after conflicts.
 
 use std::fmt;
 use std::future::Future;
@@ -12,11 +12,11 @@ use super::handle::{Transaction, is_conflict};
 use super::options::{TransactionMode, TransactionOptions};
 use crate::local::LocalNode;
 
-/// After so many conflicts the others have to wait.
-const PATIENCE: u32 = 2;
-/// The longest pause after the first conflict; it doubles with each further one, up to the last.
-const PAUSE: Duration = Duration::from_millis(1);
-const LONGEST_PAUSE: Duration = Duration::from_millis(64);
+/// After this many conflicts, attempts take a write reservation.
+const OPTIMISTIC_ATTEMPTS: u32 = 2;
+/// The base of the exponential backoff, whose limit doubles with each conflict.
+const BASE_BACKOFF: Duration = Duration::from_millis(1);
+const MAX_BACKOFF: Duration = Duration::from_millis(64);
 
 /// The retry policy of [`Node::transaction`](crate::Node::transaction), for callers that write
 /// their own loop. After a `Conflict`, [`Attempts::again`] decides whether to retry.
@@ -24,7 +24,7 @@ pub struct Attempts {
     node: LocalNode,
     options: TransactionOptions,
     conflicts: AtomicU32,
-    /// Where in the log the last conflict was found: the next attempt must see what was in its way.
+    /// The log index of the last conflict, which the next attempt's snapshot must include.
     after: AtomicU64,
 }
 
@@ -68,7 +68,7 @@ impl Attempts {
     /// `Closed`.
     pub fn begin(&self) -> Result<Transaction> {
         let mut options = self.options.clone();
-        if self.conflicts.load(Ordering::Relaxed) >= PATIENCE {
+        if self.conflicts.load(Ordering::Relaxed) >= OPTIMISTIC_ATTEMPTS {
             options.mode = TransactionMode::Immediate;
         }
         Transaction::new(&self.node, options, self.after.load(Ordering::Relaxed), Duration::MAX)
@@ -83,7 +83,7 @@ impl Attempts {
             return false;
         }
         self.after.fetch_max(index, Ordering::Relaxed);
-        env::sleep(pause(conflicts)).await;
+        env::sleep(backoff(conflicts)).await;
         true
     }
 }
@@ -94,9 +94,9 @@ impl fmt::Debug for Attempts {
     }
 }
 
-/// Those who met must not meet again.
-fn pause(conflicts: u32) -> Duration {
-    let longest = PAUSE.saturating_mul(2 << conflicts.min(16)).min(LONGEST_PAUSE);
+/// Jitter keeps conflicting transactions from colliding again.
+fn backoff(conflicts: u32) -> Duration {
+    let longest = BASE_BACKOFF.saturating_mul(2 << conflicts.min(16)).min(MAX_BACKOFF);
     let random = env::random::u32().unwrap_or_default();
     longest.mul_f64(f64::from(random) / f64::from(u32::MAX))
 }

@@ -1,4 +1,4 @@
-//! [`Attempt`]: runs the statements of one call in a transaction.
+//! [`Call`]: runs the statements of one call in a transaction.
 
 use std::time::Instant;
 
@@ -10,50 +10,47 @@ use quorumlite_sqlite::{CallbackEffect, Snapshot, StatementOutcome, StepKind};
 
 use super::record::{Recorded, TransactionResult};
 
-/// What the statements of one call do.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum CallKind {
     Read,
     Write,
-    /// Several, all or none.
+    /// Several statements, run atomically.
     Batch,
-    /// A savepoint, or what is done with it; there are no statements. It has a number where only who knows it may end
-    /// it, and 0 otherwise.
-    Act(StepKind, u64),
+    /// A savepoint operation without statements. A nonzero number must match to end the savepoint.
+    Savepoint(StepKind, u64),
 }
 
-/// What came of the statements of one call.
 #[derive(Default)]
-pub(super) struct Done {
+pub(super) struct CallResult {
     pub(super) recorded: Vec<Recorded>,
     pub(super) rows: Vec<Rows>,
     pub(super) results: Vec<TransactionResult>,
-    /// That of a statement; the transaction goes on.
+    /// A statement's error, which leaves the transaction open.
     pub(super) error: Option<Error>,
 }
 
-/// The transaction takes no more statements; `for_good`: what it did before cannot be committed either.
-pub(super) struct Broken {
+/// An error after which no statement can run. If `aborts`, earlier work cannot commit either.
+pub(super) struct CallFailure {
     pub(super) error: Error,
-    pub(super) for_good: bool,
+    pub(super) aborts: bool,
 }
 
-/// One call on the thread that carries it out.
-pub(super) struct Attempt<'a> {
+/// One call, on the thread that runs it.
+pub(super) struct Call<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) callbacks: &'a Callbacks,
     pub(super) deadline: Instant,
     pub(super) cancel: &'a Cancel,
 }
 
-impl Attempt<'_> {
-    /// Reads, where the transaction does nothing else.
-    pub(super) fn read(&self, statements: Vec<Statement>, kind: Kind) -> Result<Done, Broken> {
-        let mut done = Done::default();
-        if matches!(kind, Kind::Act(..)) {
+impl Call<'_> {
+    /// Runs the statements of a read-only transaction.
+    pub(super) fn read(&self, statements: Vec<Statement>, kind: CallKind) -> Result<CallResult, CallFailure> {
+        let mut done = CallResult::default();
+        if matches!(kind, CallKind::Savepoint(..)) {
             return Ok(done);
         }
-        if kind != Kind::Read {
+        if kind != CallKind::Read {
             done.error = Some(only_reads());
             return Ok(done);
         }
@@ -66,54 +63,54 @@ impl Attempt<'_> {
         Ok(done)
     }
 
-    /// Tries the statements one after the other.
-    pub(super) fn try_all(
+    /// Runs the statements speculatively, in order.
+    pub(super) fn run_speculatively(
         &self,
         statements: Vec<Statement>,
-        kind: Kind,
+        kind: CallKind,
         now: impl Fn() -> i64,
         seeds: impl Iterator<Item = u64>,
-    ) -> Result<Done, Broken> {
-        // Of this call nothing is kept then. What was done before can be committed where only the state is gone.
+    ) -> Result<CallResult, CallFailure> {
+        // This call is discarded. Earlier work can commit if only the snapshot was lost.
         let broken = |error: Error| {
-            let for_good = !is_gone(&error);
-            Broken { error, for_good }
+            let aborts = !is_snapshot_gone(&error);
+            CallFailure { error, aborts }
         };
         let (snapshot, deadline, cancel) = (self.snapshot, self.deadline, self.cancel);
-        let mut done = Done::default();
-        if let Kind::Act(act, _) = kind {
+        let mut done = CallResult::default();
+        if let CallKind::Savepoint(act, _) = kind {
             match act {
                 StepKind::Run => Ok(()),
                 StepKind::Savepoint => snapshot.savepoint(deadline, cancel),
-                StepKind::Return => snapshot.return_to_savepoint(deadline, cancel),
+                StepKind::RollBack => snapshot.return_to_savepoint(deadline, cancel),
                 StepKind::Release => snapshot.release_savepoint(deadline, cancel),
             }
             .map_err(broken)?;
             done.recorded.push(Recorded::act(act));
             return Ok(done);
         }
-        let several = kind == Kind::Batch && statements.len() > 1;
+        let several = kind == CallKind::Batch && statements.len() > 1;
         if several {
             snapshot.savepoint(deadline, cancel).map_err(broken)?;
             done.recorded.push(Recorded::act(StepKind::Savepoint));
         }
         for (i, (statement, seed)) in statements.into_iter().zip(seeds).enumerate() {
             let at = (now(), seed);
-            let reads = kind == Kind::Read;
-            let tried = snapshot.run(&statement, reads, self.callbacks, at, deadline, cancel);
-            let mut tried = tried.map_err(broken)?;
-            let outcome = std::mem::replace(&mut tried.outcome, Ok(StatementOutcome::default()));
+            let reads = kind == CallKind::Read;
+            let speculative = snapshot.run(&statement, reads, self.callbacks, at, deadline, cancel);
+            let mut speculative = speculative.map_err(broken)?;
+            let outcome = std::mem::replace(&mut speculative.outcome, Ok(StatementOutcome::default()));
             match outcome {
                 Err(error) => {
-                    // What was refused before it ran says nothing of the data.
-                    if !(reads && tried.writes || tried.callback_effect == CallbackEffect::Stopped)
+                    // A statement that was rejected before it ran reveals nothing about the data.
+                    if !(reads && speculative.writes || speculative.callback_effect == CallbackEffect::Stopped)
                     {
-                        tried.outcome = Err(error.clone());
-                        done.recorded.push(Recorded::read(statement, &tried, at));
+                        speculative.outcome = Err(error.clone());
+                        done.recorded.push(Recorded::read(statement, &speculative, at));
                     }
                     if several {
                         snapshot.return_to_savepoint(deadline, cancel).map_err(broken)?;
-                        done.recorded.push(Recorded::act(StepKind::Return));
+                        done.recorded.push(Recorded::act(StepKind::RollBack));
                     }
                     done.error = Some(match several {
                         true => error.context(format_args!("statement {}", i + 1)),
@@ -122,12 +119,12 @@ impl Attempt<'_> {
                     return Ok(done);
                 }
                 Ok(outcome) if reads => {
-                    tried.outcome = Ok(outcome);
-                    done.recorded.push(Recorded::read(statement, &tried, at));
-                    done.rows.extend(tried.outcome.map(|outcome| outcome.rows));
+                    speculative.outcome = Ok(outcome);
+                    done.recorded.push(Recorded::read(statement, &speculative, at));
+                    done.rows.extend(speculative.outcome.map(|outcome| outcome.rows));
                 }
                 Ok(outcome) => {
-                    let (recorded, result) = Recorded::write(statement, &tried, outcome, at);
+                    let (recorded, result) = Recorded::write(statement, &speculative, outcome, at);
                     done.recorded.push(recorded);
                     done.results.push(result);
                 }
@@ -141,8 +138,8 @@ impl Attempt<'_> {
     }
 }
 
-/// Whether only the state is gone that the transaction read.
-pub(super) fn is_gone(error: &Error) -> bool {
+/// Whether `error` means only that the transaction's snapshot was released.
+pub(super) fn is_snapshot_gone(error: &Error) -> bool {
     matches!(error.code(), "CONFLICT_SNAPSHOT_GONE" | "BUSY_TRANSACTION_TIME")
 }
 

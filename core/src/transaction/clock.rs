@@ -7,9 +7,9 @@ use tokio::task::AbortHandle;
 
 pub(super) struct Clock {
     pub(super) began: Option<Instant>,
-    /// How many statements run, with the streams that are open.
+    /// The number of running statements and open streams.
     pub(super) running: usize,
-    /// Since when there is none.
+    /// When the last of them ended.
     pub(super) idle_since: Instant,
     pub(super) watch: Option<AbortHandle>,
     pub(super) is_stopped: bool,
@@ -20,7 +20,6 @@ impl Clock {
         Clock { began: None, running: 0, idle_since: env::now(), watch: None, is_stopped: false }
     }
 
-    /// The transaction is over.
     pub(super) fn stop(&mut self) {
         self.is_stopped = true;
         if let Some(watch) = self.watch.take() {

@@ -1,8 +1,8 @@
-//! The commit of a transaction, and whether the replicas have to run its reads again.
+//! Commits a transaction, and decides whether replicas must repeat its reads.
 //!
-//! They need not where nobody has written the tables of these reads. What a replica remembers must decide nothing, so this node
-//! looks, and says in the commit up to which log index that is so; the reads are left out where the commit comes right after
-//! that index, which the log alone tells. For reads that take long a write reservation sees to that.
+//! Reads of unmodified tables can be skipped, but that must depend on the log alone. So this node
+//! validates the read set and records up to which index it holds. Replicas skip the reads if the
+//! commit directly follows that index, which a write reservation ensures for long reads.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,13 +18,13 @@ use quorumlite_sqlite::ReadSet;
 use super::handle::{Inner, Progress, Transaction};
 use super::record::Recorded;
 
-/// About what a step of a budget takes.
-const STEP: Duration = Duration::from_nanos(10);
-/// Reads that take less hold up others for less than a write reservation does: this, and so many round trips.
+/// The approximate duration of one step of the execution budget.
+const STEP_TIME: Duration = Duration::from_nanos(10);
+/// A reservation costs this plus the round trips below. Shorter reads are cheaper to repeat.
 const RESERVATION_COST: Duration = Duration::from_millis(5);
 const RESERVATION_ROUND_TRIPS: u32 = 2;
-/// To free statements of more bytes takes milliseconds, for which their caller need not wait.
-const LARGE: usize = 1 << 20;
+/// Freeing more bytes of statements than this takes milliseconds, so it runs in the background.
+const BACKGROUND_DROP_BYTES: usize = 1 << 20;
 
 impl Transaction {
     /// Commits and returns the log index. The commit is then durable on a majority of the voters
@@ -32,27 +32,27 @@ impl Transaction {
     /// snapshot's index.
     ///
     /// # Errors
-    /// `Conflict` (`CONFLICT`): nothing was applied, run the transaction again. `Constraint`: a deferred foreign
-    /// key is violated. Otherwise as [`Node::execute`](crate::Node::execute): a `Timeout` with the code
-    /// `TIMEOUT_MAYBE_APPLIED` may still be applied.
+    /// `Conflict` (`CONFLICT`): nothing was applied, run the transaction again. `Constraint`: a
+    /// deferred foreign key is violated. Otherwise as [`Node::execute`](crate::Node::execute): a
+    /// `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may still be applied.
     pub fn commit(&self) -> impl Future<Output = Result<u64>> + Send {
         boxed(async move {
-            if self.inner.is_lent.load(Ordering::Acquire) {
-                let message = "a migration does not commit its transaction: just return";
+            if self.inner.is_managed.load(Ordering::Acquire) {
+                let message = "a migration must not commit its transaction: just return";
                 return Err(Error::config("CONFIG_MIGRATION", message));
             }
             self.inner.commit().await
         })
     }
 
-    /// For the function of a migration, which must not commit a half of it, nor a dry run.
-    pub(crate) fn lent(self) -> Transaction {
-        self.inner.is_lent.store(true, Ordering::Release);
+    /// Forbids `commit`, so a migration function cannot commit partial work or a dry run.
+    pub(crate) fn managed(self) -> Transaction {
+        self.inner.is_managed.store(true, Ordering::Release);
         self
     }
 
-    /// Commits one that is [lent](Transaction::lent).
-    pub(crate) fn commit_lent(&self) -> impl Future<Output = Result<u64>> + Send {
+    /// Commits a [managed](Transaction::managed) transaction.
+    pub(crate) fn commit_managed(&self) -> impl Future<Output = Result<u64>> + Send {
         boxed(self.inner.commit())
     }
 }
@@ -63,16 +63,16 @@ impl Inner {
         let mut progress = std::mem::take(&mut *self.progress.lock().await);
         self.end()?;
         let core = self.node.core()?;
-        let read = progress.let_go();
+        let read = progress.release_snapshot();
         if !progress.recorded.iter().any(|recorded| recorded.writes) {
             return Ok(*self.committed.get_or_init(|| read));
         }
-        let numbers: Vec<_> = progress.recorded.iter().map(|r| r.numbers.clone()).collect();
+        let counts: Vec<_> = progress.recorded.iter().map(|r| r.counts.clone()).collect();
         let result = self.send(core, progress, read).await;
         core.counters.wrote(&result);
-        for (numbers, result) in numbers.iter().zip(result.iter().flatten()) {
-            if let Some(numbers) = numbers {
-                numbers.commit(result);
+        for (counts, result) in counts.iter().zip(result.iter().flatten()) {
+            if let Some(counts) = counts {
+                counts.commit(result);
             }
         }
         let index = match &result {
@@ -81,7 +81,7 @@ impl Inner {
         };
         let index = index.unwrap_or(0);
         self.node.advance_to(index);
-        result.inspect_err(|error| self.note(error))?;
+        result.inspect_err(|error| self.record_conflict(error))?;
         Ok(*self.committed.get_or_init(|| index))
     }
 
@@ -94,18 +94,18 @@ impl Inner {
         let deadline = self.node.deadline(self.options.timeout);
         let is_local = progress.recorded.iter().any(|recorded| recorded.is_local);
         let steps: u64 = progress.recorded.iter().filter_map(|recorded| recorded.query_steps).sum();
-        let time = STEP * u32::try_from(steps).unwrap_or(u32::MAX);
+        let time = STEP_TIME * u32::try_from(steps).unwrap_or(u32::MAX);
         let is_long = |beyond| beyond > core.peers.longest_round_trip() * RESERVATION_ROUND_TRIPS;
-        // Those that can be compared must not make those fail that cannot.
+        // If there are local-only reads, validate just those: replicas can compare the others.
         let is_chosen = |r: &Recorded| r.query_steps.is_some() && r.is_local == is_local;
         let mut unwritten = read;
         if is_local || time.checked_sub(RESERVATION_COST).is_some_and(is_long) {
             let read_set = self.read_set(&progress.recorded, is_chosen, read);
-            match Box::pin(self.keep_unwritten(core, &mut progress, read_set, deadline)).await {
+            match Box::pin(self.validate_and_reserve(core, &mut progress, read_set, deadline)).await {
                 Ok(Some(index)) => unwritten = index,
                 Ok(None) if is_local => return Err(not_comparable()),
                 Err(error) if is_local => return Err(error),
-                // The replicas compare.
+                // Fall back to comparing results on the replicas.
                 Ok(None) | Err(_) => {}
             }
         }
@@ -121,7 +121,7 @@ impl Inner {
         if let Some(reservation) = progress.reservation {
             reservation.used();
         }
-        if progress.bytes > LARGE {
+        if progress.bytes > BACKGROUND_DROP_BYTES {
             drop(blocking::run(move || drop(statements)));
         }
         result
@@ -139,8 +139,8 @@ impl Inner {
         ReadSet::of(reads.collect(), writes.collect(), self.callbacks.lock().clone(), read)
     }
 
-    /// Where nobody has written these tables: takes a write reservation, and says up to which log index that is so.
-    async fn keep_unwritten(
+    /// If the read set is unmodified, takes a write reservation and returns the validated index.
+    async fn validate_and_reserve(
         &self,
         core: &Arc<ClusterCore>,
         progress: &mut Progress,
@@ -149,19 +149,19 @@ impl Inner {
     ) -> Result<Option<u64>> {
         let advance = async |read_set: ReadSet| {
             let (database, cancel) = (core.consensus.database().clone(), self.cancel.clone());
-            let kept = self.node.reads().token();
+            let read_guard = self.node.reads().token();
             let work = blocking::run(move || {
-                let _kept = kept;
+                let _read_guard = read_guard;
                 database.validate(read_set, deadline, &cancel)
             });
             work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
         };
-        // Most of the work, while nobody waits.
+        // Do most of the validation before blocking other writers.
         let Some(read_set) = advance(read_set).await? else { return Ok(None) };
         if !progress.reservation.as_ref().is_some_and(WriteReservation::has_time_left) {
             progress.reservation = None;
             progress.reservation =
-                core.reservations.reserve_writes(self.patience, deadline).await?;
+                core.reservations.reserve_writes(self.reservation_timeout, deadline).await?;
         }
         core.replica
             .wait_applied(
@@ -177,7 +177,7 @@ fn not_comparable() -> Error {
     Error::new(
         ErrorKind::Conflict,
         "CONFLICT",
-        "somebody else wrote meanwhile, maybe to a table that the transaction has read with a function, a collation or \
-         an authorizer of the application's, or together with a temporary table. Nothing of it was applied: run the transaction again",
+        "a concurrent write may have changed a table that the transaction read with a user-defined \
+         function, collation or authorizer, or with a temporary table. Nothing was applied: run the transaction again",
     )
 }

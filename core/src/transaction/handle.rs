@@ -16,10 +16,10 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::{ClusterCore, WriteReservation, check_size};
 use quorumlite_sqlite::callbacks::Callbacks;
 use quorumlite_sqlite::{
-    Key, ReadKind, Snapshot, SnapshotReader, StatementInfo, StepKind, refuse_early,
+    Key, ReadKind, Snapshot, SnapshotReader, StatementInfo, StepKind, precheck_statements,
 };
 
-use super::call::{Attempt, Broken, Kind};
+use super::call::{Call, CallFailure, CallKind};
 use super::clock::Clock;
 use super::options::{TransactionMode, TransactionOptions};
 use super::record::{Recorded, TransactionResult};
@@ -47,26 +47,25 @@ pub(super) struct Inner {
     pub(super) node: LocalNode,
     pub(super) options: TransactionOptions,
     pub(super) key: Option<Key>,
-    /// What it reads must be at least as new.
+    /// The snapshot must include this log index.
     after: u64,
-    /// How long it waits for its write reservation, at most.
-    pub(super) patience: Duration,
-    /// Ends what it does.
+    /// The longest wait for a write reservation.
+    pub(super) reservation_timeout: Duration,
     pub(super) cancel: Cancel,
     /// One statement at a time.
     pub(super) progress: tokio::sync::Mutex<Progress>,
-    /// Why it takes no statements any more, if that is so.
+    /// The error for further statements, once the transaction has ended.
     over: Mutex<Option<Error>>,
-    /// It met one, at this log index; 0 where that is not known.
+    /// The log index of its conflict, if any; 0 if unknown.
     conflict: Mutex<Option<u64>>,
     /// The log index of its commit.
     pub(super) committed: OnceLock<u64>,
-    /// Those of its session.
+    /// The session's callbacks.
     pub(super) callbacks: Mutex<Callbacks>,
     pub(super) clock: Mutex<Clock>,
     seeds: AtomicU64,
-    /// Its user may not commit it.
-    pub(super) is_lent: AtomicBool,
+    /// The application may not commit this transaction.
+    pub(super) is_managed: AtomicBool,
 }
 
 #[derive(Default)]
@@ -75,26 +74,26 @@ pub(super) struct Progress {
     pub(super) snapshot: Option<Arc<Snapshot>>,
     pub(super) recorded: Vec<Recorded>,
     pub(super) bytes: usize,
-    /// The numbers of the places that are marked.
+    /// The numbers of the open savepoints.
     savepoints: Vec<u64>,
     /// Not all of its statements were brief.
     may_be_large: bool,
 }
 
 impl Progress {
-    /// Takes the state out, and ends the streams that read it.
+    /// Takes the snapshot and cancels its streams.
     fn take_snapshot(&mut self) -> Option<Arc<Snapshot>> {
         let snapshot = self.snapshot.take()?;
         snapshot.cancel_readers(over());
         Some(snapshot)
     }
 
-    /// Lets the state go, and says which log index that included for certain.
-    pub(super) fn let_go(&mut self) -> u64 {
+    /// Releases the snapshot and returns a log index that it certainly included.
+    pub(super) fn release_snapshot(&mut self) -> u64 {
         let Some(snapshot) = self.take_snapshot() else { return 0 };
         let index = snapshot.index();
-        if self.may_be_large || self.recorded.len() > FEW {
-            // Beside the runtime's tasks; nobody need wait for that.
+        if self.may_be_large || self.recorded.len() > MAX_INLINE_DROP {
+            // Dropping it may be slow, so do that in the background.
             drop(blocking::run(move || drop(snapshot)));
         }
         index
@@ -102,17 +101,16 @@ impl Progress {
 }
 
 impl Transaction {
-    /// As [`Node::begin`](crate::Node::begin), on a state that includes the log index `after`. It waits for its write reservation for as long as its
-    /// `patience` lasts.
+    /// As [`Node::begin`](crate::Node::begin), with a snapshot that includes the log index `after`.
     pub(crate) fn new(
         node: &LocalNode,
         options: TransactionOptions,
         after: u64,
-        patience: Duration,
+        reservation_timeout: Duration,
     ) -> Result<Transaction> {
         node.core()?;
         let seed = env::random::u64().map_err(|e| {
-            let message = format!("the operating system gives no randomness: {e}");
+            let message = format!("cannot get random bytes from the operating system: {e}");
             Error::new(ErrorKind::Unavailable, "NO_RANDOMNESS", message)
         })?;
         let key = options.key.as_deref().map(Key::of_transaction).transpose()?;
@@ -123,7 +121,7 @@ impl Transaction {
                 node: node.clone(),
                 options,
                 after,
-                patience,
+                reservation_timeout,
                 progress: tokio::sync::Mutex::default(),
                 over: Mutex::new(None),
                 conflict: Mutex::new(None),
@@ -131,33 +129,33 @@ impl Transaction {
                 callbacks: Mutex::default(),
                 clock: Mutex::new(Clock::new()),
                 seeds: AtomicU64::new(seed),
-                is_lent: AtomicBool::new(false),
+                is_managed: AtomicBool::new(false),
             }),
         })
     }
 
-    /// Reads, with what this transaction has written.
+    /// Runs a read that sees this transaction's writes.
     ///
     /// # Errors
-    /// As [`Node::query`](crate::Node::query), but the statement must be one that every replica answers alike, as in a write, unless
-    /// the transaction is [`read_only`](TransactionOptions::read_only). An error of the statement leaves the
-    /// transaction as it was. `Conflict`, `Busy` and `Timeout`: its state was given up, or the call took too long.
+    /// As [`Node::query`](crate::Node::query), but the statement must be deterministic unless the
+    /// transaction is [`read_only`](TransactionOptions::read_only). A failed statement has no
+    /// effect. `Conflict`, `Busy` or `Timeout` if the snapshot was released or the call timed out.
     pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
-        let (mut outcomes, _) = self.run(vec![Statement::new(sql, params)], Kind::Read).await?;
+        let (mut outcomes, _) = self.run(vec![Statement::new(sql, params)], CallKind::Read).await?;
         Ok(outcomes.pop().unwrap_or_default())
     }
 
-    /// Writes.
+    /// Runs a write in this transaction.
     ///
     /// # Errors
-    /// As [`Node::execute`](crate::Node::execute) for the statement, which has no effect then while the transaction goes on, and as
-    /// [`Transaction::query`].
+    /// As [`Node::execute`](crate::Node::execute) and [`Transaction::query`]. A failed statement
+    /// has no effect, and the transaction stays open.
     pub async fn execute(
         &self,
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<TransactionResult> {
-        let (_, mut results) = self.run(vec![Statement::new(sql, params)], Kind::Write).await?;
+        let (_, mut results) = self.run(vec![Statement::new(sql, params)], CallKind::Write).await?;
         results.pop().ok_or_else(over)
     }
 
@@ -174,7 +172,7 @@ impl Transaction {
             self.inner.check()?;
             return Ok(Vec::new());
         }
-        Ok(self.run(statements, Kind::Batch).await?.1)
+        Ok(self.run(statements, CallKind::Batch).await?.1)
     }
 
     /// The index that [`Transaction::commit`] returned, or `None` before then. Useful on a clone
@@ -189,45 +187,41 @@ impl Transaction {
             let inner = &*self.inner;
             let mut progress = std::mem::take(&mut *inner.progress.lock().await);
             _ = inner.end();
-            progress.let_go();
+            progress.release_snapshot();
         })
     }
 
     /// Whether it was committed or rolled back by its user.
     pub(super) fn is_over(&self) -> bool {
-        self.inner.over.lock().as_ref().is_some_and(|why| why.code() == OVER)
+        self.inner.over.lock().as_ref().is_some_and(|reason| reason.code() == OVER)
     }
 
-    /// Ends it: what it did cannot be committed.
+    /// Ends the transaction so that it cannot commit.
     pub(crate) fn fail(&self, cause: &Error) {
         self.inner.over.lock().get_or_insert_with(|| rolled_back(cause));
     }
 
-    /// What its statements may call from now on.
+    /// Sets the callbacks for subsequent statements.
     pub(crate) fn set_callbacks(&self, callbacks: Callbacks) {
         *self.inner.callbacks.lock() = callbacks;
     }
 
-    /// What ends the statement that is under way, and the transaction with it.
+    /// A token that cancels the running statement and the transaction.
     pub(crate) fn canceller(&self) -> Cancel {
         self.inner.cancel.clone()
     }
 
-    /// # Errors
-    /// Why it takes no statements any more, if that is so.
+    /// Fails with the reason if the transaction has ended.
     pub(crate) fn check(&self) -> Result<()> {
         self.inner.check()
     }
 
-    /// Whether it takes no statements any more.
+    /// Whether the transaction has ended for any reason.
     pub(crate) fn has_ended(&self) -> bool {
         self.inner.over.lock().is_some()
     }
 
-    /// What a statement takes and gives, with what this transaction has done to the schema.
-    ///
-    /// # Errors
-    /// As [`Transaction::query`].
+    /// Returns a statement's parameters and columns, using this transaction's schema.
     pub(crate) fn describe(
         &self,
         sql: String,
@@ -247,17 +241,17 @@ impl Transaction {
         })
     }
 
-    /// Somebody who reads its state beside its statements.
+    /// A concurrent reader of this transaction's snapshot.
     pub(super) async fn snapshot_reader(&self) -> Result<SnapshotReader> {
         if self.inner.progress.lock().await.snapshot.is_none() {
-            self.run(Vec::new(), Kind::Read).await?;
+            self.run(Vec::new(), CallKind::Read).await?;
         }
         let progress = self.inner.progress.lock().await;
         self.inner.check()?;
         progress.snapshot.as_ref().ok_or_else(over)?.snapshot_reader()
     }
 
-    /// Where in the log it met a conflict, if it did.
+    /// The log index of its conflict, if any.
     pub(super) fn conflict(&self) -> Option<u64> {
         *self.inner.conflict.lock()
     }
@@ -265,15 +259,15 @@ impl Transaction {
     pub(super) fn run(
         &self,
         statements: Vec<Statement>,
-        kind: Kind,
+        kind: CallKind,
     ) -> Boxed<'_, Result<(Vec<Rows>, Vec<TransactionResult>)>> {
         boxed(async move {
-            let waiting = Cut(Some(&*self.inner));
+            let waiting = AbortOnDrop(Some(&*self.inner));
             let mut progress = self.inner.progress.lock().await;
-            // Goes before the lock does: nobody commits what was cut off.
-            let mut cut = waiting;
+            // Dropped before the lock is, so a cancelled statement can never be committed.
+            let mut abort_guard = waiting;
             let result = self.run_next(&mut progress, statements, kind).await;
-            cut.0 = None;
+            abort_guard.0 = None;
             result
         })
     }
@@ -282,11 +276,11 @@ impl Transaction {
         &self,
         progress: &mut Progress,
         statements: Vec<Statement>,
-        kind: Kind,
+        kind: CallKind,
     ) -> Result<(Vec<Rows>, Vec<TransactionResult>)> {
         let inner = &*self.inner;
         inner.check()?;
-        if let Kind::Act(StepKind::Return | StepKind::Release, number) = kind {
+        if let CallKind::Savepoint(StepKind::RollBack | StepKind::Release, number) = kind {
             match progress.savepoints.last() {
                 None => return Err(no_savepoint()),
                 Some(last) if number != 0 && *last != number => return Err(savepoints_overlap()),
@@ -295,16 +289,16 @@ impl Transaction {
         }
         let reads_only = inner.options.read_only;
         if !reads_only {
-            refuse_early(&statements)?;
+            precheck_statements(&statements)?;
         }
-        // With what is recorded of each: what is taken here must be taken at the commit.
-        let size: usize = statements.iter().map(|s| s.size() + RECORDED).sum();
+        // Count the records too: a statement accepted now must also fit in the commit.
+        let size: usize = statements.iter().map(|s| s.size() + RECORD_OVERHEAD).sum();
         check_size(progress.bytes + size, progress.recorded.len() + statements.len() + SAVEPOINTS)?;
 
         let core = inner.node.core()?.clone();
         core.replica.check_running()?;
-        if !reads_only && matches!(kind, Kind::Write | Kind::Batch) {
-            core.consensus.database().readers().check_changed()?;
+        if !reads_only && matches!(kind, CallKind::Write | CallKind::Batch) {
+            core.consensus.database().readers().check_dirty_pages()?;
         }
         let options = ReadOptions {
             consistency: inner.options.consistency,
@@ -316,32 +310,32 @@ impl Transaction {
             core.writes.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
         }
         let callbacks = inner.callbacks.lock().clone();
-        // To hand it to another thread would take longer than a brief statement does.
-        let lone = match &statements[..] {
-            [lone] if !reads_only && !callbacks.watches() => Some(lone),
+        // A thread switch would take longer than a brief statement.
+        let single = match &statements[..] {
+            [single] if !reads_only && !callbacks.has_hooks() => Some(single),
             _ => None,
         };
         let is_first = progress.snapshot.is_none();
-        let place = match &progress.snapshot {
+        let permit = match &progress.snapshot {
             Some(_) => None,
             None => {
                 let read = inner.node.begin_read(&options);
                 inner.node.catch_up(&core, &read, &options).await?;
                 let mut after = inner.after;
                 if inner.options.mode == TransactionMode::Immediate && !reads_only {
-                    // The one before may have been waiting for a state that did not come.
+                    // An earlier call may have reserved, then failed to get a snapshot.
                     progress.reservation = None;
                     progress.reservation =
-                        core.reservations.reserve_writes(inner.patience, deadline).await?;
+                        core.reservations.reserve_writes(inner.reservation_timeout, deadline).await?;
                     after = after.max(
                         progress.reservation.as_ref().map_or(0, |reservation| reservation.index),
                     );
                 }
                 core.replica.wait_applied(after, deadline).await?;
                 let readers = core.consensus.database().readers();
-                let at_once = |first| readers.try_snapshot(first, deadline, &inner.cancel);
+                let try_inline = |first| readers.try_snapshot(first, deadline, &inner.cancel);
                 progress.snapshot =
-                    lone.filter(|_| inner.key.is_none()).and_then(at_once).map(Arc::new);
+                    single.filter(|_| inner.key.is_none()).and_then(try_inline).map(Arc::new);
                 match progress.snapshot {
                     Some(_) => None,
                     None => Some(readers.admit(ReadKind::Snapshot, deadline).await?),
@@ -349,18 +343,18 @@ impl Transaction {
             }
         };
         let snapshot = progress.snapshot.clone();
-        let is_brief = snapshot.as_ref().zip(lone).is_some_and(|(held, lone)| held.is_brief(lone));
+        let is_brief = snapshot.as_ref().zip(single).is_some_and(|(held, single)| held.is_brief(single));
         progress.may_be_large |= !is_brief;
-        inner.begins(is_first, &self.inner);
-        let (cancel, kept, key) = (inner.cancel.clone(), inner.node.reads().token(), inner.key);
+        inner.statement_started(is_first, &self.inner);
+        let (cancel, read_guard, key) = (inner.cancel.clone(), inner.node.reads().token(), inner.key);
         let first_seed = inner.seeds.fetch_add(statements.len() as u64, Ordering::Relaxed);
         let work = move || {
-            let _kept = (kept, StandardFloats::new());
-            let snapshot = match (snapshot, place) {
+            let _read_guard = (read_guard, StandardFloats::new());
+            let snapshot = match (snapshot, permit) {
                 (Some(snapshot), _) => snapshot,
-                (None, Some(place)) => {
+                (None, Some(permit)) => {
                     let readers = core.consensus.database().readers();
-                    let snapshot = readers.snapshot(!reads_only, deadline, &cancel, place)?;
+                    let snapshot = readers.snapshot(!reads_only, deadline, &cancel, permit)?;
                     if let Some(key) = key
                         && let Some(error) =
                             snapshot.settled(&key, command_time(&core), deadline, &cancel)?
@@ -372,20 +366,20 @@ impl Transaction {
                 (None, None) => return Err(over()),
             };
             let attempt =
-                Attempt { snapshot: &snapshot, callbacks: &callbacks, deadline, cancel: &cancel };
+                Call { snapshot: &snapshot, callbacks: &callbacks, deadline, cancel: &cancel };
             let done = match reads_only {
                 true => attempt.read(statements, kind),
                 false => {
                     let seeds = (0..).map(|i| first_seed.wrapping_add(i));
                     let now = || command_time(&core);
-                    attempt.try_all(statements, kind, now, seeds)
+                    attempt.run_speculatively(statements, kind, now, seeds)
                 }
             };
             Ok((snapshot, done))
         };
         let ran = if is_brief { Ok(work()) } else { blocking::run(work).await };
         let ran = ran.unwrap_or_else(|e| Err(Error::closed().with_source(e)));
-        inner.ends();
+        inner.statement_ended();
         let (snapshot, done) = ran?;
         if is_first {
             inner.node.record_read(snapshot.index());
@@ -393,9 +387,9 @@ impl Transaction {
         progress.snapshot = Some(snapshot);
         let mut done = match done {
             Ok(done) => done,
-            Err(Broken { error, for_good }) => {
-                inner.note(&error);
-                if for_good {
+            Err(CallFailure { error, aborts }) => {
+                inner.record_conflict(&error);
+                if aborts {
                     inner.over.lock().get_or_insert_with(|| rolled_back(&error));
                 }
                 return Err(error);
@@ -404,8 +398,8 @@ impl Transaction {
         progress.bytes += done.recorded.iter().map(Recorded::size).sum::<usize>();
         progress.recorded.append(&mut done.recorded);
         match kind {
-            Kind::Act(StepKind::Savepoint, number) => progress.savepoints.push(number),
-            Kind::Act(StepKind::Return | StepKind::Release, _) => _ = progress.savepoints.pop(),
+            CallKind::Savepoint(StepKind::Savepoint, number) => progress.savepoints.push(number),
+            CallKind::Savepoint(StepKind::RollBack | StepKind::Release, _) => _ = progress.savepoints.pop(),
             _ => {}
         }
         match done.error {
@@ -421,16 +415,13 @@ impl Inner {
     }
 
     /// Remembers whether `error` is a reason to run the transaction again.
-    pub(super) fn note(&self, error: &Error) {
+    pub(super) fn record_conflict(&self, error: &Error) {
         if is_conflict(error) {
             *self.conflict.lock() = Some(error.index().unwrap_or(0));
         }
     }
 
-    /// No statement comes any more.
-    ///
-    /// # Errors
-    /// Why there was none to come before.
+    /// Ends the transaction. Fails with the reason if it had already ended.
     pub(super) fn end(&self) -> Result<()> {
         self.clock.lock().stop();
         let before = self.over.lock().replace(over());
@@ -438,14 +429,14 @@ impl Inner {
     }
 }
 
-/// Ends a transaction while one of its statements is under way and nobody waits for it any more: whether it has
-/// run is not known to the caller.
-pub(super) struct Cut<'a>(pub(super) Option<&'a Inner>);
+/// Aborts the transaction if a statement's future is dropped: the caller cannot know whether it
+/// ran.
+pub(super) struct AbortOnDrop<'a>(pub(super) Option<&'a Inner>);
 
-impl Drop for Cut<'_> {
+impl Drop for AbortOnDrop<'_> {
     fn drop(&mut self) {
         if let Some(inner) = self.0 {
-            inner.over.lock().get_or_insert_with(cut_off);
+            inner.over.lock().get_or_insert_with(statement_cancelled);
             inner.cancel.cancel();
         }
     }
@@ -464,17 +455,17 @@ impl fmt::Debug for Transaction {
     }
 }
 
-/// What is recorded of a statement takes no more than that, in bytes, unless it names many tables.
-const RECORDED: usize = 200;
-/// Those around a batch.
+/// The maximum size of a statement's record in bytes, unless it names many tables.
+const RECORD_OVERHEAD: usize = 200;
+/// The savepoint steps around a batch.
 const SAVEPOINTS: usize = 2;
 
-/// What so many brief statements have changed is let go of at once.
-const FEW: usize = 64;
+/// A snapshot with at most this many brief statements is dropped inline.
+const MAX_INLINE_DROP: usize = 64;
 
 const OVER: &str = "CONFIG_TRANSACTION_OVER";
 
-/// What `'now'` is: this node's clock, but never before the time of what it has applied.
+/// The value of `'now'`: the local clock, but never earlier than the last applied entry.
 pub(crate) fn command_time(core: &ClusterCore) -> i64 {
     let consensus = &core.consensus;
     let recorded = consensus.database().applied().timestamp_us;
@@ -488,17 +479,17 @@ pub(super) fn over() -> Error {
 pub(super) const NO_SAVEPOINT: &str = "CONFIG_SAVEPOINT";
 
 fn no_savepoint() -> Error {
-    Error::config(NO_SAVEPOINT, "the transaction has no savepoint to go back to: mark one first")
+    Error::config(NO_SAVEPOINT, "the transaction has no savepoint: create one first")
 }
 
 fn savepoints_overlap() -> Error {
     Error::config(
         NO_SAVEPOINT,
-        "a savepoint that was marked later has not ended yet: await the end of one before the next begins beside it",
+        "a later savepoint is still open: await each savepoint block before starting the next",
     )
 }
 
-fn cut_off() -> Error {
+fn statement_cancelled() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "CANCELLED",

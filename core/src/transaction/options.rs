@@ -6,16 +6,16 @@ use std::time::Duration;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, Result};
 
-/// What is done about others who write at the same time.
+/// How a transaction treats concurrent writers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TransactionMode {
-    /// Nobody waits for it; its commit fails where others came first with something that it should have seen.
+    /// Blocks no other writer. The commit fails if a concurrent write changed what it read.
     #[default]
     Optimistic,
-    /// As BEGIN IMMEDIATE: at its first statement it waits for its turn, in which nobody else's writes are
-    /// applied. That lasts for 250 ms at most: a transaction that takes longer goes on as an optimistic one, and so
-    /// does one that gets no turn within 4 s, or within half of the time that it has. For those that should not run
-    /// twice, and where conflicts are likely.
+    /// Like BEGIN IMMEDIATE: the first statement takes a write reservation, which blocks other
+    /// writers for at most 250 ms. The transaction continues optimistically after that, or if it
+    /// gets no reservation within 4 s or half its timeout. Use it if conflicts are likely or
+    /// costly.
     Immediate,
 }
 
@@ -29,7 +29,7 @@ impl FromStr for TransactionMode {
             other => Err(Error::config(
                 "CONFIG_TRANSACTION_MODE",
                 format!(
-                    "unknown mode {other:?} of a transaction; use \"optimistic\" or \"immediate\""
+                    "unknown transaction mode {other:?}; use \"optimistic\" or \"immediate\""
                 ),
             )),
         }
@@ -53,9 +53,9 @@ pub struct TransactionOptions {
     pub consistency: Option<Consistency>,
     /// The deadline of each call.
     pub timeout: Option<Duration>,
-    /// How long it may wait between two statements, 5 s by default; see [`Transaction`](crate::Transaction).
+    /// The longest pause between statements; 5 s by default. See [`crate::Transaction`].
     pub idle_timeout: Duration,
-    /// How long it may take from its first statement on, 60 s by default.
+    /// The time limit, counted from the first statement; 60 s by default.
     pub total_timeout: Duration,
     /// An idempotency key, like [`WriteOptions::key`](crate::WriteOptions::key). If the key has
     /// already committed, the first statement (or the commit, if the earlier one was still in

@@ -22,34 +22,33 @@ use quorumlite_sqlite::{
 #[derive(Clone)]
 pub struct TransactionResult {
     rows: Rows,
-    numbers: Arc<Numbers>,
+    counts: Arc<WriteCounts>,
 }
 
 impl TransactionResult {
-    /// What came of a statement outside of a transaction.
+    /// The result of an autocommitted statement.
     pub(crate) fn committed(result: ExecuteResult) -> TransactionResult {
-        let numbers = Numbers::new(0, 0);
-        numbers.commit(&result);
-        TransactionResult { rows: result.rows, numbers: Arc::new(numbers) }
+        let counts = WriteCounts::new(0, 0);
+        counts.commit(&result);
+        TransactionResult { rows: result.rows, counts: Arc::new(counts) }
     }
 
-    /// What came of a read.
+    /// The result of a read.
     pub(crate) fn of_rows(rows: Rows) -> TransactionResult {
         TransactionResult::committed(ExecuteResult { rows, ..ExecuteResult::default() })
     }
 
-    /// Its numbers.
+    /// A copy that shares the counters.
     pub(crate) fn without_rows(&self) -> TransactionResult {
         let rows = self.rows.like(Vec::new());
-        TransactionResult { rows, numbers: self.numbers.clone() }
+        TransactionResult { rows, counts: self.counts.clone() }
     }
 
-    /// Whether its numbers hold whatever comes of a commit.
+    /// Whether the counters are final.
     pub(crate) fn is_settled(&self) -> bool {
-        self.numbers.committed.get().is_some()
+        self.counts.committed.get().is_some()
     }
 
-    /// Gives each column of its rows the name that `rename` makes of the one that it has.
     pub(crate) fn rename_columns(&mut self, rename: impl Fn(&str) -> String) {
         let rows = std::mem::take(&mut self.rows);
         let columns: Vec<String> = rows.columns().iter().map(|name| rename(name)).collect();
@@ -59,83 +58,83 @@ impl TransactionResult {
 
     /// Rows inserted, updated or deleted by the statement itself.
     pub fn rows_affected(&self) -> u64 {
-        self.numbers.look(&self.numbers.looked_at_rows_affected).0
+        self.counts.observe(&self.counts.rows_affected_observed).0
     }
 
-    /// The rowid of the last row that the statement inserted; 0 where it inserted none. Inside SQL,
-    /// `last_insert_rowid()` says the same, and is no reason for a conflict.
+    /// The rowid of the last row that the statement inserted, or 0. Using `last_insert_rowid()` in
+    /// SQL instead avoids conflicts.
     pub fn last_insert_rowid(&self) -> i64 {
-        self.numbers.look(&self.numbers.looked_at_rowid).1
+        self.counts.observe(&self.counts.rowid_observed).1
     }
 
-    /// The rows of a RETURNING clause. They have to be the same when the transaction commits, whether you read them or
-    /// not.
+    /// The rows of a RETURNING clause. They have to be the same when the transaction commits,
+    /// whether you read them or not.
     pub fn rows(&self) -> &Rows {
         &self.rows
     }
 
-    /// Gives those rows away; none are left here.
+    /// Moves the rows out of this result.
     pub fn take_rows(&mut self) -> Rows {
         std::mem::take(&mut self.rows)
     }
 }
 
 impl fmt::Debug for TransactionResult {
-    /// LeaseWatcher at nothing.
+    /// Omits the counters, because reading them can cause a conflict.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TransactionResult").finish_non_exhaustive()
     }
 }
 
 /// `rows_affected` and `last_insert_rowid` of a write.
-pub(super) struct Numbers {
-    tried: (u64, i64),
+pub(super) struct WriteCounts {
+    speculative: (u64, i64),
     committed: OnceLock<(u64, i64)>,
-    looked_at_rows_affected: AtomicBool,
-    looked_at_rowid: AtomicBool,
+    rows_affected_observed: AtomicBool,
+    rowid_observed: AtomicBool,
 }
 
-impl Numbers {
-    fn new(rows_affected: u64, last_insert_rowid: i64) -> Numbers {
-        Numbers {
-            tried: (rows_affected, last_insert_rowid),
+impl WriteCounts {
+    fn new(rows_affected: u64, last_insert_rowid: i64) -> WriteCounts {
+        WriteCounts {
+            speculative: (rows_affected, last_insert_rowid),
             committed: OnceLock::new(),
-            looked_at_rows_affected: AtomicBool::new(false),
-            looked_at_rowid: AtomicBool::new(false),
+            rows_affected_observed: AtomicBool::new(false),
+            rowid_observed: AtomicBool::new(false),
         }
     }
 
-    /// The newest ones; notes in `looked_at` that the caller has seen what was tried.
-    fn look(&self, looked_at: &AtomicBool) -> (u64, i64) {
+    /// The committed values, or else the speculative ones, which are then marked as read.
+    fn observe(&self, observed: &AtomicBool) -> (u64, i64) {
         self.committed.get().copied().unwrap_or_else(|| {
-            looked_at.store(true, Ordering::Release);
-            self.tried
+            observed.store(true, Ordering::Release);
+            self.speculative
         })
     }
 
-    /// What the write did when the transaction was applied.
+    /// Stores the committed values.
     pub(super) fn commit(&self, result: &ExecuteResult) {
         // A transaction commits once.
         _ = self.committed.set((result.rows_affected, result.last_insert_rowid));
     }
 }
 
-/// A statement that was tried.
+/// A speculatively executed statement.
 pub(super) struct Recorded {
     pub(super) statement: Statement,
     pub(super) writes: bool,
-    /// Of a query: the steps that it took.
+    /// For a query, the number of execution steps.
     pub(super) query_steps: Option<u64>,
     /// No other node can repeat it.
     pub(super) is_local: bool,
-    /// With all that there is to be seen.
+    /// Includes every result that the caller could read.
     step: Step,
-    /// None where the caller has seen all.
-    pub(super) numbers: Option<Arc<Numbers>>,
+    /// `None` if the caller has seen the whole result.
+    pub(super) counts: Option<Arc<WriteCounts>>,
 }
 
 impl Recorded {
-    /// A savepoint, or what is done with it.
+    /// Records a savepoint operation.
     pub(super) fn act(act: StepKind) -> Recorded {
         let step = Step { act, ..Step::default() };
         Recorded {
@@ -144,29 +143,29 @@ impl Recorded {
             query_steps: None,
             is_local: false,
             step,
-            numbers: None,
+            counts: None,
         }
     }
 
-    /// A statement whose rows the caller gets as they are.
+    /// Records a statement whose rows or error the caller receives directly.
     pub(super) fn read(
         statement: Statement,
-        tried: &SpeculativeOutcome,
+        speculative: &SpeculativeOutcome,
         at: (i64, u64),
     ) -> Recorded {
-        let seen = match &tried.outcome {
+        let seen = match &speculative.outcome {
             Ok(outcome) => {
                 Observed { rows: Some(digest(&statement, &outcome.rows)), ..Observed::default() }
             }
             Err(error) => Observed { error: Some(digest_error(error)), ..Observed::default() },
         };
-        Recorded::new(statement, tried, at, seen, None)
+        Recorded::new(statement, speculative, at, seen, None)
     }
 
-    /// A statement that wrote, and what the caller gets of it.
+    /// Records a write, and returns the caller's result.
     pub(super) fn write(
         statement: Statement,
-        tried: &SpeculativeOutcome,
+        speculative: &SpeculativeOutcome,
         outcome: StatementOutcome,
         at: (i64, u64),
     ) -> (Recorded, TransactionResult) {
@@ -177,43 +176,43 @@ impl Recorded {
             rows_affected: Some(outcome.rows_affected),
             last_insert_rowid: Some(outcome.last_insert_rowid),
         };
-        let numbers = Arc::new(Numbers::new(outcome.rows_affected, outcome.last_insert_rowid));
-        let result = TransactionResult { rows: outcome.rows, numbers: numbers.clone() };
-        (Recorded::new(statement, tried, at, seen, Some(numbers)), result)
+        let counts = Arc::new(WriteCounts::new(outcome.rows_affected, outcome.last_insert_rowid));
+        let result = TransactionResult { rows: outcome.rows, counts: counts.clone() };
+        (Recorded::new(statement, speculative, at, seen, Some(counts)), result)
     }
 
     fn new(
         statement: Statement,
-        tried: &SpeculativeOutcome,
+        speculative: &SpeculativeOutcome,
         (timestamp_us, seed): (i64, u64),
         seen: Observed,
-        numbers: Option<Arc<Numbers>>,
+        counts: Option<Arc<WriteCounts>>,
     ) -> Recorded {
-        let tables = tried.tables.read.union(&tried.tables.written).cloned().collect();
-        let is_local = tried.callback_effect != CallbackEffect::None;
-        // Where the replicas do run it, nothing that they find is equal to that.
+        let tables = speculative.tables.read.union(&speculative.tables.written).cloned().collect();
+        let is_local = speculative.callback_effect != CallbackEffect::None;
+        // A digest that never matches, in case replicas do run the statement.
         let seen =
             if is_local { Observed { rows: Some([0; 16]), ..Observed::default() } } else { seen };
-        let answers = tried.answers.clone();
+        let answers = speculative.answers.clone();
         let step = Step { timestamp_us, seed, seen, tables, answers, ..Step::default() };
-        let SpeculativeOutcome { writes, query_steps, .. } = *tried;
-        Recorded { statement, writes, query_steps, is_local, step, numbers }
+        let SpeculativeOutcome { writes, query_steps, .. } = *speculative;
+        Recorded { statement, writes, query_steps, is_local, step, counts }
     }
 
-    /// What it counts towards the size of the commit, in bytes.
+    /// Its share of the commit's size, in bytes.
     pub(super) fn size(&self) -> usize {
         self.statement.size() + self.step.size()
     }
 
-    /// The statement, with what the caller has looked at until now. `holds_after`: see [`Step::holds_after`].
+    /// The statement and the results that the caller has read. See [`Step::holds_after`].
     pub(super) fn into_step(self, holds_after: u64) -> (Statement, Step) {
         let mut step = self.step;
         step.holds_after = self.query_steps.map(|_| holds_after);
-        if let Some(numbers) = self.numbers {
+        if let Some(counts) = self.counts {
             let seen = &mut step.seen;
-            let affected = numbers.looked_at_rows_affected.load(Ordering::Acquire);
+            let affected = counts.rows_affected_observed.load(Ordering::Acquire);
             seen.rows_affected = seen.rows_affected.filter(|_| affected);
-            let rowid = numbers.looked_at_rowid.load(Ordering::Acquire);
+            let rowid = counts.rowid_observed.load(Ordering::Acquire);
             seen.last_insert_rowid = seen.last_insert_rowid.filter(|_| rowid);
         }
         (self.statement, step)

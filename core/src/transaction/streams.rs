@@ -20,8 +20,8 @@ impl Transaction {
     /// both.
     ///
     /// # Errors
-    /// As [`Transaction::query`], and as [`Node::query_stream`](crate::Node::query_stream) where there are too many. `Config`
-    /// (`CONFIG_TRANSACTION_STREAM`) where the transaction may write.
+    /// As [`Transaction::query`] and [`Node::query_stream`](crate::Node::query_stream). `Config`
+    /// (`CONFIG_TRANSACTION_STREAM`) if the transaction is not read-only.
     pub async fn query_stream(
         &self,
         sql: impl Into<String>,
@@ -34,28 +34,28 @@ impl Transaction {
         let core = inner.node.core()?;
         let snapshot_reader = self.snapshot_reader().await?;
         core.replica.check_running()?;
-        inner.begins(false, &self.inner);
-        let kept = (Streaming(Arc::downgrade(&self.inner)), inner.node.reads().token());
+        inner.statement_started(false, &self.inner);
+        let read_guard = (Streaming(Arc::downgrade(&self.inner)), inner.node.reads().token());
         let deadline = inner.deadline();
         let batch = inner.node.timeout(inner.options.timeout);
-        let pace = StreamTimeouts { batch, idle: inner.options.idle_timeout };
+        let stream_timeouts = StreamTimeouts { batch, idle: inner.options.idle_timeout };
         let statement = Statement::new(sql, params);
         let readers = core.consensus.database().readers();
         let opened =
-            readers.stream(statement, Some(snapshot_reader), pace, deadline, &inner.cancel, kept);
+            readers.stream(statement, Some(snapshot_reader), stream_timeouts, deadline, &inner.cancel, read_guard);
         let rows = inner.cancel.unless(opened).await;
         core.counters.read(&rows);
         rows.map(RowStream::new)
     }
 }
 
-/// While there is one, its transaction does not lie idle.
+/// Keeps a transaction from counting as idle.
 struct Streaming(Weak<Inner>);
 
 impl Drop for Streaming {
     fn drop(&mut self) {
         if let Some(inner) = self.0.upgrade() {
-            inner.ends();
+            inner.statement_ended();
         }
     }
 }
@@ -63,7 +63,7 @@ impl Drop for Streaming {
 fn streams_only_read() -> Error {
     Error::config(
         "CONFIG_TRANSACTION_STREAM",
-        "a transaction that may write has no streams, as its commit compares all that it has read: use query(), or begin \
-         one with read_only",
+        "a read-write transaction cannot stream rows, because its commit validates every read: use \
+         query(), or begin one with read_only",
     )
 }

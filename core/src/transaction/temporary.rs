@@ -14,32 +14,32 @@ use quorumlite_sqlite::{
     TemporaryOutcome,
 };
 
-use super::call::{Kind, is_gone};
-use super::handle::{Cut, Transaction, command_time, over};
+use super::call::{CallKind, is_snapshot_gone};
+use super::handle::{AbortOnDrop, Transaction, command_time, over};
 use super::record::Recorded;
 
 impl Transaction {
-    /// Awaits `statement` as one of its own: where that is given up, nobody knows whether it has run, and the transaction ends.
-    pub(crate) async fn own<T>(&self, statement: impl Future<Output = T>) -> T {
-        let mut cut = Cut(Some(&*self.inner));
+    /// Awaits `statement`. Dropping the future aborts the transaction, as the outcome is unknown.
+    pub(crate) async fn abort_if_dropped<T>(&self, statement: impl Future<Output = T>) -> T {
+        let mut abort_guard = AbortOnDrop(Some(&*self.inner));
         let done = statement.await;
-        cut.0 = None;
+        abort_guard.0 = None;
         done
     }
 
-    /// Calls `work` with the state that it began with, and with what it has written since.
+    /// Calls `work` with the transaction's snapshot and the writes made since.
     ///
     /// # Errors
     /// As [`Transaction::query`].
-    pub(crate) async fn beside(
+    pub(crate) async fn run_on_snapshot(
         &self,
         work: impl FnOnce(&Snapshot, &[Statement], Instant, &Cancel) -> Result<TemporaryOutcome>
         + Send
         + 'static,
     ) -> Result<TemporaryOutcome> {
         let inner = &*self.inner;
-        // It may have no state yet.
-        self.run(Vec::new(), Kind::Read).await?;
+        // Take the snapshot if there is none yet.
+        self.run(Vec::new(), CallKind::Read).await?;
         let mut progress = inner.progress.lock().await;
         let snapshot = progress.snapshot.clone().ok_or_else(over)?;
         let now = command_time(inner.node.core()?);
@@ -49,23 +49,23 @@ impl Transaction {
         let written = texts(|r| r.writes || r.statement.sql == FOREIGN_KEYS_ON);
         let written: Vec<Statement> = written.into_iter().map(Statement::from).collect();
         let (deadline, cancel) = (inner.deadline(), inner.cancel.clone());
-        let kept = inner.node.reads().token();
-        inner.begins(false, &self.inner);
+        let read_guard = inner.node.reads().token();
+        inner.statement_started(false, &self.inner);
         let ran = blocking::run(move || {
-            let _kept = (kept, StandardFloats::new());
+            let _read_guard = (read_guard, StandardFloats::new());
             work(&snapshot, &written, deadline, &cancel)
         });
         let ran = ran.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)));
-        inner.ends();
+        inner.statement_ended();
         let mut outcome = ran.inspect_err(|error| {
-            inner.note(error);
-            if !is_gone(error) {
+            inner.record_conflict(error);
+            if !is_snapshot_gone(error) {
                 self.fail(error);
             }
         })?;
         let known = texts(|r| r.is_local && r.query_steps.is_some());
         outcome.reads.retain(|sql| !known.contains(&**sql));
-        let tried = SpeculativeOutcome {
+        let speculative = SpeculativeOutcome {
             outcome: Ok(StatementOutcome::default()),
             writes: false,
             tables: Default::default(),
@@ -74,7 +74,7 @@ impl Transaction {
             answers: None,
         };
         for sql in &outcome.reads {
-            let recorded = Recorded::read(Statement::from(&**sql), &tried, (now, 0));
+            let recorded = Recorded::read(Statement::from(&**sql), &speculative, (now, 0));
             progress.bytes += recorded.size();
             progress.recorded.push(recorded);
         }

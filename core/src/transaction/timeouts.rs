@@ -23,7 +23,7 @@ impl Timed for Inner {
 }
 
 impl Inner {
-    /// When a statement that begins now must end.
+    /// The deadline of a statement that starts now.
     pub(super) fn deadline(&self) -> Instant {
         let began = self.clock.lock().began.unwrap_or_else(env::now);
         let total = began.checked_add(self.options.total_timeout);
@@ -31,8 +31,8 @@ impl Inner {
         total.map_or(own, |total| total.min(own))
     }
 
-    /// A statement begins; `first`: with it begins the time of the transaction.
-    pub(super) fn begins(&self, first: bool, this: &Arc<Inner>) {
+    /// Records the start of a statement. The `first` one starts the total timeout.
+    pub(super) fn statement_started(&self, first: bool, this: &Arc<Inner>) {
         let mut clock = self.clock.lock();
         clock.running += 1;
         if first {
@@ -41,24 +41,24 @@ impl Inner {
         }
     }
 
-    pub(super) fn ends(&self) {
+    pub(super) fn statement_ended(&self) {
         let mut clock = self.clock.lock();
         clock.running -= 1;
         clock.idle_since = env::now();
     }
 
-    /// When to look again whether it took too long; the error where it did.
+    /// When to check the timeouts next, or the error if one has expired.
     fn due(&self) -> Result<Instant> {
         let (now, options) = (env::now(), &self.options);
         let clock = self.clock.lock();
         let total = clock.began.and_then(|began| began.checked_add(options.total_timeout));
-        let lies_idle = clock.running == 0;
-        let idle_since = if lies_idle { clock.idle_since } else { now };
+        let is_idle = clock.running == 0;
+        let idle_since = if is_idle { clock.idle_since } else { now };
         let idle = idle_since.checked_add(options.idle_timeout);
         if total.is_some_and(|at| at <= now) {
             return Err(too_long("took", options.total_timeout));
         }
-        if lies_idle && idle.is_some_and(|at| at <= now) {
+        if is_idle && idle.is_some_and(|at| at <= now) {
             return Err(too_long("waited for its next statement for", options.idle_timeout));
         }
         let never = now + Duration::from_secs(3600);
@@ -66,7 +66,7 @@ impl Inner {
     }
 }
 
-/// Gives the state of a transaction up that takes too long.
+/// Releases the transaction's snapshot when a timeout expires.
 async fn watch(transaction: Weak<Inner>) {
     loop {
         let due = match transaction.upgrade() {
@@ -75,12 +75,12 @@ async fn watch(transaction: Weak<Inner>) {
         };
         match due {
             Ok(at) => env::sleep_until(at).await,
-            Err(why) => {
+            Err(reason) => {
                 let Some(transaction) = transaction.upgrade() else { return };
                 // A statement that runs has a deadline of its own.
                 let snapshot = transaction.progress.lock().await.snapshot.clone();
                 if let Some(snapshot) = snapshot {
-                    _ = blocking::run(move || snapshot.end(why)).await;
+                    _ = blocking::run(move || snapshot.end(reason)).await;
                 }
                 return;
             }
@@ -93,8 +93,8 @@ fn too_long(did: &str, limit: Duration) -> Error {
         ErrorKind::Busy,
         "BUSY_TRANSACTION_TIME",
         format!(
-            "the transaction {did} {} s, and the state that it read was given up: it holds up SQLite's \
-             write-ahead log. What it did can be committed; otherwise run it again, and keep it short",
+            "the transaction {did} {} s, so its snapshot was released to allow WAL checkpoints: \
+             commit the work so far, or run it again and keep it short",
             limit.as_secs_f64()
         ),
     )

@@ -19,8 +19,8 @@ use crate::support::{eventually, eventually_sync, free_address, integer, member,
 const MEMBER: &str = "failover::child_node";
 /// In each process.
 const WRITERS: usize = 22;
-/// How long everybody writes before anything happens.
-const BEFORE: Duration = Duration::from_millis(300);
+/// How long the writers run before the first fault.
+const WARM_UP: Duration = Duration::from_millis(300);
 
 // ---- the child ---------------------------------------------------------------------------------
 
@@ -85,15 +85,15 @@ async fn write(node: Node, writer: String, calls: Calls) {
     }
 }
 
-/// Of the calls that began between `from` and `until`: when the first succeeded, the longest in
-/// microseconds, and the codes of those that failed.
+/// Summarizes calls started between `from` and `until`: the time of the first success, the maximum
+/// latency in microseconds, and the error codes.
 fn report(calls: &Calls, from: u64, until: u64) -> String {
     let calls = calls.lock().expect("no panic");
     let calls: Vec<_> = calls.iter().filter(|c| (from..until).contains(&c.begun)).collect();
     let good = calls.iter().filter(|call| call.failed.is_none());
     let first = good.map(|call| call.ended).min().unwrap_or(0);
     let longest = calls.iter().map(|call| call.ended - call.begun).max().unwrap_or(0);
-    // `CLOSED` says that it was refused before it began.
+    // `CLOSED` means that the call never started.
     let failed = calls.iter().filter_map(|call| call.failed.as_deref());
     let failed: Vec<_> = failed.filter(|code| *code != "CLOSED").collect();
     format!("{first} {longest} {}", failed.join(","))
@@ -101,23 +101,23 @@ fn report(calls: &Calls, from: u64, until: u64) -> String {
 
 // ---- the parent --------------------------------------------------------------------------------
 
-/// What the writers of one process have seen.
+/// A summary of one process's writes.
 #[derive(Debug)]
-struct Seen {
-    /// When the first of them succeeded; 0 if none has yet.
+struct CallSummary {
+    /// The time of the first success, or 0.
     first: u64,
     longest: Duration,
     failed: Vec<String>,
 }
 
 impl Process {
-    fn seen(&mut self, order: &str) -> Seen {
+    fn seen(&mut self, order: &str) -> CallSummary {
         let answer = self.ask(order);
         let [first, longest, failed] = answer.split(' ').collect::<Vec<_>>()[..] else {
             panic!("{answer:?} is no report")
         };
         let number = |text: &str| text.parse::<u64>().expect("a number");
-        Seen {
+        CallSummary {
             first: number(first),
             longest: Duration::from_micros(number(longest)),
             failed: failed.split(',').filter(|f| !f.is_empty()).map(str::to_owned).collect(),
@@ -128,7 +128,7 @@ impl Process {
 impl Processes {
     /// Waits until writes succeed on all running nodes. Returns the time from `from` to the first
     /// success, and the results of all calls since `since`.
-    fn wait_for_progress(&mut self, since: u64, from: u64) -> (Duration, Vec<Seen>) {
+    fn wait_for_progress(&mut self, since: u64, from: u64) -> (Duration, Vec<CallSummary>) {
         let first = |process: &mut Process| {
             eventually_sync("writes flow again", || {
                 Some(process.seen(&format!("report {from}")).first).filter(|first| *first > 0)
@@ -141,18 +141,18 @@ impl Processes {
 }
 
 /// The default number of rounds: enough that one is likely to be undisturbed by other load.
-const FEW: usize = 3;
+const DEFAULT_ROUNDS: usize = 3;
 
 fn rounds() -> usize {
     let rounds = std::env::var("QUORUMLITE_FAILOVERS").ok();
-    rounds.map_or(FEW, |rounds| rounds.parse().expect("a number of rounds"))
+    rounds.map_or(DEFAULT_ROUNDS, |rounds| rounds.parse().expect("a number of rounds"))
 }
 
-fn longest(seen: &[Seen]) -> Duration {
+fn longest(seen: &[CallSummary]) -> Duration {
     seen.iter().map(|seen| seen.longest).max().unwrap_or_default()
 }
 
-fn assert_no_failure(seen: &[Seen]) {
+fn assert_no_failure(seen: &[CallSummary]) {
     assert!(seen.iter().all(|seen| seen.failed.is_empty()), "calls have failed: {seen:?}");
 }
 
@@ -163,7 +163,7 @@ fn check(what: &str, mut times: Vec<Duration>, bound: Duration) {
     let (middle, most) = (times[times.len() / 2], times[times.len() - 1]);
     println!("{what}: {middle:?} at the median of {}, {most:?} at worst", times.len());
     assert!(times[0] < bound, "{what}: {times:?}");
-    assert!(times.len() <= FEW || middle < bound && most < 2 * bound, "{what}: {times:?}");
+    assert!(times.len() <= DEFAULT_ROUNDS || middle < bound && most < 2 * bound, "{what}: {times:?}");
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn writes_resume_quickly_after_the_leader_is_killed() {
     for _ in 0..rounds() {
         let leader = all.leader();
         let since = now();
-        std::thread::sleep(BEFORE);
+        std::thread::sleep(WARM_UP);
         let killed = now();
         all.kill(leader);
         let (pause, seen) = all.wait_for_progress(since, killed);
@@ -183,7 +183,7 @@ fn writes_resume_quickly_after_the_leader_is_killed() {
         all.open(leader);
     }
     check("the longest call around a SIGKILL", waits, Duration::from_secs(2));
-    // Until its lease is over and the others stand for election it would be 1.2 s at least.
+    // Waiting for the lease and an election timeout would take at least 1.2 s.
     check("from SIGKILL to the next write", pauses, Duration::from_secs(1));
 }
 
@@ -191,9 +191,9 @@ fn writes_resume_quickly_after_the_leader_is_killed() {
 fn a_rolling_restart_fails_no_call() {
     let mut all = Processes::start(MEMBER, 3);
     let mut waits = Vec::new();
-    for i in (0..3).cycle().take(3 * rounds().div_ceil(FEW)) {
+    for i in (0..3).cycle().take(3 * rounds().div_ceil(DEFAULT_ROUNDS)) {
         let since = now();
-        std::thread::sleep(BEFORE);
+        std::thread::sleep(WARM_UP);
         let mut closed = all.members[i].take().expect("it runs");
         let own = closed.seen("close");
         drop(closed);
@@ -213,7 +213,7 @@ fn a_call_in_flight_fails_over_when_its_leader_is_suspended() {
     for _ in 0..rounds() {
         let leader = all.leader();
         let since = now();
-        std::thread::sleep(BEFORE);
+        std::thread::sleep(WARM_UP);
         let suspended = all.members[leader].take().expect("it runs");
         suspended.signal(Signal::STOP);
         let (_, seen) = all.wait_for_progress(since, now());
@@ -237,7 +237,7 @@ fn five_nodes_survive_any_two_kills() {
         let leader = all.leader();
         let first = if second == 1 { leader } else { (leader + 1) % 5 };
         let since = now();
-        std::thread::sleep(BEFORE);
+        std::thread::sleep(WARM_UP);
         let killed = now();
         all.kill(first);
         all.kill((leader + second) % 5);
@@ -277,14 +277,14 @@ fn only_the_failure_of_the_leader_makes_others_wait() {
         let leader = all.leader();
         let follower = (leader + 1) % 3;
         let since = now();
-        std::thread::sleep(BEFORE);
+        std::thread::sleep(WARM_UP);
         let suspended = all.members[follower].take().expect("it runs");
         suspended.signal(Signal::STOP);
         // Longer than it takes to be elected.
         std::thread::sleep(Duration::from_secs(2));
         suspended.signal(Signal::CONT);
         drop(suspended);
-        std::thread::sleep(BEFORE);
+        std::thread::sleep(WARM_UP);
         let (_, seen) = all.wait_for_progress(since, now());
         assert_no_failure(&seen);
         waits.push(longest(&seen));
@@ -296,7 +296,7 @@ fn only_the_failure_of_the_leader_makes_others_wait() {
 
 /// The proxies hide the leader's exit from the other nodes.
 #[test]
-fn a_leader_that_is_closed_hands_over_first() {
+fn a_closing_leader_transfers_leadership() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let pauses = runtime.block_on(close_leaders());
     check("the longest call around close()", pauses, Duration::from_secs(1));

@@ -19,11 +19,11 @@ use crate::support::{
     TEST_TIMEOUT, equal_content, eventually, free_address, integer, member, query,
 };
 
-/// The longest that a write may take while the attacks go on: far less than any call's deadline.
-const LONGEST_WRITE: Duration = Duration::from_secs(5);
+/// The latency limit during an attack, well below the call timeout.
+const MAX_WRITE_LATENCY: Duration = Duration::from_secs(5);
 /// The allowed memory growth, including the attacker's.
 const GROWTH: u64 = 256 * 1024 * 1024;
-/// Idle connections to each port: more than a node keeps of those that have not said hello.
+/// Idle connections per port: above the limit for unauthenticated connections.
 const IDLE: usize = 150;
 
 // ---- the cluster -------------------------------------------------------------------------------
@@ -91,7 +91,7 @@ impl Target {
         (0..16).map(|i| u8::from_str_radix(&id[2 * i..2 * i + 2], 16).unwrap()).collect()
     }
 
-    /// From now on each node carries out some more writes; nothing has changed.
+    /// Asserts that every node keeps writing and the cluster is unchanged.
     async fn assert_progress(&self, after: &str, writes: i64) {
         let count = || self.paces.iter().map(|pace| pace.writes.load(Ordering::SeqCst));
         let before: Vec<i64> = count().collect();
@@ -101,7 +101,7 @@ impl Target {
         .await;
         for (node, pace) in self.nodes.iter().zip(&self.paces) {
             let longest = Duration::from_micros(pace.longest_us.load(Ordering::SeqCst));
-            assert!(longest < LONGEST_WRITE, "{after}: a write on {node:?} took {longest:?}");
+            assert!(longest < MAX_WRITE_LATENCY, "{after}: a write on {node:?} took {longest:?}");
             let status = node.status().unwrap();
             assert_eq!((status.term, &status.leader_id), (self.term, &self.leader), "{after}");
         }
@@ -111,7 +111,7 @@ impl Target {
         }
     }
 
-    /// Ends the writers; every node then holds every write once.
+    /// Stops the writers and checks that every node has each write once.
     async fn finish(mut self) {
         self.assert_progress("everything", 10).await;
         self.stop.send_replace(true);
@@ -146,7 +146,7 @@ async fn write(node: Node, id: i64, pace: Arc<Pace>, stopped: watch::Receiver<bo
     }
 }
 
-/// What this process occupies in memory; 0 where the system does not say.
+/// This process's resident memory, or 0 if unavailable.
 fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
@@ -186,7 +186,7 @@ fn framed(message: &[u8]) -> Vec<u8> {
     [&(message.len() as u32).to_be_bytes()[..], message].concat()
 }
 
-/// What the nodes under attack say of their build: their feature version and their fingerprint.
+/// The feature version and build fingerprint of the target nodes.
 static BUILD: OnceLock<(u32, String)> = OnceLock::new();
 
 /// The first message of a node: magic, versions, cluster, name, lane, build.
@@ -222,7 +222,7 @@ async fn connect(address: &str) -> TcpStream {
     TcpStream::connect(address).await.expect("the port is open")
 }
 
-/// Sends what the node takes; it may close at any point.
+/// Ignores errors: the node may close the connection at any point.
 async fn send(address: &str, bytes: &[u8]) -> TcpStream {
     let mut tcp = connect(address).await;
     let _ = timeout(Duration::from_secs(2), tcp.write_all(bytes)).await;
@@ -252,7 +252,7 @@ async fn call(tcp: &mut TcpStream, id: u64, method: u8, body: &[u8]) -> u8 {
 }
 
 /// A peer whose hello the node has accepted.
-async fn introduced(address: &str, cluster_id: &[u8], lane: u8) -> TcpStream {
+async fn accepted_peer(address: &str, cluster_id: &[u8], lane: u8) -> TcpStream {
     let mut tcp = send(address, &hello(cluster_id, lane)).await;
     frame(&mut tcp).await;
     let answer = call(&mut tcp, 1, PING, &[]).await;
@@ -261,7 +261,7 @@ async fn introduced(address: &str, cluster_id: &[u8], lane: u8) -> TcpStream {
 }
 
 /// The node ends each of these connections by itself.
-async fn assert_cut_off(connections: Vec<TcpStream>) {
+async fn assert_disconnected(connections: Vec<TcpStream>) {
     for mut tcp in connections {
         let mut sink = [0; 4096];
         let end = async { while matches!(tcp.read(&mut sink).await, Ok(n) if n > 0) {} };
@@ -289,7 +289,7 @@ async fn garbage(addresses: &[String], seed: u64) {
     }
 }
 
-/// A ClientHello cut off anywhere, or whole with something else behind it.
+/// A ClientHello that is truncated or followed by garbage.
 async fn client_hellos(addresses: &[String]) {
     let whole = client_hello();
     let mut garbage = Garbage(99);
@@ -304,8 +304,8 @@ async fn client_hellos(addresses: &[String]) {
     }
 }
 
-/// Connections that end at once, half of them by a reset.
-async fn come_and_go(addresses: &[String]) {
+/// Connections that close immediately, half of them with a reset.
+async fn connect_and_close(addresses: &[String]) {
     for i in 0..200 {
         for address in addresses {
             let tcp = connect(address).await;
@@ -316,7 +316,7 @@ async fn come_and_go(addresses: &[String]) {
     }
 }
 
-/// Connections that begin like a node's, and then say no more.
+/// Connections that start a handshake and stall.
 async fn half_open(addresses: &[String]) -> Vec<TcpStream> {
     let (tls, frame) = (client_hello(), hello(&[], 1));
     let mut held = Vec::new();
@@ -338,7 +338,7 @@ async fn idle(addresses: &[String]) -> Vec<TcpStream> {
     held
 }
 
-/// Hellos and frames that are none, to a node without TLS.
+/// Sends invalid hellos and frames to a node without TLS.
 async fn bad_frames(addresses: &[String], cluster_id: &[u8]) {
     let oversized = 0xffff_ffff_u32.to_be_bytes();
     let good = hello(cluster_id, 1);
@@ -364,25 +364,25 @@ async fn bad_frames(addresses: &[String], cluster_id: &[u8]) {
         }
         for lane in [1, 2, 3] {
             for bytes in [&oversized[..], &framed(&[0xff; 100]), &framed(b"\x08")] {
-                let mut tcp = introduced(address, cluster_id, lane).await;
+                let mut tcp = accepted_peer(address, cluster_id, lane).await;
                 tcp.write_all(bytes).await.unwrap();
-                assert_cut_off(vec![tcp]).await;
+                assert_disconnected(vec![tcp]).await;
             }
         }
     }
 }
 
-/// Requests whose bodies are no messages, from a peer that knows the cluster and from one that does
-/// not; each is answered, and none changes anything.
+/// Sends malformed requests with and without the cluster ID. Each must get a response and have no
+/// effect.
 async fn bad_requests(addresses: &[String], cluster_id: &[u8]) {
     for address in addresses {
         for claimed in [cluster_id, &[]] {
-            let mut tcp = introduced(address, claimed, 2).await;
+            let mut tcp = accepted_peer(address, claimed, 2).await;
             for (id, method) in (100..).zip(0..60) {
                 let answer = call(&mut tcp, id, method, &[0xff; 50]).await;
                 assert_eq!(answer, ERROR, "method {method}");
             }
-            // The connection is as good as before.
+            // The connection still works.
             let fine = !claimed.is_empty();
             let answer = call(&mut tcp, 200, PING, &[]).await;
             assert_eq!(answer, if fine { BODY } else { ERROR }, "a ping");
@@ -390,13 +390,13 @@ async fn bad_requests(addresses: &[String], cluster_id: &[u8]) {
     }
 }
 
-/// Peers that were accepted, ask and ask, and never read an answer.
+/// Accepted peers that keep sending requests and never read a response.
 async fn never_reading(addresses: &[String], cluster_id: &[u8]) -> Vec<TcpStream> {
     let asking: Vec<u8> = (0..100).flat_map(|id| request(id, PING, &[7; 1000])).collect();
     let mut held = Vec::new();
     for address in addresses {
         for _ in 0..3 {
-            let mut tcp = introduced(address, cluster_id, 2).await;
+            let mut tcp = accepted_peer(address, cluster_id, 2).await;
             let mut rounds = 0;
             while rounds < 100
                 && timeout(Duration::from_millis(200), tcp.write_all(&asking)).await.is_ok()
@@ -409,14 +409,14 @@ async fn never_reading(addresses: &[String], cluster_id: &[u8]) -> Vec<TcpStream
     held
 }
 
-/// Peers that were accepted and then say no more, some of them in the middle of a large frame.
-async fn falling_silent(addresses: &[String], cluster_id: &[u8]) -> Vec<TcpStream> {
+/// Accepted peers that stall, some in the middle of a large frame.
+async fn stalled_peers(addresses: &[String], cluster_id: &[u8]) -> Vec<TcpStream> {
     const LARGE: u32 = 31 * 1024 * 1024;
     let mut held = Vec::new();
     for address in addresses {
         for lane in [1, 2, 3, 2, 3] {
-            held.push(introduced(address, cluster_id, lane).await);
-            let mut tcp = introduced(address, cluster_id, lane).await;
+            held.push(accepted_peer(address, cluster_id, lane).await);
+            let mut tcp = accepted_peer(address, cluster_id, lane).await;
             if lane != 1 {
                 tcp.write_all(&LARGE.to_be_bytes()).await.unwrap();
             }
@@ -436,7 +436,7 @@ async fn join_during_flood(target: &mut Target) {
     let fourth = Node::open(config).await.expect("a node joins through a crowd");
     assert_eq!(fourth.status().unwrap().members.len(), 4);
     target.nodes.push(fourth);
-    assert_cut_off(crowd).await;
+    assert_disconnected(crowd).await;
 }
 
 // ---- the tests ---------------------------------------------------------------------------------
@@ -451,11 +451,11 @@ async fn a_cluster_with_a_secret_stays_available_under_attack() {
     target.assert_progress("garbage", 5).await;
     client_hellos(&ports).await;
     target.assert_progress("broken TLS", 5).await;
-    come_and_go(&ports).await;
+    connect_and_close(&ports).await;
     target.assert_progress("connections that come and go", 5).await;
     join_during_flood(&mut target).await;
     target.assert_progress("a crowd of idle connections", 5).await;
-    assert_cut_off(held).await;
+    assert_disconnected(held).await;
     target.finish().await;
 }
 
@@ -465,7 +465,7 @@ async fn a_cluster_without_tls_stays_available_under_attack() {
     let (ports, cluster_id) = (target.addresses.clone(), target.cluster_id());
     let mut held = half_open(&ports).await;
     target.assert_progress("half-open connections", 5).await;
-    held.extend(falling_silent(&ports, &cluster_id).await);
+    held.extend(stalled_peers(&ports, &cluster_id).await);
     target.assert_progress("peers that fall silent", 5).await;
     let deaf = never_reading(&ports, &cluster_id).await;
     target.assert_progress("peers that never read", 5).await;
@@ -477,7 +477,7 @@ async fn a_cluster_without_tls_stays_available_under_attack() {
     target.assert_progress("bad frames", 5).await;
     bad_requests(&ports, &cluster_id).await;
     target.assert_progress("bad requests", 5).await;
-    assert_cut_off(held).await;
+    assert_disconnected(held).await;
     drop(deaf);
     target.finish().await;
 }

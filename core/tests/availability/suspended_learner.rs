@@ -48,7 +48,7 @@ fn child_node() {
     println!("\nphone: open");
     // It is always in the middle of a write, also when it is suspended.
     let stop = Arc::new(AtomicBool::new(false));
-    let mut writer = Some(runtime.spawn(write_on(node.clone(), stop.clone())));
+    let mut writer = Some(runtime.spawn(write_until_stopped(node.clone(), stop.clone())));
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
         let answer = runtime.block_on(async {
             match line.as_str() {
@@ -91,9 +91,9 @@ async fn fresh_count(node: &Node) -> i64 {
     }
 }
 
-/// Writes through the leader until it is stopped; returns how many writes were acknowledged, and of
-/// how many that is not known.
-async fn write_on(node: Node, stop: Arc<AtomicBool>) -> (i64, i64) {
+/// Writes through the leader until stopped. Returns the counts of acknowledged writes and of
+/// unknown outcomes.
+async fn write_until_stopped(node: Node, stop: Arc<AtomicBool>) -> (i64, i64) {
     let (mut acknowledged, mut unknown) = (0, 0);
     while !stop.load(Ordering::Relaxed) {
         let seq = acknowledged + unknown;
@@ -127,11 +127,11 @@ impl Learner {
             .expect("a child process");
         let stdin = child.stdin.take();
         let stdout = child.stdout.take().expect("its output");
-        let (said, lines) = mpsc::channel();
+        let (sender, lines) = mpsc::channel();
         std::thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 if let Some(line) = line.strip_prefix("phone: ") {
-                    let _ = said.send(line.to_owned());
+                    let _ = sender.send(line.to_owned());
                 }
             }
         });
@@ -144,13 +144,13 @@ impl Learner {
         block_in_place(|| self.lines.recv_timeout(TEST_TIMEOUT)).expect("the learner answers")
     }
 
-    fn tell(&mut self, what: &str) {
+    fn send_command(&mut self, what: &str) {
         let stdin = self.stdin.as_mut().expect("its input");
         writeln!(stdin, "{what}").expect("the learner lives");
     }
 
     fn ask(&mut self, what: &str) -> String {
-        self.tell(what);
+        self.send_command(what);
         self.line()
     }
 
@@ -160,7 +160,7 @@ impl Learner {
         assert!(done.expect("a command kill").success());
     }
 
-    /// Ends it as its own program would.
+    /// Shuts the learner down cleanly.
     fn close(mut self) {
         self.stdin = None;
         let status = block_in_place(|| self.child.wait()).expect("its end");
@@ -170,7 +170,7 @@ impl Learner {
 
 impl Drop for Learner {
     fn drop(&mut self) {
-        // After a failure; what has ended already is left alone.
+        // Clean up after a failed test.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -178,16 +178,16 @@ impl Drop for Learner {
 
 // ---- the others --------------------------------------------------------------------------------
 
-/// What the voters do meanwhile.
-struct Others {
+/// The voters' background workload.
+struct Voters {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicI64>,
     writers: Vec<JoinHandle<Duration>>,
     watcher: JoinHandle<BTreeSet<(Option<String>, u64)>>,
 }
 
-impl Others {
-    fn start(nodes: &[Node], ballast: usize) -> Others {
+impl Voters {
+    fn start(nodes: &[Node], ballast: usize) -> Voters {
         let stop = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(AtomicI64::new(0));
         let writers = nodes
@@ -195,10 +195,10 @@ impl Others {
             .map(|n| tokio::spawn(write(n.clone(), ballast, stop.clone(), acknowledged.clone())))
             .collect();
         let watcher = tokio::spawn(watch(nodes.to_vec(), stop.clone()));
-        Others { stop, acknowledged, writers, watcher }
+        Voters { stop, acknowledged, writers, watcher }
     }
 
-    /// The writes that were acknowledged, the longest that one took, and who led in which terms.
+    /// Returns the acknowledged writes, the maximum latency, and the leaders with their terms.
     async fn stop(self) -> (i64, Duration, BTreeSet<(Option<String>, u64)>) {
         self.stop.store(true, Ordering::Relaxed);
         let mut longest = Duration::ZERO;
@@ -210,7 +210,7 @@ impl Others {
     }
 }
 
-/// Writes until it is stopped; none may fail. Returns the longest that one took.
+/// Writes until stopped and returns the maximum latency. No write may fail.
 async fn write(
     node: Node,
     ballast: usize,
@@ -250,8 +250,8 @@ fn suspension() -> Duration {
     asked.map_or(SUSPENDED, |s| Duration::from_secs(s.parse().expect("a number of seconds")))
 }
 
-/// Suspends a learner while all others write `ballast` bytes a row, with logs of `log_bytes`.
-/// `purged` says whether what the learner misses is to be purged from the log meanwhile.
+/// Suspends a learner while the voters write rows of `ballast` bytes to logs of `log_bytes`. With
+/// `purged`, the entries that it misses are purged.
 async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
     let cluster = match purged {
         true => Cluster::start_with(|config| config.max_log_bytes(SMALL_LOG)).await,
@@ -261,7 +261,7 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
     cluster.nodes[0].execute(create, ()).await.expect("a table");
     let leader = &cluster.nodes[cluster.leader().await];
     let mut learner = Learner::start(&cluster, log_bytes);
-    let others = Others::start(&cluster.nodes, ballast);
+    let others = Voters::start(&cluster.nodes, ballast);
     let seen: u64 = learner.ask("index").parse().expect("an index");
 
     learner.signal("STOP");
@@ -279,7 +279,7 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
     let missed = leader.status().expect("a status").commit_index - seen;
     let acknowledged = others.acknowledged.load(Ordering::Relaxed);
     let was_away = began.elapsed();
-    learner.tell("fresh count");
+    learner.send_command("fresh count");
     learner.signal("CONT");
     let resumed = Instant::now();
     // Stale messages in its socket buffers must not count as recent contact with the leader.
@@ -295,8 +295,8 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
             "the log was to be enough"
         );
     }
-    // And it follows what comes then: longer than the longest election timeout, in which a late
-    // disturbance would show.
+    // It keeps up for longer than the maximum election timeout, which would reveal a late
+    // disruption.
     let later = others.acknowledged.load(Ordering::Relaxed) + LATER_WRITES;
     support::eventually("later writes", || async {
         (others.acknowledged.load(Ordering::Relaxed) >= later).then_some(())
@@ -318,7 +318,7 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
         async move { integer(&query(leader, &sql, Consistency::Linearizable).await.unwrap()) }
     };
     assert_eq!(count("<>").await, acknowledged);
-    // Only what it waited for when it was suspended may have an unknown end.
+    // Only writes in flight during the suspension may have an unknown outcome.
     assert!((by_learner..=by_learner + unknown).contains(&count("=").await) && unknown <= 1);
     let equal = equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
     assert_eq!(learner.ask("hash"), format!("{} {}", equal.index, equal.hash));

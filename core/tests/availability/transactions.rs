@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::support::process::{self, Processes, now};
-use crate::support::serializable::{Ended, Step, Tried, check, shown};
+use crate::support::serializable::{CommitOutcome, Step, Attempt, check, format_rows};
 use crate::support::{eventually_sync, query};
 
 const MEMBER: &str = "transactions::child_node";
@@ -42,8 +42,8 @@ const SCHEMA: &[&str] = &[
 
 #[derive(Serialize, Deserialize)]
 enum Line {
-    Tried(Tried),
-    Ended(Ended),
+    Attempt(Attempt),
+    CommitOutcome(CommitOutcome),
 }
 
 // ---- the child ---------------------------------------------------------------------------------
@@ -104,7 +104,7 @@ fn as_text(rows: &Rows) -> String {
         Value::Text(v) => v.clone(),
         other => format!("{other:?}"),
     };
-    shown(rows.values().iter().map(|row| row.iter().map(text).collect()))
+    format_rows(rows.values().iter().map(|row| row.iter().map(text).collect()))
 }
 
 async fn call(
@@ -114,7 +114,7 @@ async fn call(
     commits: Arc<AtomicU64>,
     stopped: watch::Receiver<bool>,
 ) {
-    // One write, which the end of this process does not cut.
+    // Use a single write, so that a kill cannot tear the line.
     let note = |line: &Line| {
         let mut text = serde_json::to_string(line).expect("JSON");
         text.push('\n');
@@ -133,27 +133,27 @@ async fn call(
         let name = format!("{caller}.{number}");
         let mut work = Work {
             transaction: &transaction,
-            tried: Tried { name: name.clone(), begun: now(), steps: Vec::new() },
+            tried: Attempt { name: name.clone(), begun: now(), steps: Vec::new() },
         };
         if work.run(getrandom::u64().expect("a number")).await.is_err() {
-            // Nothing of it has left this node.
+            // The transaction was never sent.
             continue;
         }
-        note(&Line::Tried(work.tried));
+        note(&Line::Attempt(work.tried));
         let committed = match transaction.commit().await {
             Ok(_) => true,
             Err(e) if e.kind() == ErrorKind::Conflict => false,
             // It may be applied.
             Err(_) => continue,
         };
-        note(&Line::Ended(Ended { name, at: now(), committed }));
+        note(&Line::CommitOutcome(CommitOutcome { name, at: now(), committed }));
         commits.fetch_add(committed.into(), Ordering::Relaxed);
     }
 }
 
 struct Work<'a> {
     transaction: &'a Transaction,
-    tried: Tried,
+    tried: Attempt,
 }
 
 impl Work<'_> {
@@ -170,7 +170,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Does something that goes wrong where transactions do not see each other.
+    /// Runs a workload that exposes isolation anomalies.
     async fn run(&mut self, random: u64) -> Result<()> {
         let name = self.tried.name.clone();
         let (a, b) = (random >> 8 & 3, random >> 16 & 3);
@@ -213,7 +213,7 @@ impl Work<'_> {
                 self.write(format!("UPDATE counter SET n = {}", n + 1)).await?;
             }
             _ => {
-                // A phantom: what somebody else books makes the predicate true.
+                // A phantom: a concurrent booking makes the predicate true.
                 let hours = format!("room = {a} AND hour BETWEEN {b} AND {}", b + 2);
                 let taken =
                     self.read(format!("SELECT count(*) FROM booking WHERE {hours}")).await?;
@@ -230,7 +230,7 @@ impl Work<'_> {
 
 // ---- the parent --------------------------------------------------------------------------------
 
-/// Waits until the callers of all that run have committed some more.
+/// Waits for more commits on every running node.
 fn wait_for_progress(all: &mut Processes) {
     for member in all.others() {
         let mut committed = || member.ask("committed").parse::<u64>().expect("a number");
@@ -279,8 +279,8 @@ fn transactions_are_serializable_while_leaders_are_killed_and_suspended() {
         let lines = std::fs::read_to_string(all.dir.path().join(format!("n{id}.history")));
         for line in lines.expect("a history").lines() {
             match serde_json::from_str(line).expect("a whole line") {
-                Line::Tried(transaction) => tried.push(transaction),
-                Line::Ended(end) => ended.push(end),
+                Line::Attempt(transaction) => tried.push(transaction),
+                Line::CommitOutcome(end) => ended.push(end),
             }
         }
     }

@@ -24,7 +24,7 @@ const WRITERS: usize = 8;
 /// Long enough for writes to count, beside the restarts.
 const BETWEEN_RESTARTS: Duration = Duration::from_millis(500);
 /// The number of writes that counts as progress.
-const SOME: u64 = 20;
+const MIN_PROGRESS: u64 = 20;
 
 /// The entry point of the flooding process, not a test.
 #[test]
@@ -62,14 +62,14 @@ impl Writers {
     }
 
     async fn wait_for_progress(&self, when: &str) {
-        let enough = self.written.load(Ordering::Relaxed) + SOME;
+        let enough = self.written.load(Ordering::Relaxed) + MIN_PROGRESS;
         eventually(&format!("writes {when}"), || async {
             (self.written.load(Ordering::Relaxed) >= enough).then_some(())
         })
         .await;
     }
 
-    /// Ends them, and returns how much they have written.
+    /// Stops the writers and returns their write count.
     async fn finish(self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
@@ -82,7 +82,7 @@ impl Writers {
 struct Busy {
     cluster: Cluster,
     writers: Vec<Writers>,
-    /// By writers that have ended.
+    /// The write count of stopped writers.
     written: u64,
 }
 
@@ -95,7 +95,7 @@ impl Busy {
         Busy { cluster, writers, written: 0 }
     }
 
-    /// Closes and opens a member, and returns how long it was away; the writers of the others do not notice.
+    /// Restarts a member and returns its downtime. Writers on other nodes are unaffected.
     async fn restart(&mut self, i: usize) -> Duration {
         self.written += self.writers.remove(i).finish().await;
         let began = Instant::now();
@@ -157,22 +157,22 @@ async fn members_restart_and_write_during_a_connection_flood() {
         None => (FLOOD, Duration::from_secs(3)),
     };
     let mut busy = Busy::start().await;
-    let mut alone = Vec::new();
+    let mut baseline = Vec::new();
     if seconds.is_some() {
-        alone.push(busy.measure("without the flood", time / 6).await);
+        baseline.push(busy.measure("without the flood", time / 6).await);
     }
     let mut flood = ConnectionFlood::start(&busy.cluster.addresses, size);
     let before = flood.connections();
     let rate = busy.measure(&format!("with {size:?}"), time).await;
-    // They were dropped, and came again.
+    // The flood's connections were dropped and reopened.
     let connections = flood.connections();
     println!("the flood connected {connections} times");
     assert!(connections > before, "{before}, then {connections}");
     drop(flood);
     if seconds.is_some() {
-        alone.push(busy.measure("without them again", time / 6).await);
-        // The machine may have other work at times.
-        let normal = alone.into_iter().fold(f64::INFINITY, f64::min);
+        baseline.push(busy.measure("without them again", time / 6).await);
+        // Allow for other load on the machine.
+        let normal = baseline.into_iter().fold(f64::INFINITY, f64::min);
         assert!(rate >= normal / 2.0, "less than half of the normal rate");
     }
     busy.finish().await;

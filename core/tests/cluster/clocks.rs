@@ -38,7 +38,7 @@ async fn time_that_ran_ahead_can_be_reset() {
     assert_eq!(node.status().expect("a status").clock_warning, None);
     assert!((written(&node).await - now(&node).await).abs() < 60);
     node.close().await.expect("it closes");
-    // It stays so, also where a row of recent commands says how far the database is.
+    // The reset persists, even if the log position is stored in the deduplication table.
     let node = Node::open(config()).await.expect("it opens");
     assert!((written(&node).await - now(&node).await).abs() < 60);
     node.close().await.expect("it closes");
@@ -76,14 +76,14 @@ async fn the_earlier_of_two_clocks_is_used_and_identifiers_stay_unique() {
     let dir = tempfile::tempdir().expect("a directory");
     let addresses = [free_address(), free_address()];
     let ahead = member(dir.path(), "n1", &addresses[0], &[]).pretended_clock_us(10 * YEAR_US);
-    // Before it knows the other, it takes its clock as it is.
+    // Until it knows the other node's time, it uses its own clock.
     let first = Node::open(ahead).await.expect("it opens");
     first.execute("CREATE TABLE t(v)", ()).await.expect("a table");
     let future = written(&first).await;
     let second = member(dir.path(), "n2", &addresses[1], &[&addresses[0]]);
     let second = Node::open(second).await.expect("it joins");
 
-    // Time stands still until it is told to go back; identifiers differ all the same, and are in order.
+    // Log time is frozen until the reset, but identifiers stay unique and ordered.
     first.execute("CREATE TABLE ids(id TEXT)", ()).await.expect("a table");
     for _ in 0..5 {
         let sql = "INSERT INTO ids SELECT uuid7() FROM (VALUES (1), (2))";

@@ -31,30 +31,30 @@ struct Acknowledged {
 async fn write(node: Node, writer: i64, stopped: watch::Receiver<bool>) -> Acknowledged {
     const INSERT: &str = "INSERT INTO t VALUES (?, ?)";
     let batches = writer % 2 == 1;
-    let mut told = Acknowledged::default();
+    let mut acked = Acknowledged::default();
     let mut sequence = 0;
     while !*stopped.borrow() {
         sequence += 1;
         let params = params![writer, sequence];
-        // No error at all: the calls retry by themselves, and their deadline is far away.
+        // Calls retry internally and have a long timeout, so none may fail.
         let done = if batches {
             let increment = Statement::from("UPDATE counter SET n = n + 1 RETURNING n");
             let batch = [Statement::new(INSERT, params.clone()), increment];
             let mut results = node.execute_batch(batch).await.expect("a batch");
-            told.counts.push(integer(&results[1].rows));
+            acked.counts.push(integer(&results[1].rows));
             results.swap_remove(0)
         } else {
             node.execute(INSERT, params.clone()).await.expect("a write")
         };
         assert_eq!(done.rows_affected, 1);
-        told.sequences.push(sequence);
-        // At the default consistency: one row, and the very one that the result spoke of.
+        acked.sequences.push(sequence);
+        // A read at the default level returns exactly the row that was written.
         let mine = "SELECT rowid FROM t WHERE writer = ? AND sequence = ?";
         let rows = node.query(mine, params).await.expect("a read");
         assert_eq!(rows.len(), 1, "writer {writer} reads its write {sequence}: {rows:?}");
         assert_eq!(integer(&rows), done.last_insert_rowid, "writer {writer}, write {sequence}");
     }
-    told
+    acked
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,7 +84,7 @@ async fn retries_never_apply_twice_and_sessions_hold_while_leadership_moves() {
     let mut writers = Vec::new();
     for (i, config) in configs.iter().enumerate() {
         for w in 0..WRITERS {
-            // A handle, and with it a session, of its own.
+            // Each writer has its own handle, and thus its own session consistency.
             let handle = Node::open(config.clone()).await.unwrap();
             let id = (i * WRITERS + w) as i64;
             writers.push(tokio::spawn(write(handle, id, stopped.clone())));
@@ -105,10 +105,10 @@ async fn retries_never_apply_twice_and_sessions_hold_while_leadership_moves() {
     let mut acknowledged = BTreeSet::new();
     let mut counts = Vec::new();
     for (writer, task) in writers.into_iter().enumerate() {
-        let told = task.await.unwrap();
-        assert!(!told.sequences.is_empty(), "writer {writer} wrote nothing");
-        acknowledged.extend(told.sequences.into_iter().map(|s| (writer as i64, s)));
-        counts.extend(told.counts);
+        let acked = task.await.unwrap();
+        assert!(!acked.sequences.is_empty(), "writer {writer} wrote nothing");
+        acknowledged.extend(acked.sequences.into_iter().map(|s| (writer as i64, s)));
+        counts.extend(acked.counts);
     }
     assert!(terms >= 10, "leadership moved {terms} times only");
 

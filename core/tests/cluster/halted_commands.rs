@@ -42,13 +42,13 @@ fn child_node() {
             Err(e) => return println!("\nfailed {} {e}", e.code()),
         };
         println!("\nopen");
-        let (lines, mut said) = tokio::sync::mpsc::unbounded_channel();
+        let (lines, mut output) = tokio::sync::mpsc::unbounded_channel();
         thread::spawn(move || {
             for line in std::io::stdin().lines().map_while(Result::ok) {
                 let _ = lines.send(line);
             }
         });
-        while let Some(line) = said.recv().await {
+        while let Some(line) = output.recv().await {
             let answer = handle_command(&node, &line)
                 .await
                 .unwrap_or_else(|e| format!("error {}", e.code()));
@@ -111,7 +111,7 @@ enum ChildOutput {
 struct Process {
     child: Child,
     stdin: ChildStdin,
-    said: Receiver<ChildOutput>,
+    output: Receiver<ChildOutput>,
 }
 
 impl Process {
@@ -127,7 +127,7 @@ impl Process {
             .expect("a child process");
         let stdin = child.stdin.take().expect("its input");
         let stdout = child.stdout.take().expect("its output");
-        let (tx, said) = channel();
+        let (tx, output) = channel();
         thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 let (word, rest) = line.split_once(' ').unwrap_or((&line, ""));
@@ -140,23 +140,23 @@ impl Process {
             }
             let _ = tx.send(ChildOutput::Ended);
         });
-        Process { child, stdin, said }
+        Process { child, stdin, output }
     }
 
     fn next(&self) -> ChildOutput {
-        match self.said.recv_timeout(TEST_TIMEOUT) {
-            Ok(said) => said,
+        match self.output.recv_timeout(TEST_TIMEOUT) {
+            Ok(output) => output,
             Err(RecvTimeoutError::Timeout) => panic!("a child says nothing"),
             Err(RecvTimeoutError::Disconnected) => ChildOutput::Ended,
         }
     }
 
     fn send(&mut self, line: &str) {
-        // A process that has ended is noticed by its silence.
+        // If the process has exited, the next read detects it.
         let _ = writeln!(self.stdin, "{line}").and_then(|()| self.stdin.flush());
     }
 
-    /// What the process answers, or that it has ended instead.
+    /// Returns the response, or `None` if the process exited.
     fn try_ask(&mut self, line: &str) -> Option<String> {
         self.send(line);
         match self.next() {
@@ -191,13 +191,13 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nothing may outlive a failed test.
+        // Kill the child even if the test fails.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Three nodes, each a process or none.
+/// Three nodes in child processes, which may be down.
 struct Cluster {
     dir: tempfile::TempDir,
     addresses: Vec<String>,
@@ -230,16 +230,16 @@ impl Cluster {
             join,
             faults: self.faults[i],
         });
-        let said = process.next();
+        let output = process.next();
         self.processes[i] = Some(process);
-        said
+        output
     }
 
     fn node(&mut self, i: usize) -> &mut Process {
         self.processes[i].as_mut().expect("a running process")
     }
 
-    /// Starts whatever has ended, until the nodes `which` have halted; how often each died.
+    /// Restarts crashed nodes until those in `which` have halted. Returns their crash counts.
     fn restart_until_halted(&mut self, which: &[usize]) -> Vec<u32> {
         let mut deaths = vec![0; 3];
         let deadline = Instant::now() + TEST_TIMEOUT;
@@ -317,7 +317,7 @@ fn a_command_that_crashes_every_replica_is_voided_by_the_cluster() {
         assert_eq!(cluster.node(i).ask_quickly("none SELECT count(*) FROM t"), "1");
         assert_eq!(cluster.node(i).ask_quickly("session SELECT v FROM t"), "7");
     }
-    // Once there is a leader again, what needs the entry fails at once.
+    // Once there is a leader, calls that need the entry fail immediately.
     eventually_sync("a leader", || (0..3).find(|i| cluster.node(*i).ask("state") == "leader"));
     for i in 0..3 {
         let answer = cluster.node(i).ask_quickly("execute INSERT INTO t VALUES (8)");
@@ -354,7 +354,7 @@ fn a_command_that_crashes_every_replica_is_voided_by_the_cluster() {
 }
 
 #[test]
-fn a_node_alone_opens_halted_and_voids_or_retries() {
+fn a_standalone_node_opens_halted_and_voids_or_retries() {
     for way in ["void", "retry"] {
         let dir = tempfile::tempdir().expect("a directory");
         let setup = |faults| Setup { dir: dir.path(), id: "n1", listen: "", join: "", faults };
@@ -362,7 +362,7 @@ fn a_node_alone_opens_halted_and_voids_or_retries() {
         assert_eq!(node.next(), ChildOutput::Open);
         node.ask("execute CREATE TABLE t(v)");
         assert_eq!(node.try_ask(&format!("execute {ABORT}")), None);
-        // Applied again at each start, and again the end of the process.
+        // Each restart applies the command and crashes again.
         for _ in 0..2 {
             assert_eq!(Process::start(&setup("abort")).next(), ChildOutput::Ended);
         }
@@ -380,7 +380,7 @@ fn a_node_alone_opens_halted_and_voids_or_retries() {
         assert_eq!(node.ask_quickly("execute INSERT INTO t VALUES (1)"), "error APPLY_HALTED");
         node.close();
 
-        // It stays so.
+        // The state persists.
         let mut node = Process::start(&setup(if way == "void" { "abort" } else { "" }));
         assert_eq!(node.next(), ChildOutput::Open);
         assert_eq!(node.ask("halted"), halted);
@@ -425,7 +425,7 @@ fn a_retry_that_crashes_again_halts_again() {
 }
 
 #[test]
-fn an_error_that_stops_the_node_halts_it_at_the_second_time() {
+fn a_repeated_fatal_error_halts_the_node() {
     let dir = tempfile::tempdir().expect("a directory");
     let setup = Setup { dir: dir.path(), id: "n1", listen: "", join: "", faults: "nomem" };
     let mut node = Process::start(&setup);
@@ -508,8 +508,8 @@ fn a_member_that_applied_a_voided_command_stops() {
     assert_eq!(cluster.node(0).ask(&format!("void {index}")), "");
     cluster.node(1).ask("execute INSERT INTO t VALUES (8)");
 
-    let said = cluster.launch(2);
-    let corruption = match said {
+    let output = cluster.launch(2);
+    let corruption = match output {
         ChildOutput::Failed(why) => why,
         ChildOutput::Open => eventually_sync("it stops", || {
             let answer = cluster.node(2).ask("execute INSERT INTO t VALUES (9)");

@@ -71,7 +71,7 @@ async fn a_register_never_goes_back_while_leadership_moves() {
     let mut readers = Vec::new();
     for i in 0..3 {
         for _ in 0..READERS {
-            // A session of its own, so that no other reader's index helps it.
+            // Use a separate handle, so that other readers do not advance its session index.
             let handle = cluster.open(i).await.unwrap();
             readers.push(tokio::spawn(read(handle, history.clone(), stopped.clone())));
         }

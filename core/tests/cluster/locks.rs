@@ -11,7 +11,7 @@ use quorumlite::{
 
 use crate::support::{Cluster, TEST_TIMEOUT, equal_content, eventually, integer, query};
 
-/// Does not run out while a test lasts: what is free was released.
+/// Outlasts the test, so a free lock must have been released.
 const LONG: LockOptions = ttl(Duration::from_secs(3600));
 
 const fn ttl(ttl: Duration) -> LockOptions {
@@ -51,7 +51,7 @@ async fn a_lock_is_exclusive_across_leader_changes() {
             for round in 0..3 {
                 let lock = take(&node, "turns").await;
                 assert!(!inside.swap(true, Ordering::SeqCst), "two hold it");
-                // A local read: the lock alone makes it new enough.
+                // Holding the lock makes a local read fresh enough.
                 let count = node.query("SELECT count(*) FROM turn", ()).await.expect("a count");
                 if i < 3 && round == 1 {
                     let me = format!("n{}", i + 1);
@@ -144,7 +144,7 @@ async fn a_lock_is_renewed_beyond_its_ttl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiters_ask_once_and_those_that_give_up_hold_nothing() {
+async fn waiters_request_once_and_cancelled_waiters_hold_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = standalone(&dir).await;
     node.execute("CREATE TABLE t(v)", ()).await.expect("a table");
@@ -246,7 +246,7 @@ async fn a_lock_taken_before_a_clock_reset_expires() {
     let dir = tempfile::tempdir().expect("a directory");
     let ahead = Config::new(dir.path().join("n")).node_id("n").pretended_clock_us(1 << 48);
     let node = Node::open(ahead).await.expect("it opens");
-    // As a holder that has died leaves it.
+    // Simulate a crashed holder.
     let claim = params!["job", 7, 200_000, "gone"];
     node.execute("PRAGMA quorumlite_lock_take", claim).await.expect("it is taken");
     node.close().await.expect("it closes");

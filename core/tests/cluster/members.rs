@@ -44,7 +44,7 @@ async fn a_removed_member_reports_it_and_rejoins_with_its_data() {
     assert_eq!(removed.wait_for_leader(None).await.unwrap_err().code(), "NOT_A_MEMBER");
     query(removed, "SELECT a FROM t", Consistency::None).await.unwrap();
     removed.close().await.unwrap();
-    // Its data is there when it comes back; what was written meanwhile comes.
+    // It rejoins with its data and catches up.
     cluster.nodes[0].execute("INSERT INTO t VALUES (3)", ()).await.unwrap();
     let address = cluster.addresses[2].clone();
     let e = Node::open(member(cluster.dir.path(), "n3", &address, &[])).await.unwrap_err();
@@ -127,7 +127,7 @@ async fn a_change_that_would_lose_the_quorum_is_refused_without_force() {
         assert!(e.message().contains(&name(away)), "{e}");
     }
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    // With force it is done once there is a majority.
+    // A forced change completes once a quorum is available.
     let removal = {
         let (node, other) = (node.clone(), name(other));
         tokio::spawn(async move { node.remove_member(&other, true, None).await })
@@ -162,7 +162,7 @@ async fn a_transfer_to_an_ineligible_member_fails_immediately() {
     assert!(e.code() == "CONFIG_TRANSFER" && e.message().contains("does not answer"), "{e:?}");
     // Half of its timeout.
     assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
-    // The leader did not stop to write for it.
+    // The leader did not pause writes for the transfer.
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     assert_eq!(cluster.nodes[leader].status().unwrap().term, term);
     cluster.close().await;
@@ -172,7 +172,7 @@ async fn a_transfer_to_an_ineligible_member_fails_immediately() {
 async fn a_demoted_voter_is_a_learner_until_it_is_promoted() {
     let mut cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
-    // Also the leader itself: another one leads first.
+    // The leader transfers leadership first.
     let leader = cluster.leader().await;
     let other = (leader + 1) % 3;
     for _ in 0..2 {
@@ -188,7 +188,7 @@ async fn a_demoted_voter_is_a_learner_until_it_is_promoted() {
         cluster.nodes[leader].promote(&name(leader), None).await.unwrap();
         until_role(&cluster.nodes[other], &name(leader), Some(Role::Voter)).await;
     }
-    // The option counts when it changes.
+    // The option takes effect only when it changes.
     cluster.nodes[leader].close().await.unwrap();
     cluster.nodes[leader] = Node::open(cluster.config(leader).role(Role::Learner)).await.unwrap();
     until_role(&cluster.nodes[other], &name(leader), Some(Role::Learner)).await;
@@ -232,7 +232,7 @@ async fn the_voter_policy_maintains_the_number_of_voters() {
     until_role(&fourth, "n4", Some(Role::Voter)).await;
     assert_eq!(role(&fourth, "n2").await, Some(Role::Learner));
     fourth.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    // Back again, it gets its vote back.
+    // It becomes a voter again when it returns.
     cluster.nodes[1] = cluster.open(1).await.unwrap();
     until_role(&fourth, "n2", Some(Role::Voter)).await;
     until_role(&fourth, "n4", Some(Role::Learner)).await;

@@ -72,7 +72,7 @@ async fn a_migrator_that_lost_the_lock_applies_nothing_twice() {
         step => panic!("{step:?}"),
     };
     call(&slow).await;
-    // As if its time had run out.
+    // Simulate lock expiry.
     let lease = "SELECT value FROM _quorumlite_meta WHERE key = 'lock:quorumlite_migrations'";
     let lease = node.query(lease, ()).await.expect("the lease").into_values().remove(0).remove(0);
     let holder = lease.as_str().and_then(|text| text.split(' ').nth(1)?.parse::<i64>().ok());
@@ -87,7 +87,7 @@ async fn a_migrator_that_lost_the_lock_applies_nothing_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_function_that_meets_a_conflict_runs_again() {
+async fn a_migration_function_is_retried_on_conflict() {
     let node = standalone().await;
     let (calls, other) = (Arc::new(AtomicU32::new(0)), node.clone());
     let disturbed = Migration::function(2, "disturbed", move |tx| {
@@ -198,7 +198,7 @@ async fn a_table_is_rebuilt_without_losing_its_children() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_is_read_and_its_history_goes_with_a_backup() {
+async fn migrations_load_from_a_folder_and_backups_keep_their_history() {
     let dir = tempfile::tempdir().expect("a directory");
     let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect(name);
     write(

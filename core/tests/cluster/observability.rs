@@ -63,12 +63,12 @@ async fn status_reports_member_health_and_why_a_node_is_not_serving() {
     .await;
     let other = (leader + 2) % 3;
     cluster.nodes[other].close().await.unwrap();
-    let why = eventually("a reason", || async {
-        let why = cluster.nodes[leader].status().unwrap().not_serving?;
-        why.contains("No answer comes from").then_some(why)
+    let reason = eventually("a reason", || async {
+        let reason = cluster.nodes[leader].status().unwrap().not_serving?;
+        reason.contains("No response from").then_some(reason)
     })
     .await;
-    assert!(why.contains("a majority of the voters") && why.contains(&id), "{why}");
+    assert!(reason.contains("a majority of the voters") && reason.contains(&id), "{reason}");
     cluster.nodes[other] = cluster.open(other).await.unwrap();
     eventually("service", || async {
         cluster.nodes[leader].status().unwrap().not_serving.is_none().then_some(())
@@ -107,7 +107,7 @@ async fn events_report_leadership_membership_and_reachability() {
     cluster.nodes[leader] = cluster.open(leader).await.unwrap();
     expect(&events, EventKind::PeerReachable, &id(leader)).await;
 
-    // It ends with its handle, though another one has the node open.
+    // The event stream ends with its handle, even if the node stays open.
     let other = cluster.open(watching).await.unwrap();
     let more = other.events().unwrap();
     watcher.close().await.unwrap();
@@ -238,7 +238,7 @@ async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
         node.query("SELECT * FROM t", ()).await.unwrap();
     }
     node.query("SELECT * FROM missing", ()).await.unwrap_err();
-    // Another task counts that.
+    // Another task updates this metric.
     let text = eventually("the election", || async {
         let text = node.metrics_text().unwrap();
         (metric(&text, "quorumlite_elections_total") > 0.0).then_some(text)
@@ -270,8 +270,8 @@ async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
     eventually("the next report, or the last", || async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         // Metrics are exported one at a time.
-        let told = ["quorumlite_writes_total", "quorumlite_serving"];
-        (told.map(|name| recorded.get(name, "counted")) == [Some(3.0), Some(1.0)]).then_some(())
+        let names = ["quorumlite_writes_total", "quorumlite_serving"];
+        (names.map(|name| recorded.get(name, "counted")) == [Some(3.0), Some(1.0)]).then_some(())
     })
     .await;
     // The node stops without being closed. Windows cannot remove an open directory.

@@ -17,7 +17,7 @@ async fn every_node_writes_and_reads_its_own_and_the_others_writes() {
         // Its own write, at the default level.
         let rows = node.query("SELECT max(a) FROM t", ()).await.unwrap();
         assert_eq!(integer(&rows), i as i64);
-        // Everybody's writes, where that is asked for.
+        // Stronger levels see the writes of all nodes.
         for reader in [a, b, c] {
             for level in [Consistency::Linearizable, Consistency::Strong, Consistency::Weak] {
                 let rows = query(reader, "SELECT count(*) FROM t", level).await.unwrap();
@@ -26,7 +26,7 @@ async fn every_node_writes_and_reads_its_own_and_the_others_writes() {
         }
     }
     equal_content(&[a, b, c]).await;
-    // A member has a second for its answer.
+    // The response timeout for a member is one second.
     let members = eventually("answers of all members", || async {
         let members = a.members().await.unwrap();
         members.iter().all(|m| m.reachable == Some(true)).then_some(members)
@@ -70,7 +70,7 @@ async fn a_standalone_directory_grows_into_a_cluster_with_its_data() {
     equal_content(&[&one, &two]).await;
     one.close().await.unwrap();
 
-    // Now it is a member, and says so when it is opened without the network.
+    // It is now a member, and reports that if opened standalone.
     let e = Node::open(Config::new(dir.path().join("n1"))).await.unwrap_err();
     assert_eq!(e.code(), "CONFIG_NEEDS_LISTEN");
     let one = Node::open(config).await.unwrap();
@@ -81,11 +81,11 @@ async fn a_standalone_directory_grows_into_a_cluster_with_its_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn joining_again_is_harmless_and_a_new_address_is_taken_over() {
+async fn rejoining_is_idempotent_and_updates_the_address() {
     let mut cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     cluster.nodes[2].close().await.unwrap();
-    // The same directory, with join as on its first day.
+    // Reopen with the original `join` option.
     cluster.nodes[2] = cluster.open(2).await.unwrap();
     assert_eq!(cluster.nodes[0].members().await.unwrap().len(), 3);
     cluster.nodes[2].close().await.unwrap();
@@ -155,7 +155,7 @@ async fn a_learner_reads_and_forwards_and_never_votes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_is_handed_over() {
+async fn leadership_can_be_transferred() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let next = format!("n{}", (leader + 1) % 3 + 1);
@@ -181,7 +181,7 @@ async fn without_a_majority_writes_fail_and_local_reads_succeed() {
     let left = &cluster.nodes[(leader + 1) % 3];
     cluster.nodes[leader].close().await.unwrap();
     cluster.nodes[(leader + 2) % 3].close().await.unwrap();
-    // The last to close has handed over to it; without a majority it does not lead for ever.
+    // It received leadership from the last node to close, but steps down without a quorum.
     eventually("no leader is named", || async {
         let status = left.status().unwrap();
         (status.leader_id.is_none() && status.state != "leader").then_some(())
@@ -212,8 +212,8 @@ async fn without_a_majority_writes_fail_and_local_reads_succeed() {
     assert_eq!(e.code(), "STALE");
     let wait = Some(Duration::from_millis(50));
     assert_eq!(left.wait_for_leader(wait).await.unwrap_err().code(), "NO_LEADER");
-    // It asked for votes all the time, but only the Pre-Vote kind (Raft thesis 9.6): when the others
-    // come back, its term does not push their leader aside.
+    // It only requested pre-votes (Raft thesis 9.6), so its term does not disrupt the leader when
+    // the others return.
     assert_eq!(left.status().unwrap().term, term);
     left.close().await.unwrap();
 }
@@ -237,7 +237,8 @@ async fn a_whole_cluster_starts_again_one_by_one() {
     cluster.close().await;
 }
 
-/// Two of three nodes are left, and the leader closes right after a write of the other one: that sees it all the same.
+/// With two of three nodes left, the leader closes right after a follower's write. The follower can
+/// still read that write.
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_stay_visible_after_the_leader_closes() {
     let mut cluster = Cluster::start().await;

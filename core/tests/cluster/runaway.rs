@@ -18,7 +18,7 @@ fn impatient(config: Config) -> Config {
 }
 
 /// With `before` in the same command.
-async fn hold_up_after(before: &str, node: &Node) -> Error {
+async fn start_runaway_after(before: &str, node: &Node) -> Error {
     let (mut a, b) = (vec![7; 7 << 20], vec![7; 7 << 20]);
     a.extend([1]);
     let params = Params::Positional(vec![Value::Blob(a), Value::Blob(b)]);
@@ -27,12 +27,12 @@ async fn hold_up_after(before: &str, node: &Node) -> Error {
     node.execute_batch_with(statements, options).await.expect_err("it does not end")
 }
 
-async fn hold_up(node: &Node) -> Error {
-    hold_up_after("SELECT 1", node).await
+async fn start_runaway(node: &Node) -> Error {
+    start_runaway_after("SELECT 1", node).await
 }
 
 /// Waits until a write is committed and not applied.
-async fn until_held_up(node: &Node) {
+async fn wait_until_blocked(node: &Node) {
     let waits = || async { (node.status().unwrap().waiting_entries > 0).then_some(()) };
     eventually("a write that is being applied", waits).await;
 }
@@ -46,7 +46,7 @@ async fn a_runaway_write_is_voided_on_all_nodes() {
     let mut cluster = Cluster::start_with(impatient).await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     let write = |node: Node| async move {
-        // Into an entry behind the one that does not end.
+        // This goes into an entry after the runaway write.
         tokio::time::sleep(Duration::from_millis(200)).await;
         node.execute_with(
             Statement::from("INSERT INTO t VALUES (1)"),
@@ -55,7 +55,7 @@ async fn a_runaway_write_is_voided_on_all_nodes() {
         .await
         .expect("the others go on")
     };
-    // Each of these adds an entry: more than may wait to be applied.
+    // Each adds an entry, in total more than the apply queue holds.
     let looks = (0..40).map(|i| {
         let node = cluster.nodes[i % 3].clone();
         async move {
@@ -67,7 +67,7 @@ async fn a_runaway_write_is_voided_on_all_nodes() {
         }
     });
     let (error, ..) = tokio::join!(
-        hold_up(&cluster.nodes[1]),
+        start_runaway(&cluster.nodes[1]),
         write(cluster.nodes[0].clone()),
         write(cluster.nodes[2].clone()),
         futures_util::future::join_all(looks),
@@ -76,10 +76,10 @@ async fn a_runaway_write_is_voided_on_all_nodes() {
     assert_eq!(count(&cluster.nodes[2]).await, 2);
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
 
-    // One that is away cannot have applied it, and hears of both when it is back.
+    // An offline member cannot have applied it, and receives both entries on return.
     let away = (cluster.leader().await + 1) % 3;
     cluster.nodes[away].close().await.unwrap();
-    let error = hold_up(&cluster.nodes[(away + 1) % 3]).await;
+    let error = start_runaway(&cluster.nodes[(away + 1) % 3]).await;
     assert_eq!(error.code(), "COMMAND_VOIDED", "{error}");
     cluster.nodes[away] = cluster.open(away).await.unwrap();
     assert_eq!(count(&cluster.nodes[away]).await, 2);
@@ -92,11 +92,11 @@ async fn a_standalone_node_voids_a_runaway_write() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(impatient(Config::new(dir.path()))).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    // Writing to one of these leaves a statement of its own under way.
+    // Writing to such a table leaves an internal statement active.
     node.execute("CREATE VIRTUAL TABLE r USING rtree(id, a, b)", ()).await.unwrap();
     let events = node.events().unwrap();
     let written = "INSERT INTO r VALUES (NULL, 0, 1)";
-    assert_eq!(hold_up_after(written, &node).await.code(), "COMMAND_VOIDED");
+    assert_eq!(start_runaway_after(written, &node).await.code(), "COMMAND_VOIDED");
     let voided = async {
         while events.next().await.expect("it is told").kind != EventKind::CommandVoided {}
     };
@@ -116,8 +116,8 @@ async fn a_node_closed_during_a_runaway_write_reopens() {
     let node = Node::open(patient.clone()).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let busy = node.clone();
-    let held_up = tokio::spawn(async move { hold_up(&busy).await });
-    until_held_up(&node).await;
+    let held_up = tokio::spawn(async move { start_runaway(&busy).await });
+    wait_until_blocked(&node).await;
     let begun = Instant::now();
     node.close().await.unwrap();
     assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
@@ -141,16 +141,16 @@ async fn abandoned_writes_are_not_proposed() {
         let options = WriteOptions { timeout, ..Default::default() };
         node.execute_with(Statement::from("INSERT INTO t VALUES (1)"), options)
     };
-    // Behind the one that does not end a few entries are on their way; the rest waits to be proposed.
+    // A few entries are in flight behind the runaway write; the rest wait to be proposed.
     let later = async {
-        until_held_up(&node).await;
+        wait_until_blocked(&node).await;
         for _ in 0..10 {
             let given_up = insert(0.05).await.expect_err("it waits behind the other");
             assert_eq!(given_up.kind(), quorumlite::ErrorKind::Timeout, "{given_up}");
         }
         insert(60.0).await.expect("the last is waited for");
     };
-    let (error, ()) = tokio::join!(hold_up(&node), later);
+    let (error, ()) = tokio::join!(start_runaway(&node), later);
     assert_eq!(error.code(), "COMMAND_VOIDED", "{error}");
     let written = count(&node).await;
     assert!((1..10).contains(&written), "{written}");

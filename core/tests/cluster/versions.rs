@@ -12,7 +12,7 @@ fn config(dir: &Path, id: &str, address: &str, join: &[&str]) -> Config {
     member(dir, id, address, join).timeout(Duration::from_secs(3))
 }
 
-/// Three members, of which the first begins the cluster.
+/// Three members. The first bootstraps the cluster.
 struct Members {
     dir: tempfile::TempDir,
     addresses: Vec<String>,
@@ -36,8 +36,8 @@ impl Members {
         member(self.dir.path(), &format!("n{}", i + 1), &self.addresses[i], &join)
     }
 
-    /// Opens a member again, as a build that knows `feature_versions`.
-    async fn become_build(&mut self, i: usize, feature_versions: RangeInclusive<u32>) {
+    /// Reopens a member as a build that supports `feature_versions`.
+    async fn reopen_as_build(&mut self, i: usize, feature_versions: RangeInclusive<u32>) {
         self.nodes[i].close().await.expect("it closes");
         let config = self.config(i).pretended_feature_versions(feature_versions);
         self.nodes[i] = Node::open(config).await.expect("it opens again");
@@ -82,7 +82,7 @@ async fn a_node_of_another_build_may_not_join() {
     let dir = tempfile::tempdir().expect("a directory");
     let (a, b) = (free_address(), free_address());
     let first = Node::open(member(dir.path(), "n1", &a, &[])).await.expect("it opens");
-    // An older version says nothing of its build.
+    // An older release does not report its build.
     let here = first.status().expect("a status").feature_version;
     for (feature_version, fingerprint, advice) in [
         (here, "another", "the same version"),
@@ -98,7 +98,7 @@ async fn a_node_of_another_build_may_not_join() {
         assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
         assert!(begun.elapsed() < Duration::from_secs(15), "long before its timeout");
         assert!(error.message().contains(advice), "{error}");
-        // It takes note once the other one has gone.
+        // The refusal is recorded after the peer disconnects.
         let noted = || async { first.status().expect("a status").last_refusal };
         let refusal = eventually("a refusal", noted).await;
         assert!(refusal.contains("do not replicate"), "{refusal}");
@@ -134,16 +134,16 @@ async fn a_member_of_another_build_reads_but_neither_writes_nor_is_written_to() 
     all.close().await;
 }
 
-/// The pretended newer feature version gives commands their time in whole seconds, the older one does not. If the build
-/// decided, and not the feature version in force, the members would compute different rows.
+/// The simulated newer feature version uses whole seconds for command times. If that depended on
+/// the build instead of the cluster feature version, replicas would diverge.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_goes_to_a_newer_feature_version_once_all_members_know_it() {
+async fn the_feature_version_rises_once_all_members_support_it() {
     let mut all = Members::start().await;
     let old = all.nodes[0].status().expect("a status").feature_version;
     let new = old + 1;
     all.nodes[0].execute("CREATE TABLE t(second, r)", ()).await.expect("a table");
     for i in 0..3 {
-        // Newer ones lead, and follow, among older ones.
+        // Newer builds act as both leaders and followers of older ones.
         for writer in 0..3 {
             all.write(writer).await;
         }
@@ -151,7 +151,7 @@ async fn a_cluster_goes_to_a_newer_feature_version_once_all_members_know_it() {
             all.nodes.iter().all(|node| cluster_feature_version(node) == old),
             "one does not know it"
         );
-        all.become_build(i, old..=new).await;
+        all.reopen_as_build(i, old..=new).await;
     }
     for node in &all.nodes {
         eventually("the newer feature version is in force", || async {
@@ -169,12 +169,12 @@ async fn a_cluster_goes_to_a_newer_feature_version_once_all_members_know_it() {
     assert_eq!(after, before + 3);
     all.all_equal().await;
 
-    // There is no way back: neither with its data...
+    // A downgrade fails, whether with its data...
     all.nodes[2].close().await.expect("it closes");
     let error = Node::open(all.config(2)).await.expect_err("an older build");
     assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
     assert!(error.message().contains("upgrade this node"), "{error}");
-    // ...nor without.
+    // ...or without.
     let late = free_address();
     let n4 = config(all.dir.path(), "n4", &late, &[&all.addresses[0]]);
     let error = Node::open(n4.clone()).await.expect_err("an older build");
@@ -183,7 +183,7 @@ async fn a_cluster_goes_to_a_newer_feature_version_once_all_members_know_it() {
 
     all.nodes[2] =
         Node::open(all.config(2).pretended_feature_versions(old..=new)).await.expect("it opens");
-    // A later build has forgotten the old feature version: it gets nothing of that from the log.
+    // A later build drops the old feature version, so it must not receive such log entries.
     let n4 = n4.timeout(Duration::from_secs(30)).pretended_feature_versions(new..=new + 1);
     all.nodes.push(Node::open(n4).await.expect("it joins"));
     all.write(3).await;
@@ -205,7 +205,7 @@ async fn a_build_refuses_data_at_a_feature_version_it_no_longer_supports() {
     let error = open(old + 1..=old + 2).await.expect_err("it would compute something else");
     assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "FORMAT_TOO_OLD"));
 
-    // By way of a version that knows both.
+    // Upgrade through a build that supports both.
     for feature_versions in [old..=old + 1, old + 1..=old + 2] {
         let newest = *feature_versions.end();
         let node = open(feature_versions).await.expect("it opens");
@@ -218,7 +218,7 @@ async fn a_build_refuses_data_at_a_feature_version_it_no_longer_supports() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_database_begins_at_the_newest_feature_version() {
     let dir = tempfile::tempdir().expect("a directory");
-    // Also where the build does not know the first one any more.
+    // This also works if the build no longer supports the first version.
     let config = Config::new(dir.path()).pretended_feature_versions(90..=91);
     let node = Node::open(config.clone()).await.expect("it opens");
     assert_eq!(cluster_feature_version(&node), 91);
@@ -229,7 +229,7 @@ async fn a_new_database_begins_at_the_newest_feature_version() {
     node.close().await.expect("it closes");
 }
 
-/// Nodes with the same `peers`, one for each range of feature versions, opened side by side.
+/// Concurrently opens one peer for each range of feature versions.
 async fn bootstrap(dir: &Path, feature_versions: &[RangeInclusive<u32>]) -> Vec<Node> {
     let addresses: Vec<_> = feature_versions.iter().map(|_| free_address()).collect();
     let opened = feature_versions.iter().zip(&addresses).enumerate().map(
@@ -249,10 +249,10 @@ async fn a_cluster_bootstraps_at_the_newest_feature_version_that_all_peers_suppo
     let dir = tempfile::tempdir().expect("a directory");
     let old = newest_feature_version().await;
     for feature_versions in [
-        // The one that begins it knows more than the last one.
+        // The bootstrap node supports more versions than the last peer.
         [old..=old + 2, old..=old + 2, old..=old],
         [old..=old + 2, old..=old + 1, old..=old + 3],
-        // All of them have forgotten the first one.
+        // No peer supports the first version.
         [old + 1..=old + 3, old + 2..=old + 4, old + 2..=old + 3],
     ] {
         let expected = *feature_versions.iter().map(RangeInclusive::end).min().expect("three");

@@ -21,9 +21,9 @@ use crate::power_cut::{Tally, after};
 use crate::support::{Cluster, equal_content, eventually, free_address, integer, member, query};
 use crate::{number, seed, temporary};
 
-/// States that are opened at the same time.
+/// The number of crash states opened concurrently.
 const BATCH_SIZE: usize = 4;
-/// Points at which the cluster as a whole is started again, where no more are asked for.
+/// The default number of crash points at which the whole cluster restarts.
 const RESTARTS: usize = 12;
 
 const NAMES: [&str; 3] = ["n1", "n2", "n3"];
@@ -49,7 +49,7 @@ async fn script(root: &Path, watch: &Watch, addresses: &[String]) -> Vec<Vec<Val
     ledger.batch(&second).await.expect("written");
     ledger.large(&first, 1).await.expect("written");
     ledger.fill_log(&first).await.expect("written");
-    // The log does not reach back to the beginning: it gets a snapshot.
+    // The log has been purged, so the new member needs a snapshot.
     let third = open(2).await;
     ledger.small(&third, 3).await.expect("written");
     second.close().await.expect("closed");
@@ -76,8 +76,8 @@ fn begun(root: &Path) -> Vec<usize> {
     (0..NAMES.len()).filter(|i| root.join(NAMES[*i]).join("node").exists()).collect()
 }
 
-/// Opens each directory alone.
-async fn survive_apart(
+/// Opens each directory as a single-node cluster.
+async fn verify_each_node(
     root: tempfile::TempDir,
     state: String,
     progress: Progress,
@@ -113,7 +113,7 @@ async fn survive_apart(
                 continue;
             }
         };
-        // What a single copy lacks is counted below.
+        // Rows missing from individual replicas are counted below.
         let any = Progress { acknowledged: 0, ..progress };
         match ledger::verify(&node, Consistency::Session, any, Some(&expected_rows)).await {
             Ok(count) => copies += u8::from(count >= progress.acknowledged),
@@ -128,8 +128,8 @@ async fn survive_apart(
     }
 }
 
-/// Starts the cluster again as a whole.
-async fn survive_together(
+/// Restarts the whole cluster.
+async fn verify_cluster(
     root: &Path,
     addresses: &[String],
     state: &str,
@@ -145,7 +145,7 @@ async fn survive_together(
             Err(e) => tally.fail(state, format!("a node does not open: {e:?}")),
         }
     }
-    // The one that is removed, or is about to be, may not be told any more.
+    // A member being removed may no longer receive updates.
     let members: Vec<&Node> = match progress.removing {
         true => nodes.iter().take(2).collect(),
         false => nodes.iter().collect(),
@@ -199,7 +199,7 @@ async fn a_cluster_loses_nothing_wherever_its_power_fails() {
                 let name = format!("{loss:?} at operation {at} of {}", ops.len());
                 let permit = permits.clone().acquire_owned().await.expect("open");
                 let surviving =
-                    survive_apart(root, name, progress, expected_rows.clone(), tally.clone());
+                    verify_each_node(root, name, progress, expected_rows.clone(), tally.clone());
                 apart.spawn(async move {
                     surviving.await;
                     drop(permit);
@@ -209,7 +209,7 @@ async fn a_cluster_loses_nothing_wherever_its_power_fails() {
                 let root = temporary();
                 disk.after_power_cut(Loss::Random, &mut random, root.path());
                 let name = format!("all three, at operation {at} of {}", ops.len());
-                survive_together(root.path(), &addresses, &name, progress, &expected_rows, &tally)
+                verify_cluster(root.path(), &addresses, &name, progress, &expected_rows, &tally)
                     .await;
                 restarts += 1;
             }
@@ -272,7 +272,7 @@ async fn a_recovery_may_be_interrupted_anywhere() {
                 (false, _) => marked += 1,
                 other => panic!("{state}: {other:?}"),
             }
-            // Never alone under the old name.
+            // It must never be the only member under the old cluster ID.
             assert!(report.members.len() == 3 || report.cluster_id != old, "{state}");
             let opened = Node::open(Config::new(&dir)).await;
             let expected = match (report.ok, report.members.len()) {

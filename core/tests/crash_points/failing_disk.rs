@@ -14,7 +14,7 @@ use crate::power_cut::{Tally, after};
 use crate::support::eventually;
 use crate::{number, seed, temporary};
 
-/// Runs until something fails. Says what, and whether the node is then stopped.
+/// Runs until a call fails. Returns the error and whether the node stopped.
 async fn script(dir: &Path, watch: &Watch) -> Result<(), Error> {
     let mut ledger = Ledger::after(watch, 0);
     watch.doing(OPENING);
@@ -28,7 +28,7 @@ async fn script(dir: &Path, watch: &Watch) -> Result<(), Error> {
             (node.status().expect("a status").state == "stopped").then_some(())
         })
         .await;
-        // It stays so, and keeps saying why.
+        // The node stays stopped and keeps reporting the cause.
         let again = node.execute("INSERT INTO total VALUES (0, 0)", ()).await;
         let again = again.expect_err("a stopped node writes nothing");
         assert!(!again.retryable(), "{again:?}");
@@ -56,13 +56,13 @@ const CLOSING: &str = "closing";
 
 /// Whether `fault` on `path` in phase `doing` may go unreported. Durability is checked either way.
 pub fn may_be_silent(fault: Fault, doing: &str, path: &Path) -> bool {
-    // The last writes to the log say how far it is committed and that it was closed: recovery does
-    // without. What was acknowledged was synced before, and what was not gets an error of its own.
+    // The last log writes record the commit index and the clean close, which recovery does not
+    // need. Acknowledged writes are already synced, and others get their own error.
     let end_of_log = doing == CLOSING && path.starts_with("log");
     // The same holds for the last write to the apply marker: a stale marker names an applied entry.
     let last_mark = doing == CLOSING && path == Path::new("applying");
-    // SQLite syncs the folder of its files before it first syncs one of them, and takes no notice of
-    // the result. The names are durable by then: we sync them when they appear.
+    // SQLite syncs the directory before its first file sync and ignores the result. We have already
+    // synced the directory when the files were created.
     let by_sqlite = matches!(fault, Fault::Sync(_)) && path == Path::new("state");
     end_of_log || last_mark || by_sqlite
 }
@@ -107,7 +107,7 @@ async fn wait_for_checkpoint(node: &Node, dir: &Path, watch: &Watch, index: u64)
     .await;
 }
 
-/// Fails at each call in turn, as `fault` makes it of the call's number.
+/// Injects a failure at each call in turn. `fault` maps the call number to a fault.
 async fn fail_at_each(name: &str, seed: u64, numbers: Vec<usize>, fault: fn(usize) -> Fault) {
     let tally = Tally::default();
     let mut codes = BTreeMap::<String, usize>::new();

@@ -16,7 +16,7 @@ use crate::power_cut::after;
 use crate::support::{Cluster, equal_content, eventually};
 use crate::{number, seed};
 
-/// The writes that are made, at most, until the failure shows: a disk that gets full bears many.
+/// The maximum number of writes before the failure appears. Filling a disk takes many.
 const WRITES: usize = 400;
 
 /// Which member's disk fails.
@@ -36,7 +36,7 @@ fn state(node: &Node) -> &'static str {
     node.status().map_or("closed", |status| status.state)
 }
 
-/// Writes of all sizes to a member whose disk is well, until the other one has stopped.
+/// Writes rows of varying size through a healthy member until the faulty one stops.
 async fn write_until(
     survivor: &Node,
     ledger: &mut Ledger<'_>,
@@ -56,7 +56,7 @@ async fn write_until(
     panic!("{WRITES} writes, and the disk has not failed");
 }
 
-/// One failure and what follows. Returns whether the member was told of it.
+/// Injects one failure and recovers. Returns whether the member encountered it.
 async fn fail_and_heal(
     cluster: &mut Cluster,
     victim: Victim,
@@ -70,7 +70,7 @@ async fn fail_and_heal(
         Victim::Follower => (leader + 1) % 3,
     };
     let what = format!("{victim:?}, {fault:?}");
-    // Everything that it opens from here on is watched.
+    // Record all files that it opens from now on.
     cluster.nodes[at].close().await.expect("closed");
     let dir = cluster.data_dir(at);
     let watch = Watch::new(&dir);

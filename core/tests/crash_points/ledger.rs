@@ -48,7 +48,7 @@ impl<'a> Ledger<'a> {
         self.write(node, 1, statements.map(Statement::from).to_vec()).await
     }
 
-    /// Some rows with few bytes.
+    /// Writes small rows.
     pub async fn small(&mut self, node: &Node, count: i64) -> Result<()> {
         self.with_payload(node, count, 20).await
     }
@@ -73,7 +73,7 @@ impl<'a> Ledger<'a> {
         Ok(())
     }
 
-    /// Rows that are large in SQLite alone.
+    /// Writes rows that are large in SQLite but small in the Raft log.
     pub async fn large(&mut self, node: &Node, count: i64) -> Result<()> {
         for _ in 0..count {
             let sql = "INSERT INTO ledger(seq, ballast) VALUES (?, randomblob(?))";
@@ -93,7 +93,7 @@ impl<'a> Ledger<'a> {
 /// A workload's progress at one point in the recording.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
-    /// The last row that was handed over.
+    /// The last row submitted.
     pub submitted: i64,
     /// The last row that was acknowledged.
     pub acknowledged: i64,

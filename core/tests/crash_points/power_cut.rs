@@ -14,12 +14,12 @@ use crate::model::{Disk, Loss, Mark, Op, Random};
 use crate::support::eventually;
 use crate::{number, seed, temporary};
 
-/// States that are opened at the same time.
+/// The number of crash states opened concurrently.
 const BATCH_SIZE: usize = 4;
 /// The power is also cut between writes, at one in this many.
 const WRITES: u64 = 12;
 
-/// Everything that a node on its own does to its disk.
+/// Exercises every disk operation of a standalone node.
 async fn script(dir: &Path, watch: &Watch) -> Vec<Vec<Value>> {
     let mut ledger = Ledger::after(watch, 0);
     let node = Node::open(ledger::config(dir)).await.expect("the node opens");
@@ -61,7 +61,7 @@ impl Tally {
         self.failures.lock().expect("no panic").push(format!("{state}: {what}"));
     }
 
-    /// Prints what became of them, and fails the test where something is wrong.
+    /// Prints a summary and fails the test on any violation.
     pub fn conclude(&self) {
         let refused = self.refused.lock().expect("no panic");
         let failures = self.failures.lock().expect("no panic");
@@ -215,7 +215,7 @@ async fn nothing_acknowledged_is_lost_wherever_the_power_fails() {
 
 /// The losses to simulate just before each sync. The next point covers the state after it.
 fn losses(rounds: u64) -> Vec<Loss> {
-    // A killed process leaves what was handed to the system: `storage/crash_recovery.rs` kills real ones.
+    // A kill keeps all completed writes. `storage/crash_recovery.rs` tests real kills.
     let fixed = [Loss::All, Loss::LastWriteTorn];
     fixed.into_iter().chain((0..rounds).map(|_| Loss::Random)).collect()
 }

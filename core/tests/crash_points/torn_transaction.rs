@@ -16,14 +16,14 @@ use crate::power_cut::{Tally, after};
 use crate::support::eventually;
 use crate::temporary;
 
-/// States that are opened at the same time.
+/// The number of crash states opened concurrently.
 const BATCH_SIZE: usize = 4;
 /// The bytes of the row whose transaction is cut.
 const CUT_ROW: usize = 150_000;
 /// The header of the write-ahead log, and a frame of it.
 const HEADER: u64 = 32;
 const FRAME: usize = 24 + 4096;
-/// Writes after recovery: together they go further than the remains.
+/// Enough writes after recovery to overwrite the torn frames.
 const WRITES: usize = 24;
 
 /// Ends right after a transaction that is the first in the write-ahead log.
@@ -32,7 +32,7 @@ async fn script(dir: &Path, watch: &Watch) {
     let node = Node::open(ledger::config(dir)).await.expect("the node opens");
     ledger.create(&node).await.expect("written");
     ledger.small(&node, 2).await.expect("written");
-    // A checkpoint comes once the log is large; it covers all of it where nothing was written since.
+    // A large WAL triggers a checkpoint, which is complete if no write follows.
     for _ in 0..5 {
         ledger.large(&node, 1).await.expect("written");
     }
@@ -45,9 +45,8 @@ async fn script(dir: &Path, watch: &Watch) {
     node.close().await.expect("closed");
 }
 
-/// The file of the write-ahead log, and where in `ops` its last transaction from the beginning is
-/// written.
-fn last_from_the_beginning(ops: &[Op]) -> (FileId, usize) {
+/// The WAL file, and the position in `ops` of the last transaction written at its start.
+fn last_wal_restart(ops: &[Op]) -> (FileId, usize) {
     let name = PathBuf::from("state/quorumlite.replica-wal");
     let created = ops.iter().rev().find_map(|op| match op {
         Op::Create(path, id) if *path == name => Some(*id),
@@ -75,8 +74,8 @@ fn cut(begin: &Disk, ops: &[Op], wal: FileId, at: usize, frames: usize) -> Disk 
     disk
 }
 
-/// Opens what was left, and reads everything through another connection after each write.
-async fn go_over(dir: tempfile::TempDir, state: String, progress: Progress, tally: Arc<Tally>) {
+/// Reopens the crashed directory and reads all rows on another connection after each write.
+async fn overwrite_and_verify(dir: tempfile::TempDir, state: String, progress: Progress, tally: Arc<Tally>) {
     let watch = Watch::new(dir.path());
     let checked = |node: Node, progress: Progress, state: String| async move {
         let found = ledger::verify(&node, Consistency::None, progress, None).await;
@@ -122,7 +121,7 @@ async fn writes_after_a_torn_transaction_are_intact() {
     script(dir.path(), &watch).await;
     let (begin, ops) = watch.recorded();
     drop(watch);
-    let (wal, at) = last_from_the_beginning(&ops);
+    let (wal, at) = last_wal_restart(&ops);
     let mut progress = Progress::of(&ops[..at]);
     // The cut transaction's row is in the Raft log already.
     progress.submitted = progress.submitted.max(Progress::of(&ops).submitted);
@@ -141,7 +140,7 @@ async fn writes_after_a_torn_transaction_are_intact() {
         let state = temporary();
         cut(&begin, &ops, wal, at, left).after_power_cut(Loss::None, &mut Random(0), state.path());
         let permit = permits.clone().acquire_owned().await.expect("open");
-        let going = go_over(state, format!("{left} frames left"), progress, tally.clone());
+        let going = overwrite_and_verify(state, format!("{left} frames left"), progress, tally.clone());
         running.spawn(async move {
             going.await;
             drop(permit);

@@ -5,13 +5,13 @@ use quorumlite::{Statement, Value};
 
 use crate::generator::{Command, Generator};
 
-/// How many of the columns of one name there are before SQLite draws a suffix.
+/// The number of duplicate column names before SQLite uses a random suffix.
 const EQUAL_NAMES: usize = 6;
 
 /// Rows of the table `plan`: enough for an index to be worth it, or not.
 const PLAN_ROWS: usize = 4000;
 
-/// Texts that read it in one quiet time: few, so that none leaves the statement caches.
+/// Distinct statements per quiet period: few enough to stay in the statement caches.
 const PLAN_TEXTS: usize = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,7 +22,7 @@ pub enum Kind {
     Names,
     /// Triggers under a DROP that deletes from children.
     Cascade,
-    /// Tables that are named like a virtual table's own; indexes and triggers on those.
+    /// Tables named like shadow tables, and indexes and triggers on shadow tables.
     Shadow,
     /// Options of a full-text index, in commands that fail as well.
     Options,
@@ -42,7 +42,7 @@ pub enum Kind {
     Plain,
 }
 
-/// How often each of them comes, in parts of [`PARTS`].
+/// The frequency of each kind, out of [`PARTS`].
 const FREQUENCIES: &[(Kind, usize)] = &[
     (Kind::Names, 200),
     (Kind::Cascade, 200),
@@ -58,7 +58,7 @@ const FREQUENCIES: &[(Kind, usize)] = &[
 const PARTS: usize = 12_000;
 
 impl Kind {
-    /// The only kind to be made, if the environment names one.
+    /// The kind selected by the environment, if any.
     pub fn only() -> Option<Kind> {
         let name = std::env::var("QUORUMLITE_FUZZ_ONLY").ok()?;
         let kinds = FREQUENCIES.iter().map(|(kind, _)| *kind).chain([Kind::Plans, Kind::Plain]);
@@ -76,7 +76,7 @@ fn one(sql: impl Into<String>) -> Command {
 }
 
 impl Generator {
-    /// Now and then a command of one of the kinds.
+    /// Occasionally generates an adverse command.
     pub fn adverse(&mut self) -> Option<Command> {
         let mut part = self.random.below(PARTS);
         if let Some(kind) = self.only {
@@ -110,15 +110,15 @@ impl Generator {
 
     // ---- plans ---------------------------------------------------------------------------------
 
-    /// Fills `plan` with times of which ever more are past within `seconds`, and analyzes it. Until
-    /// [`Generator::end_quiet`] no statement changes the schema, so that what was compiled stays in
-    /// the caches of the nodes that are not started anew.
+    /// Fills `plan` with timestamps that pass over the next `seconds`, and analyzes it. The schema
+    /// is fixed until [`Generator::end_quiet`], so prepared statements stay cached on nodes that do
+    /// not restart.
     pub fn begin_quiet(&mut self, seconds: f64) -> Command {
         self.quiet = true;
         self.plan_texts = (0..PLAN_TEXTS).map(|_| self.plan_text()).collect();
         let step = seconds / PLAN_ROWS as f64;
-        // Of the values of k, 0 is the most frequent, and each has half as many rows as the one
-        // before it: against each of them an index on the time wins at another moment.
+        // Each value of k has half as many rows as the previous one, so the time index becomes the
+        // best plan at a different moment for each.
         batch([
             "CREATE TABLE IF NOT EXISTS plan(id INTEGER PRIMARY KEY, ts REAL, iso TEXT, k INT, v)"
                 .to_string(),
@@ -144,7 +144,7 @@ impl Generator {
         self.quiet = false;
     }
 
-    /// A text that reads `plan`.
+    /// A statement that reads `plan`.
     fn plan_text(&mut self) -> String {
         let k = self.random.below(6);
         let time = self.random.pick(&[
@@ -166,8 +166,7 @@ impl Generator {
         }
     }
 
-    /// One of the few texts of this quiet time: they are compiled already, but on a node that was
-    /// started since.
+    /// A statement of this quiet period. It is cached, except on a node that has since restarted.
     pub fn plan_dependent(&mut self) -> Command {
         if self.plan_texts.is_empty() {
             return one(self.plan_text());
@@ -346,7 +345,7 @@ impl Generator {
         batch(sql)
     }
 
-    /// They are kept in memory, which no rollback reaches. What they decide is written too.
+    /// These options are cached in memory and survive a rollback. Store their effects too.
     pub fn options(&mut self) -> Command {
         if !self.virtual_tables {
             return self.plan_dependent();
@@ -364,7 +363,7 @@ impl Generator {
         let set = format!("INSERT INTO f{i}(f{i}, rank) VALUES ('{option}', {value})");
         let word = self.words().split(' ').next().unwrap_or("one").to_string();
         let look = match self.random.below(4) {
-            // The column that is called like the table.
+            // The column with the same name as the table.
             0 => format!(
                 "INSERT INTO log(what) SELECT f{i} FROM f{i} WHERE f{i} MATCH '{word}' LIMIT 3"
             ),
@@ -380,7 +379,7 @@ impl Generator {
             8..12 => {
                 batch([set, "INSERT OR ROLLBACK INTO log(rowid) SELECT rowid FROM log".into()])
             }
-            // Rarely: what is in the file is read again after a rollback.
+            // Keep this rare: stored options are reloaded after a rollback.
             12 => one(set),
             13 | 14 if !self.quiet => {
                 let mut sql = vec![format!("DROP TABLE IF EXISTS f{i}")];

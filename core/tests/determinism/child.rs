@@ -81,7 +81,7 @@ impl Process {
         process
     }
 
-    /// Sends a command and gives what follows `answer` on the line of the answer.
+    /// Sends a command and returns the response text after the prefix `answer`.
     pub fn ask(&mut self, command: &str, answer: &str) -> String {
         writeln!(self.stdin, "{command}").and_then(|()| self.stdin.flush()).expect("a listener");
         self.wait(answer)
@@ -96,7 +96,7 @@ impl Process {
         }
     }
 
-    /// Ends it as a power cut would.
+    /// Kills the process.
     pub fn kill(mut self) {
         self.child.kill().expect("SIGKILL");
         self.child.wait().expect("the child ends");
@@ -105,7 +105,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nothing may outlive a failed test.
+        // Kill the child even if the test fails.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

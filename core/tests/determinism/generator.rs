@@ -33,7 +33,7 @@ impl Random {
     }
 }
 
-/// How many tables of a kind there may be: enough to meet, few enough to stay full.
+/// Tables per kind: enough to interact, few enough to stay populated.
 const TABLES: usize = 6;
 pub const VIRTUAL: usize = 2;
 
@@ -54,18 +54,17 @@ impl Command {
 /// Every ordinary table has the columns k (its key), a, b, c and g (generated).
 pub struct Generator {
     pub random: Random,
-    /// Statements that come before anything else, the last one first: the first schema, and tables
-    /// that were dropped.
+    /// A stack of statements to run first: the initial schema and recreated tables.
     opening: Vec<String>,
     /// What was prepared by an earlier command.
     pub waiting: Vec<Command>,
-    /// Whether there are virtual tables: with them every command gets a savepoint. By the seed.
+    /// Whether this seed uses virtual tables, which give every command a savepoint.
     pub virtual_tables: bool,
     /// No statement changes the schema.
     pub quiet: bool,
-    /// What reads the table of [`Generator::begin_quiet`].
+    /// Statements that read the table of [`Generator::begin_quiet`].
     pub plan_texts: Vec<String>,
-    /// The only kind of adverse commands to be made.
+    /// Restricts adverse commands to one kind.
     pub only: Option<Kind>,
 }
 
@@ -181,7 +180,7 @@ impl Generator {
             10..20 => self.volatile(),
             20 => format!("(SELECT count(*) FROM {})", self.table()),
             21 => format!("(SELECT k FROM {} ORDER BY random() LIMIT 1)", self.table()),
-            // Without an order on purpose: the same engine takes the same one.
+            // Deliberately unordered: identical engines must choose the same order.
             22 => format!("(SELECT a FROM {} LIMIT 1)", self.table()),
             _ => format!("(SELECT group_concat(b) FROM (SELECT b FROM {} LIMIT 5))", self.table()),
         }
@@ -398,7 +397,7 @@ impl Generator {
         }
     }
 
-    /// What every node has to refuse in the same way.
+    /// A statement that every node must reject identically.
     fn refused(&mut self) -> String {
         const REFUSED: &[&str] = &[
             "INSERT INTO log(what) VALUES (datetime('now', 'localtime'))",
@@ -421,7 +420,8 @@ impl Generator {
         let i = self.random.below(TABLES);
         match self.random.below(20) {
             0 if self.random.one_in(2) => {
-                // It comes back at once, in another form, or half of all statements would fail.
+                // Recreate it immediately with another schema, or half of all statements would
+                // fail.
                 let create = self.create_table(i);
                 self.opening.push(create);
                 format!("DROP TABLE IF EXISTS t{i}")

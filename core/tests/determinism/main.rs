@@ -27,7 +27,7 @@ use support::{TEST_TIMEOUT, eventually, free_address, member};
 /// Callers that write at the same time, so that entries hold several commands.
 const CALLERS: usize = 8;
 
-/// How long is written between two comparisons.
+/// The time between replica comparisons.
 const ROUND: Duration = Duration::from_secs(2);
 
 /// A log so short that a node which joins later needs a snapshot.
@@ -39,7 +39,7 @@ fn setting(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
 
-/// All tables with all their rows, one a line, but for what lies elsewhere on each node.
+/// Dumps all tables, one row per line, omitting node-specific storage locations.
 pub async fn dump(node: &Node) -> String {
     let schema = "SELECT type, name, tbl_name, sql FROM sqlite_schema \
         WHERE name NOT LIKE '~_quorumlite~_%' ESCAPE '~' ORDER BY rowid";
@@ -61,7 +61,7 @@ pub async fn dump(node: &Node) -> String {
     lines
 }
 
-/// A command for a message: some are as long as a statement may be.
+/// Truncates a command for display.
 fn shortened(command: &Command) -> String {
     let text = format!("{:?}", command.statements);
     text.chars().take(4000).collect()
@@ -95,16 +95,16 @@ impl Fuzzer {
                     let command = generator.lock().expect("no panic").command();
                     let size = command.statements.len();
                     let count = statements.fetch_add(size, Ordering::Relaxed);
-                    let said = shortened(&command);
+                    let shown_sql = shortened(&command);
                     let result = node.execute_batch(command.statements.clone()).await;
                     let at = match &result {
                         Ok(results) => format!("{:?}", results.last().map(|r| r.index)),
                         Err(e) => e.to_string(),
                     };
-                    history.lock().expect("no panic").push(format!("{at}: {said}"));
+                    history.lock().expect("no panic").push(format!("{at}: {shown_sql}"));
                     let outcome = match result {
                         Ok(_) => {
-                            assert!(!command.refused, "seed {seed}, statement {count}: {said}");
+                            assert!(!command.refused, "seed {seed}, statement {count}: {shown_sql}");
                             succeeded.fetch_add(size, Ordering::Relaxed);
                             "ok".to_string()
                         }
@@ -116,13 +116,13 @@ impl Fuzzer {
                                     | ErrorKind::Forbidden
                                     | ErrorKind::Busy
                             );
-                            // It was applied, and asked for again after a leader had changed; or it is costly, and
-                            // this machine has other things to do. How often that may be is checked at the end.
+                            // The command was applied and then retried after a failover, or is slow
+                            // on a busy machine. The frequency of this is checked at the end.
                             let of_the_machine =
                                 matches!(e.code(), "RESULT_DROPPED" | "TIMEOUT_MAYBE_APPLIED");
                             assert!(
                                 of_the_statement || of_the_machine,
-                                "seed {seed}, statement {count}: {said}\n{e:?}"
+                                "seed {seed}, statement {count}: {shown_sql}\n{e:?}"
                             );
                             e.code().to_string()
                         }
@@ -136,14 +136,14 @@ impl Fuzzer {
         }
     }
 
-    /// Compares all nodes at one index. Nobody writes meanwhile.
+    /// Compares all nodes at one index while writes are paused.
     async fn compare(&mut self) {
         let hashes = eventually("all nodes at one index", || async {
             let mut hashes = Vec::new();
             for node in &self.nodes {
                 support::query(node, "SELECT 1", Consistency::Linearizable).await.ok()?;
                 let Ok(hash) = tokio::time::timeout(TEST_TIMEOUT, node.content_hash()).await else {
-                    // Nothing ends the thread that hashes, for which a runtime would wait.
+                    // The hashing thread cannot be stopped and would block runtime shutdown.
                     eprintln!("seed {}: hashing the content does not end", self.seed);
                     std::process::exit(101);
                 };
@@ -268,7 +268,7 @@ async fn fuzz(default_seconds: u64) {
         }
         fuzzer.write_until(Instant::now() + ROUND.mul_f64(0.5), limit).await;
         if quiet || rng.one_in(2) {
-            // It misses some entries, and then applies them in batches of its own.
+            // It misses some entries and applies them in different batches.
             if let Some(child) = fuzzer.child.take() {
                 child.kill();
             }
@@ -279,7 +279,7 @@ async fn fuzz(default_seconds: u64) {
             fuzzer.child = Some(start_child(zone));
         }
         if rng.one_in(4) {
-            // It compiles everything anew, and reads what else it knows from the file.
+            // It recompiles all statements and reloads its state from the file.
             fuzzer.nodes[1].close().await.expect("a node closes");
             fuzzer.nodes[1] = open_second().await;
         }
@@ -311,7 +311,7 @@ async fn fuzz(default_seconds: u64) {
     }
 }
 
-/// Adds a node that the log cannot serve any more.
+/// Adds a node that needs a snapshot.
 async fn join_by_snapshot(fuzzer: &mut Fuzzer, dir: &std::path::Path, addresses: &[String]) {
     let purged =
         |fuzzer: &Fuzzer| fuzzer.nodes.iter().any(|n| n.status().is_ok_and(|s| s.purged_index > 1));

@@ -14,7 +14,7 @@ fn mode(path: &Path) -> u32 {
     fs::metadata(path).expect("it exists").permissions().mode() & 0o777
 }
 
-/// Every file and directory below `dir`, with its mode; all must be as they should, and be there.
+/// Checks the presence and mode of every file and directory under `dir`.
 fn check_below(dir: &Path, wanted: &[&str]) {
     let mut seen = Vec::new();
     let mut left = vec![dir.to_owned()];

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use quorumlite::{Config, Consistency, Error, Node, Result, params};
 
-use crate::support::alone::alone;
+use crate::support::alone::run_in_subprocess;
 use crate::support::{SECRET, eventually_sync, free_address, integer, query};
 
 fn runtime() -> quorumlite::host::Runtime {
@@ -35,7 +35,7 @@ async fn count(node: &Node) -> i64 {
 
 #[test]
 fn standard_streams_never_write_to_our_files() {
-    alone("files::standard_streams_never_write_to_our_files", || {
+    run_in_subprocess("files::standard_streams_never_write_to_our_files", || {
         let dir = tempfile::tempdir().unwrap();
         // SAFETY: the process is this test's.
         let kept = unsafe { [0, 1, 2].map(|number| libc::fcntl(number, libc::F_DUPFD, 100)) };
@@ -46,7 +46,7 @@ fn standard_streams_never_write_to_our_files() {
         let config = small_log(dir.path()).listen(free_address()).secret(SECRET);
         let node = runtime.block_on(Node::open(config)).unwrap();
         let at_first = [0, 1, 2].map(|n| fs::read_link(format!("/proc/self/fd/{n}")).ok());
-        // A daemon may close them later, too: files that come after that do not take their numbers.
+        // A daemon may also close them later. New files must not reuse their numbers.
         let mut later = Vec::new();
         for _ in 0..5 {
             close();
@@ -64,9 +64,9 @@ fn standard_streams_never_write_to_our_files() {
     });
 }
 
-/// Opens a node by a path that `before` makes it reach, has `after` make the path lead elsewhere, and sees
-/// whether both directories are as they should be.
-fn a_path_that_changes(path: &Path, ours: &Path, others: &Path, change: impl FnOnce()) {
+/// Opens a node through a path set up by `before`, redirects the path with `after`, and checks both
+/// directories.
+fn check_redirected_path(path: &Path, ours: &Path, others: &Path, change: impl FnOnce()) {
     let runtime = runtime();
     runtime.block_on(async {
         let other = Node::open(small_log(others)).await.unwrap();
@@ -76,7 +76,7 @@ fn a_path_that_changes(path: &Path, ours: &Path, others: &Path, change: impl FnO
         node.execute("CREATE TABLE t(x BLOB)", ()).await.unwrap();
         change();
         write(&node, 150).await.unwrap();
-        // More connections than there were.
+        // Force new connections to open.
         let reads = (0..8).map(|_| count(&node));
         for read in reads {
             assert_eq!(read.await, 150);
@@ -95,13 +95,13 @@ fn a_path_that_changes(path: &Path, ours: &Path, others: &Path, change: impl FnO
 
 #[test]
 fn changing_the_working_directory_does_not_redirect_a_node() {
-    alone("files::changing_the_working_directory_does_not_redirect_a_node", || {
+    run_in_subprocess("files::changing_the_working_directory_does_not_redirect_a_node", || {
         let dir = tempfile::tempdir().unwrap();
         let [one, two] = ["one", "two"].map(|name| dir.path().join(name));
         fs::create_dir_all(&one).unwrap();
         fs::create_dir_all(&two).unwrap();
         std::env::set_current_dir(&one).unwrap();
-        a_path_that_changes(Path::new("data"), &one.join("data"), &two.join("data"), || {
+        check_redirected_path(Path::new("data"), &one.join("data"), &two.join("data"), || {
             std::env::set_current_dir(&two).unwrap();
         });
     });
@@ -114,20 +114,20 @@ fn retargeting_a_symlink_does_not_redirect_a_node() {
     fs::create_dir_all(&one).unwrap();
     fs::create_dir_all(&two).unwrap();
     symlink(&one, &link).unwrap();
-    a_path_that_changes(&link.join("data"), &one.join("data"), &two.join("data"), || {
+    check_redirected_path(&link.join("data"), &one.join("data"), &two.join("data"), || {
         fs::remove_file(&link).unwrap();
         symlink(&two, &link).unwrap();
     });
 }
 
-/// The error of a node whose files `harm` has harmed, at the latest when a write is refused. All that it had
-/// acknowledged until then is in `acknowledged`.
-fn harmed(dir: &Path, harm: impl FnOnce(&Path)) -> (Error, i64) {
+/// Runs `damage`, writes until the node fails, and returns the error. Records successful writes in
+/// `acknowledged`.
+fn error_after_damage(dir: &Path, damage: impl FnOnce(&Path)) -> (Error, i64) {
     let runtime = runtime();
     let data = dir.join("data");
     let node = runtime.block_on(Node::open(small_log(&data))).unwrap();
     runtime.block_on(write(&node, 50)).unwrap();
-    harm(&data);
+    damage(&data);
     let mut acknowledged = 50;
     let error = eventually_sync("the node stops", || match runtime.block_on(write(&node, 1)) {
         Ok(()) => {
@@ -140,7 +140,7 @@ fn harmed(dir: &Path, harm: impl FnOnce(&Path)) -> (Error, i64) {
     (error, acknowledged)
 }
 
-fn says_replaced(error: &Error) {
+fn assert_replaced(error: &Error) {
     let text = format!("{} {}", error.code(), error.message());
     assert!(text.contains("STORAGE_REPLACED") && !error.retryable(), "{error:?}");
 }
@@ -151,17 +151,17 @@ fn a_write_ahead_log_that_is_removed_stops_the_node_and_nothing_is_missing() {
         let dir = tempfile::tempdir().unwrap();
         let aside = dir.path().join("aside");
         let file = dir.path().join("data/state").join(name);
-        let (error, acknowledged) = harmed(dir.path(), |_| {
+        let (error, acknowledged) = error_after_damage(dir.path(), |_| {
             fs::rename(&file, &aside).unwrap();
         });
-        says_replaced(&error);
+        assert_replaced(&error);
         if !name.ends_with("-wal") {
             fs::rename(&aside, &file).unwrap();
         }
         let runtime = runtime();
         let node = runtime.block_on(Node::open(small_log(&dir.path().join("data")))).unwrap();
         let found = runtime.block_on(count(&node));
-        // The last one was refused, and may be there all the same.
+        // The last write failed but may have been applied.
         assert!((acknowledged..=acknowledged + 1).contains(&found), "{found} of {acknowledged}");
         runtime.block_on(node.close()).unwrap();
     }
@@ -183,7 +183,7 @@ fn a_log_segment_that_is_removed_or_replaced_stops_the_node_and_nothing_is_missi
         let dir = tempfile::tempdir().unwrap();
         let (data, aside) = (dir.path().join("data"), dir.path().join("aside"));
         let mut before = Vec::new();
-        let (error, acknowledged) = harmed(dir.path(), |data| {
+        let (error, acknowledged) = error_after_damage(dir.path(), |data| {
             before = segments(data);
             let newest = before.last().unwrap();
             fs::rename(newest, &aside).unwrap();
@@ -191,7 +191,7 @@ fn a_log_segment_that_is_removed_or_replaced_stops_the_node_and_nothing_is_missi
                 fs::copy(&aside, newest).unwrap();
             }
         });
-        says_replaced(&error);
+        assert_replaced(&error);
         if !replaced {
             fs::rename(&aside, before.last().unwrap()).unwrap();
         }
@@ -233,8 +233,8 @@ fn an_open_node_survives_the_removal_of_old_log_segments() {
 fn a_data_directory_that_is_moved_stops_the_node_and_nothing_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let moved = dir.path().join("moved");
-    let (error, acknowledged) = harmed(dir.path(), |data| fs::rename(data, &moved).unwrap());
-    says_replaced(&error);
+    let (error, acknowledged) = error_after_damage(dir.path(), |data| fs::rename(data, &moved).unwrap());
+    assert_replaced(&error);
     let runtime = runtime();
     let node = runtime.block_on(Node::open(small_log(&moved))).unwrap();
     let found = runtime.block_on(count(&node));
@@ -266,7 +266,7 @@ fn a_node_whose_directory_was_removed_is_not_opened_again() {
 
 #[test]
 fn removing_the_lock_file_does_not_release_the_lock() {
-    alone("files::removing_the_lock_file_does_not_release_the_lock", || {
+    run_in_subprocess("files::removing_the_lock_file_does_not_release_the_lock", || {
         let dir = tempfile::tempdir().unwrap();
         let runtime = runtime();
         let node = runtime.block_on(Node::open(Config::new(dir.path()))).unwrap();
@@ -277,8 +277,8 @@ fn removing_the_lock_file_does_not_release_the_lock() {
     });
 }
 
-/// The descriptors by which a node in `data` writes, and the files to which they lead. Older segments of the log are
-/// only read, and their records bear checksums.
+/// The descriptors that a node in `data` writes to, with their paths. Older log segments are only
+/// read, and have checksums.
 fn descriptors(data: &Path) -> Vec<(i32, PathBuf)> {
     let number = |entry: fs::DirEntry| entry.file_name().to_str()?.parse::<i32>().ok();
     let mut found: Vec<_> = fs::read_dir("/proc/self/fd")
@@ -298,10 +298,10 @@ fn descriptors(data: &Path) -> Vec<(i32, PathBuf)> {
     found
 }
 
-/// As after a descriptor of the application's that was closed twice.
+/// Simulate a double close in the application.
 #[test]
 fn a_redirected_descriptor_loses_no_data() {
-    alone("files::a_redirected_descriptor_loses_no_data", || {
+    run_in_subprocess("files::a_redirected_descriptor_loses_no_data", || {
         let runtime = runtime();
         let (mut place, mut stopped, mut last) = (0, 0, false);
         while !last {
@@ -314,7 +314,7 @@ fn a_redirected_descriptor_loses_no_data() {
             let file = fs::File::create_new(dir.path().join("theirs")).unwrap();
             // SAFETY: the process is this test's, which has closed one of the node's on purpose.
             assert_eq!(unsafe { libc::dup2(file.as_raw_fd(), *number) }, *number);
-            // Enough for some checkpoints, after which the log gives up what it held.
+            // Enough for several checkpoints and a log purge.
             let mut acknowledged = 50;
             let error = (0..200).find_map(|_| {
                 let result = runtime.block_on(write(&node, 1));
@@ -324,7 +324,7 @@ fn a_redirected_descriptor_loses_no_data() {
             runtime.block_on(node.close()).unwrap();
             // A read-only connection may be discarded instead.
             if let Some(error) = error {
-                says_replaced(&error);
+                assert_replaced(&error);
                 stopped += 1;
             }
             let node = runtime.block_on(Node::open(small_log(&data))).unwrap();

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use quorumlite::{Config, Node, Result};
 
-use crate::support::alone::alone;
+use crate::support::alone::run_in_subprocess;
 use crate::support::{SECRET, TEST_TIMEOUT, eventually_sync, free_address, member};
 
 /// A forked process, which is killed when this is dropped.
 struct Child(libc::pid_t);
 
 impl Child {
-    /// Runs `work` in a child, which ends with it: with status 0 where it gives true.
+    /// Runs `work` in a child, which exits with status 0 if it returns true.
     fn run(work: impl FnOnce() -> bool) -> Child {
         // SAFETY: the child does what applications do after a fork, and ends without returning.
         let child = unsafe { libc::fork() };
@@ -44,8 +44,8 @@ impl Child {
 
 impl Drop for Child {
     fn drop(&mut self) {
-        // SAFETY: a child of this process; where it has ended, it may have been waited for, and its number is
-        // not taken again that soon.
+        // SAFETY: this is our child. If it was already reaped, its PID will not be reused this
+        // soon.
         unsafe {
             libc::kill(self.0, libc::SIGKILL);
             libc::waitpid(self.0, std::ptr::null_mut(), 0);
@@ -72,7 +72,7 @@ fn use_a_node(config: Config) -> Result<()> {
 
 #[test]
 fn a_child_keeps_neither_the_port_nor_the_connections() {
-    alone("fork::a_child_keeps_neither_the_port_nor_the_connections", || {
+    run_in_subprocess("fork::a_child_keeps_neither_the_port_nor_the_connections", || {
         let dir = tempfile::tempdir().unwrap();
         let addresses = [free_address(), free_address()];
         let config = |i: usize| {
@@ -107,7 +107,7 @@ fn a_child_keeps_neither_the_port_nor_the_connections() {
 
 #[test]
 fn the_child_of_a_killed_process_does_not_keep_the_directory() {
-    alone("fork::the_child_of_a_killed_process_does_not_keep_the_directory", || {
+    run_in_subprocess("fork::the_child_of_a_killed_process_does_not_keep_the_directory", || {
         let dir = tempfile::tempdir().unwrap();
         let note = dir.path().join("child");
         let config = Config::new(dir.path().join("data"));
@@ -126,7 +126,7 @@ fn the_child_of_a_killed_process_does_not_keep_the_directory() {
         let child = child.parse::<libc::pid_t>().unwrap();
         drop(parent);
         let opened = use_a_node(config);
-        // SAFETY: takes numbers. It is nobody's child any more, and has not ended by itself.
+        // SAFETY: takes only integers. The orphaned process is still running.
         assert_eq!(unsafe { libc::kill(child, libc::SIGKILL) }, 0);
         opened.unwrap();
     });
@@ -135,15 +135,15 @@ fn the_child_of_a_killed_process_does_not_keep_the_directory() {
 /// A fork at any point during an open leaves no lock held in the child.
 #[test]
 fn a_child_that_is_forked_during_open_can_open() {
-    alone("fork::a_child_that_is_forked_during_open_can_open", || {
+    run_in_subprocess("fork::a_child_that_is_forked_during_open_can_open", || {
         let dir = tempfile::tempdir().unwrap();
         for i in 0..20_u64 {
             let [ours, childs] =
                 ["ours", "childs"].map(|name| dir.path().join(format!("{name}{i}")));
-            // A process that has never used SQLite: the first time takes locks of its own.
+            // Use a fresh process, since SQLite's initialization takes extra locks.
             let parent = Child::run(|| {
                 let first = std::thread::spawn(move || use_a_node(Config::new(ours)));
-                // Anywhere within it: that is the only thing that the time decides.
+                // The delay only determines where in the open the fork happens.
                 let until = Instant::now() + Duration::from_micros(1400 * i);
                 while Instant::now() < until {
                     std::thread::yield_now();
@@ -158,7 +158,7 @@ fn a_child_that_is_forked_during_open_can_open() {
 
 #[test]
 fn a_child_does_not_open_what_its_parent_had_open() {
-    alone("fork::a_child_does_not_open_what_its_parent_had_open", || {
+    run_in_subprocess("fork::a_child_does_not_open_what_its_parent_had_open", || {
         let dir = tempfile::tempdir().unwrap();
         let [open, closed, new] = ["open", "closed", "new"].map(|name| dir.path().join(name));
         use_a_node(Config::new(&closed)).unwrap();
@@ -177,8 +177,8 @@ fn a_child_does_not_open_what_its_parent_had_open() {
 }
 
 #[test]
-fn a_child_has_nodes_in_memory_of_its_own() {
-    alone("fork::a_child_has_nodes_in_memory_of_its_own", || {
+fn a_child_has_its_own_in_memory_nodes() {
+    run_in_subprocess("fork::a_child_has_its_own_in_memory_nodes", || {
         let named = || Config::new("file:both?mode=memory&cache=shared");
         let create = |config| {
             quorumlite::host::runtime().expect("a runtime").block_on(async {
@@ -198,7 +198,7 @@ fn a_child_has_nodes_in_memory_of_its_own() {
 fn a_child_forked_while_a_mutex_is_held_cannot_open_nodes() {
     use rusqlite::ffi;
 
-    alone("fork::a_child_forked_while_a_mutex_is_held_cannot_open_nodes", || {
+    run_in_subprocess("fork::a_child_forked_while_a_mutex_is_held_cannot_open_nodes", || {
         use_a_node(Config::new(":memory:")).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let both = std::sync::Barrier::new(2);
@@ -206,7 +206,7 @@ fn a_child_forked_while_a_mutex_is_held_cannot_open_nodes() {
             use_a_node(Config::new(place)).is_err_and(|e| e.code() == "CONFIG_FORKED")
         };
         std::thread::scope(|scope| {
-            // SAFETY: a static mutex, which this thread leaves again.
+            // SAFETY: a static mutex, which this thread releases.
             scope.spawn(|| unsafe {
                 let mutex = ffi::sqlite3_mutex_alloc(ffi::SQLITE_MUTEX_STATIC_MAIN);
                 ffi::sqlite3_mutex_enter(mutex);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use quorumlite::{Config, Node};
 
 use crate::support::Cluster;
-use crate::support::alone::ran_alone;
+use crate::support::alone::ran_in_subprocess;
 
 /// How often each thread of this process has waited for something, by name.
 fn waits() -> HashMap<String, u64> {
@@ -31,7 +31,7 @@ fn used() -> u64 {
     fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().unwrap()).sum()
 }
 
-/// How often a second this process wakes up while nothing is asked of it.
+/// Wake-ups per second while this process is idle.
 async fn wake_ups() -> f64 {
     tokio::time::sleep(Duration::from_secs(2)).await;
     let (before, used_before, begun) = (waits(), used(), Instant::now());
@@ -51,15 +51,15 @@ async fn wake_ups() -> f64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_nodes_seldom_wake_up() {
-    if ran_alone("idle::idle_nodes_seldom_wake_up") {
+    if ran_in_subprocess("idle::idle_nodes_seldom_wake_up") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let alone = Node::open(Config::new(dir.path())).await.unwrap();
-    alone.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let standalone = Node::open(Config::new(dir.path())).await.unwrap();
+    standalone.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let times = wake_ups().await;
     assert!(times < 5.0, "a node alone has nothing to look at: {times:.1} times a second");
-    alone.close().await.unwrap();
+    standalone.close().await.unwrap();
     let cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     let times = wake_ups().await / 3.0;
@@ -76,7 +76,7 @@ fn resident() -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_node_takes_little_memory() {
-    if ran_alone("idle::an_idle_node_takes_little_memory") {
+    if ran_in_subprocess("idle::an_idle_node_takes_little_memory") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -84,7 +84,7 @@ async fn an_idle_node_takes_little_memory() {
     let node = Node::open(Config::new(dir.path())).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let taken = resident() - before;
-    // The tables that a dependency would make, had it no replacement here, take 26 MB.
+    // Without our patch, base2histogram's tables would take 26 MB.
     assert!(taken < 32_000, "{taken} KiB");
     node.close().await.unwrap();
 }

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use quorumlite::{Config, Node, TransactionMode, TransactionOptions, params};
 
-use crate::support::alone::ran_alone;
+use crate::support::alone::ran_in_subprocess;
 use crate::support::eventually_sync;
 
 #[derive(Debug, Clone, Copy)]
@@ -57,8 +57,8 @@ impl LeakCheck {
             "{name}: {count} in {:.1} s; warm {warm:?}; end {end:?}",
             began.elapsed().as_secs_f64()
         );
-        // The pools of readers and of threads come and go. A leak of one descriptor, or of a few
-        // KiB, in each call would be far beyond.
+        // Reader and thread pools vary in size. Leaking a descriptor or a few KiB per call would
+        // far exceed this margin.
         assert!(end.rss_kib <= warm.rss_kib + 32_768, "{name}: memory leaks");
         assert!(end.descriptors <= warm.descriptors + 32, "{name}: descriptors leak");
         assert!(end.threads <= 600, "{name}: threads leak");
@@ -67,11 +67,11 @@ impl LeakCheck {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_and_descriptors_do_not_leak() {
-    if ran_alone("leaks::memory_and_descriptors_do_not_leak") {
+    if ran_in_subprocess("leaks::memory_and_descriptors_do_not_leak") {
         return;
     }
     let dir = tempfile::tempdir().expect("a directory");
-    // A directory now and then: with one alone the log would grow, and with it what is read of it.
+    // Switch directories periodically, or a growing log would increase memory use.
     let config = |i: usize| Config::new(dir.path().join(format!("n{}", i / 100)));
     let opens = times("QUORUMLITE_LEAK_OPENS", 200);
     let mut check = LeakCheck::new("open and close", opens);
@@ -82,7 +82,7 @@ async fn memory_and_descriptors_do_not_leak() {
     }
     check.end();
 
-    // What is kept in memory of the log is bounded by its size: a short one shows what else grows.
+    // A small log bounds the log cache, so that other growth is visible.
     let config = config(opens).max_log_bytes(2 * 1024 * 1024);
     let node = Node::open(config).await.expect("a node opens");
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)", ()).await.expect("a table");
@@ -122,21 +122,21 @@ async fn memory_and_descriptors_do_not_leak() {
 /// Their callers are aborted during or between statements. They must not leak memory or block checkpoints or writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn abandoned_transactions_leave_nothing_behind() {
-    const AT_ONCE: usize = 20;
-    if ran_alone("leaks::abandoned_transactions_leave_nothing_behind") {
+    const CONCURRENCY: usize = 20;
+    if ran_in_subprocess("leaks::abandoned_transactions_leave_nothing_behind") {
         return;
     }
     let dir = tempfile::tempdir().expect("a directory");
     let config = Config::new(dir.path()).max_log_bytes(2 * 1024 * 1024);
     let node = Node::open(config).await.expect("a node opens");
     node.execute("CREATE TABLE t(a)", ()).await.expect("a table");
-    let rounds = times("QUORUMLITE_LEAK_TRANSACTIONS", 1000) / AT_ONCE;
+    let rounds = times("QUORUMLITE_LEAK_TRANSACTIONS", 1000) / CONCURRENCY;
     let mut check = LeakCheck::new("20 abandoned transactions", rounds);
     for i in 0..rounds {
         check.step(i);
         let mut callers = tokio::task::JoinSet::new();
-        let (begun, mut begins) = tokio::sync::mpsc::channel(AT_ONCE);
-        for j in 0..AT_ONCE {
+        let (begun, mut begins) = tokio::sync::mpsc::channel(CONCURRENCY);
+        for j in 0..CONCURRENCY {
             let (node, begun) = (node.clone(), begun.clone());
             let mode = match j {
                 0 => TransactionMode::Immediate,
@@ -159,7 +159,7 @@ async fn abandoned_transactions_leave_nothing_behind() {
                 std::future::pending::<()>().await;
             });
         }
-        for _ in 0..AT_ONCE {
+        for _ in 0..CONCURRENCY {
             begins.recv().await.expect("all have begun");
         }
         callers.abort_all();

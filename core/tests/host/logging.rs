@@ -5,12 +5,12 @@ use std::sync::mpsc::channel;
 use quorumlite::host::{LogRecord, start_logging};
 use quorumlite::{Config, Node};
 
-use crate::support::alone::ran_alone;
+use crate::support::alone::ran_in_subprocess;
 use crate::support::{TEST_TIMEOUT, free_address, member};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_name_their_node_and_logging_never_blocks() {
-    if ran_alone("logging::records_name_their_node_and_logging_never_blocks") {
+    if ran_in_subprocess("logging::records_name_their_node_and_logging_never_blocks") {
         return;
     }
     let e = start_logging("loud", drop).unwrap_err();

@@ -4,7 +4,7 @@
 
 use quorumlite::{Config, ErrorKind, Node, Result, params};
 
-use crate::support::alone::ran_alone;
+use crate::support::alone::ran_in_subprocess;
 use crate::support::{self, free_address, member};
 
 fn set_limit(files: u64) {
@@ -17,7 +17,7 @@ fn set_limit(files: u64) {
     }
 }
 
-/// The lowest descriptor that is free: only those below the limit can be given away.
+/// The lowest free descriptor. Only numbers below the limit can be allocated.
 fn next_descriptor() -> u64 {
     // SAFETY: the descriptor is this function's own.
     unsafe {
@@ -42,7 +42,7 @@ async fn use_it(config: Config) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn descriptor_exhaustion_is_always_reported_as_such() {
-    if ran_alone("open_files::descriptor_exhaustion_is_always_reported_as_such") {
+    if ran_in_subprocess("open_files::descriptor_exhaustion_is_always_reported_as_such") {
         return;
     }
     set_limit(1000);
@@ -80,10 +80,10 @@ async fn descriptor_exhaustion_is_always_reported_as_such() {
     assert!(refused >= 20, "only {refused} starts were refused");
 }
 
-/// More reads at once than there are descriptors for: they wait for each other, and leave some over.
+/// Reads that exceed the available descriptors are queued and leave some descriptors free.
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_share_the_available_descriptors() {
-    if ran_alone("open_files::reads_share_the_available_descriptors") {
+    if ran_in_subprocess("open_files::reads_share_the_available_descriptors") {
         return;
     }
     set_limit(1000);
@@ -96,7 +96,7 @@ async fn reads_share_the_available_descriptors() {
         set_limit(some);
         let reads = (0..300).map(|i| {
             let node = node.clone();
-            // Long enough that many are there at once.
+            // Slow enough for many reads to overlap.
             let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 5000) \
                        SELECT count(*) + (SELECT count(*) FROM t) * 0 + ? FROM n";
             tokio::spawn(async move { node.query(sql, params![i]).await })
@@ -105,7 +105,7 @@ async fn reads_share_the_available_descriptors() {
             let rows = read.await.unwrap().unwrap_or_else(|e| panic!("read {i}: {e:?}"));
             assert_eq!(support::integer(&rows), 5000 + i as i64);
         }
-        // Others have use for some of them. The last reads may still be ending.
+        // Some descriptors remain for the application. The last reads may still be finishing.
         support::eventually_sync("some descriptors are left over", || {
             (next_descriptor() + 4 <= some).then_some(())
         });

@@ -6,7 +6,7 @@ use std::fs;
 
 use quorumlite::{Config, ErrorKind, Node};
 
-use crate::support::alone::alone;
+use crate::support::alone::run_in_subprocess;
 use crate::support::{SECRET, eventually_sync, free_address};
 
 /// Name and blocked signals of each thread of this process.
@@ -27,7 +27,7 @@ fn threads() -> Vec<(String, u64)> {
 
 #[test]
 fn signals_for_the_application_never_reach_a_thread_of_ours() {
-    alone("threads::signals_for_the_application_never_reach_a_thread_of_ours", || {
+    run_in_subprocess("threads::signals_for_the_application_never_reach_a_thread_of_ours", || {
         let before = threads().len();
         let runtime = quorumlite::host::runtime().unwrap();
         let dir = tempfile::tempdir().unwrap();
@@ -61,12 +61,11 @@ fn signals_for_the_application_never_reach_a_thread_of_ours() {
     });
 }
 
-/// Becomes another user, whose threads the system counts: root's it does not. False where that is
-/// forbidden.
-fn become_counted() -> bool {
-    const NOBODY_ELSE: u32 = 54_321;
+/// Switches to another user, since root has no thread limit. Returns false if not permitted.
+fn drop_root() -> bool {
+    const UNUSED_UID: u32 = 54_321;
     // SAFETY: takes a number.
-    if unsafe { libc::setuid(NOBODY_ELSE) } == 0 {
+    if unsafe { libc::setuid(UNUSED_UID) } == 0 {
         return true;
     }
     quorumlite_base::testing::report_skipped("running out of threads (needs root)");
@@ -85,11 +84,11 @@ fn descriptors() -> usize {
 }
 
 #[test]
-fn without_threads_there_is_an_error_and_nothing_is_left_behind() {
-    alone("threads::without_threads_there_is_an_error_and_nothing_is_left_behind", || {
+fn thread_exhaustion_is_reported_and_leaks_nothing() {
+    run_in_subprocess("threads::thread_exhaustion_is_reported_and_leaks_nothing", || {
         let dir = tempfile::tempdir().unwrap();
         std::os::unix::fs::chown(dir.path(), Some(54_321), None).unwrap();
-        if !become_counted() {
+        if !drop_root() {
             return;
         }
         let (there, open) = (threads().len(), descriptors());
@@ -105,7 +104,7 @@ fn without_threads_there_is_an_error_and_nothing_is_left_behind() {
         };
         assert!((6..20).contains(&refused), "{refused}");
 
-        // Nothing can be opened without the threads of the node itself.
+        // Opening fails if the node cannot start its threads.
         let there = threads().len();
         let config = Config::new(dir.path().join("data"));
         for more in 0..2 {
@@ -115,7 +114,7 @@ fn without_threads_there_is_an_error_and_nothing_is_left_behind() {
             assert_eq!(found, (ErrorKind::Unavailable, "INTERNAL_THREADS"), "{more}: {refused:?}");
             eventually_sync("its threads end", || (threads().len() == there).then_some(()));
         }
-        // An open one needs no more, nor does its end.
+        // An open node needs no new threads, even to close.
         for _ in 0..2 {
             allow(there + 2);
             let node = runtime.block_on(Node::open(config.clone())).unwrap();

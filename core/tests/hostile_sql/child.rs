@@ -16,10 +16,10 @@ use crate::support;
 
 const CHILD: &str = "QUORUMLITE_HOSTILE_SQL_CHILD";
 
-/// Deadlines of the calls. A write may wait for nothing but its own applying, and that is bounded.
+/// Call timeouts. A write waits only to be applied, which takes bounded time.
 pub const READ_DEADLINE: Duration = Duration::from_secs(2);
 pub const WRITE_DEADLINE: Duration = Duration::from_secs(20);
-/// How much later than at its deadline a read may come back, on a machine that does other things.
+/// How far a read may overrun its deadline on a busy machine.
 pub const READ_SLACK: Duration = Duration::from_secs(8);
 /// How long the parent waits for an answer before it calls the child hung.
 const HANG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -139,11 +139,11 @@ async fn check(first: &Node, second: &Node) -> String {
     }
 }
 
-/// What the child said, or did not say.
+/// The child's response, or the reason there was none.
 #[derive(Debug, Clone)]
 pub struct Answer {
     pub milliseconds: u64,
-    /// A kind of error, or one of this test's own words.
+    /// An error kind, or a failure label defined by this test.
     pub kind: String,
     pub rest: String,
 }
@@ -157,7 +157,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts the nodes in `dir`, and gives what opening them said.
+    /// Starts the nodes in `dir` and returns the result of opening them.
     pub fn start(dir: &Path) -> (Process, Answer) {
         let mut child = Command::new(std::env::current_exe().expect("this executable"))
             .args(["child::child_nodes", "--exact", "--nocapture", "--test-threads=1"])
@@ -183,7 +183,7 @@ impl Process {
     }
 
     pub fn ask(&mut self, line: &str) -> Answer {
-        // A child that has gone is noticed when it does not answer.
+        // If the child has exited, the next read detects it.
         let _ = writeln!(self.stdin, "{line}").and_then(|()| self.stdin.flush());
         self.answer()
     }
@@ -219,7 +219,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nothing may outlive a failed test.
+        // Kill the child even if the test fails.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

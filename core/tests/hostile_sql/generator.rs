@@ -23,7 +23,7 @@ impl Generator {
         Generator { random, seeds, place: (0, 0), waiting: VecDeque::new() }
     }
 
-    /// What fresh nodes get first. Also moves to another list of the seeds.
+    /// The setup calls for fresh nodes. Also switches to another seed list.
     pub fn opening(&mut self) -> Vec<Call> {
         let lists = self.seeds.lists();
         let list = if self.random.one_in(3) { 0 } else { self.random.below(lists.len()) };
@@ -55,7 +55,7 @@ impl Generator {
         self.waiting.pop_front().expect("a call")
     }
 
-    /// A statement of the seeds as it is, so that there are tables to speak of, or a mutated one.
+    /// A seed statement, either mutated or unchanged so that its tables exist.
     fn sql(&mut self) -> String {
         let (list, at) = self.place;
         let statements = &self.seeds.lists()[list];

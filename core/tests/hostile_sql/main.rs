@@ -27,9 +27,9 @@ use call::{Call, Kind};
 use child::{Answer, Process, READ_DEADLINE, READ_SLACK, WRITE_DEADLINE};
 use generator::Generator;
 
-/// Calls that one pair of nodes gets.
+/// Calls per pair of nodes.
 const EPOCH: usize = 300;
-/// Between two comparisons of the nodes.
+/// Calls between replica comparisons.
 const CHECK: usize = 60;
 /// Different failures that a run collects before it ends.
 const FAILURES: usize = 12;
@@ -39,13 +39,13 @@ fn setting(name: &str) -> Option<u64> {
 }
 
 /// Describes an unacceptable response. The first word classifies the failure.
-fn complaint(call: Option<&Call>, answer: &Answer) -> Option<String> {
+fn violation(call: Option<&Call>, answer: &Answer) -> Option<String> {
     let slow = |bound: Duration| {
         (answer.milliseconds > bound.as_millis() as u64)
             .then(|| format!("Slow {} ms: {} {}", answer.milliseconds, answer.kind, answer.rest))
     };
     let allowed: &[&str] = match call.map(|call| call.kind) {
-        // A read may take longer than it was given.
+        // A read may time out.
         Some(Kind::Query) => &["Ok", "Sql", "Constraint", "Forbidden", "Busy", "Timeout"],
         Some(_) => &["Ok", "Sql", "Constraint", "Forbidden", "Busy"],
         None => &["Ok", "Open"],
@@ -59,34 +59,34 @@ fn complaint(call: Option<&Call>, answer: &Answer) -> Option<String> {
     })
 }
 
-/// Runs `calls` on fresh nodes and looks at them afterwards; gives the first complaint, and how many
-/// calls were made.
+/// Runs `calls` on fresh nodes and checks them. Returns the first violation and the number of calls
+/// made.
 fn replay(calls: &[Call]) -> (Option<String>, usize) {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut process, answer) = Process::start(dir.path());
-    if let Some(text) = complaint(None, &answer) {
+    if let Some(text) = violation(None, &answer) {
         return (Some(text), 0);
     }
     for (i, call) in calls.iter().enumerate() {
         let answer = process.ask(&call.to_line());
-        if let Some(text) = complaint(Some(call), &answer) {
+        if let Some(text) = violation(Some(call), &answer) {
             return (Some(text), i + 1);
         }
     }
-    (afterwards(process, dir.path()), calls.len())
+    (final_checks(process, dir.path()), calls.len())
 }
 
-/// Compares the nodes, opens the second one anew, then both.
-fn afterwards(mut process: Process, dir: &std::path::Path) -> Option<String> {
+/// Compares the nodes, reopens the second, then reopens both.
+fn final_checks(mut process: Process, dir: &std::path::Path) -> Option<String> {
     for line in ["check", "reopen", "check"] {
-        if let Some(text) = complaint(None, &process.ask(line)) {
+        if let Some(text) = violation(None, &process.ask(line)) {
             return Some(format!("{text} ({line})"));
         }
     }
     drop(process);
     let (mut process, answer) = Process::start(dir);
-    complaint(None, &answer)
-        .or_else(|| complaint(None, &process.ask("check")))
+    violation(None, &answer)
+        .or_else(|| violation(None, &process.ask("check")))
         .map(|text| format!("{text} (started again)"))
 }
 
@@ -94,16 +94,16 @@ struct Run {
     seed: u64,
     calls: usize,
     outcomes: BTreeMap<String, usize>,
-    /// By the first words of the complaint.
+    /// Keyed by the first words of the violation.
     failures: BTreeMap<String, String>,
 }
 
 impl Run {
-    /// One pair of nodes, from its beginning to its end or to a failure.
+    /// Fuzzes one pair of nodes until the epoch ends or a check fails.
     fn epoch(&mut self, generator: &mut Generator, end: Instant) {
         let dir = tempfile::tempdir().expect("a directory");
         let (mut process, answer) = Process::start(dir.path());
-        assert!(complaint(None, &answer).is_none(), "fresh nodes do not open: {answer:?}");
+        assert!(violation(None, &answer).is_none(), "fresh nodes do not open: {answer:?}");
         let mut history: Vec<Call> = Vec::new();
         for call in generator.opening() {
             history.push(call);
@@ -120,17 +120,17 @@ impl Run {
             let answer = process.ask(&call.to_line());
             let word = answer.rest.split(' ').next().unwrap_or_default();
             *self.outcomes.entry(format!("{} {word}", answer.kind)).or_default() += 1;
-            let mut found = complaint(Some(call), &answer);
+            let mut found = violation(Some(call), &answer);
             if found.is_none() && i % CHECK == 0 {
                 let lines =
                     if i % (2 * CHECK) == 0 { &["reopen", "check"][..] } else { &["check"] };
-                found = lines.iter().find_map(|line| complaint(None, &process.ask(line)));
+                found = lines.iter().find_map(|line| violation(None, &process.ask(line)));
             }
             if let Some(text) = found {
                 return self.failed(&history, &text);
             }
         }
-        if let Some(text) = afterwards(process, dir.path()) {
+        if let Some(text) = final_checks(process, dir.path()) {
             self.failed(&history, &text);
         }
     }
@@ -162,8 +162,8 @@ fn no_sql_causes_a_crash_hang_stop_or_divergence() {
         let text = std::fs::read_to_string(file).expect("a file of calls");
         let calls: Vec<Call> =
             text.lines().filter(|line| line.starts_with('{')).map(Call::from_line).collect();
-        let (complaint, made) = replay(&calls);
-        assert!(complaint.is_none(), "after {made} calls: {complaint:?}");
+        let (violation, made) = replay(&calls);
+        assert!(violation.is_none(), "after {made} calls: {violation:?}");
         return;
     }
     let seconds = setting("QUORUMLITE_FUZZ_SQL_SECONDS");

@@ -18,7 +18,7 @@ pub fn sort(text: &str) -> String {
     }
 }
 
-/// The calls that are left, and the complaint about them.
+/// Returns the minimized calls and their violation.
 pub fn minimize(history: &[Call], text: &str) -> (Vec<Call>, String) {
     let end = Instant::now() + TIME;
     let wanted = sort(text);
@@ -26,7 +26,7 @@ pub fn minimize(history: &[Call], text: &str) -> (Vec<Call>, String) {
         (Some(text), made) if sort(&text) == wanted => Some((text, made)),
         _ => None,
     };
-    // Often the last one alone, after the tables, will do.
+    // The schema and the last call are often enough.
     let mut kept = history.to_vec();
     let mut last = text.to_string();
     let tail = kept.len().saturating_sub(1);

@@ -3,7 +3,7 @@
 use crate::nest;
 use crate::random::Random;
 
-/// Blanks, words, numbers, texts and single characters; nothing is lost.
+/// Splits SQL losslessly into whitespace, words, numbers, strings and single characters.
 fn tokens(sql: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut rest = sql;
@@ -167,7 +167,7 @@ const ODD: &[&str] = &[
     "CAST(1 AS)",
 ];
 
-/// A text made of `sql`, with `other` at hand to splice from.
+/// Mutates `sql`, possibly splicing in parts of `other`.
 pub fn mutate(random: &mut Random, sql: &str, other: &str) -> String {
     let mut parts = tokens(sql);
     let most = if random.one_in(6) { 12 } else { 3 };

@@ -1,4 +1,4 @@
-//! Statements that are deep, long or wide: one shape each, to a size that is drawn.
+//! Deep, long or wide statements of random size.
 
 use quorumlite::{Statement, Value};
 

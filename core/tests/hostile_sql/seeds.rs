@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 
 use crate::split;
 
-/// The tables that the statements below and those of [`crate::nest`] speak of.
+/// The tables used by the statements below and by [`crate::nest`].
 pub const SCHEMA: &[&str] = &[
     "CREATE TABLE IF NOT EXISTS a(x, y)",
     "CREATE TABLE IF NOT EXISTS b(id INTEGER PRIMARY KEY, x TEXT UNIQUE, y REAL DEFAULT 1.5, \
@@ -18,7 +18,7 @@ pub const SCHEMA: &[&str] = &[
     "INSERT OR IGNORE INTO c VALUES ('k', 1, x'01'), ('k', 2, NULL)",
 ];
 
-/// One of every kind of statement, so that a splice has something of everything.
+/// One statement of each kind, as material for splicing.
 const OWN: &[&str] = &[
     "SELECT DISTINCT a.x, b.y AS \"y y\", count(*) FILTER (WHERE b.id > 1) FROM a LEFT JOIN b ON a.x = b.id \
      WHERE a.y BETWEEN 1 AND 3 OR a.x LIKE 'o%' ESCAPE '!' GROUP BY a.x HAVING count(*) > 0 \
@@ -137,7 +137,7 @@ fn files(root: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// The statements of one file, in its order, without what is expected of them.
+/// The statements of one file in order, without their expected results.
 fn statements_of(file: &Path) -> Vec<String> {
     let text = std::fs::read(file).expect("a file");
     let text = String::from_utf8_lossy(&text).replace('\r', "");

@@ -33,11 +33,11 @@ impl Members {
     }
 
     /// Gives `i`, which is closed, another address.
-    fn move_away(&mut self, i: usize) {
+    fn change_address(&mut self, i: usize) {
         self.addresses[i] = free_address();
     }
 
-    /// Opens these at once, each with the addresses of the others that it is to join.
+    /// Opens these nodes concurrently, each with its join addresses.
     async fn open(&mut self, members: Vec<(usize, Vec<usize>)>) {
         let opening = members.into_iter().map(|(i, join)| {
             let join: Vec<&str> = join.into_iter().map(|j| self.addresses[j].as_str()).collect();
@@ -49,8 +49,8 @@ impl Members {
         }
     }
 
-    /// All that run write, and the membership says where they are.
-    async fn assert_well(&self) {
+    /// Asserts that all running nodes can write and the membership has their addresses.
+    async fn assert_healthy(&self) {
         for (i, node) in self.nodes.iter().enumerate() {
             let Some(node) = node else { continue };
             node.execute("INSERT INTO t VALUES (?)", params![i as i64]).await.expect("a write");
@@ -72,11 +72,11 @@ async fn all_three_move() {
     let mut members = Members::start(3).await;
     for i in 0..3 {
         members.close(i).await;
-        members.move_away(i);
+        members.change_address(i);
     }
     // Each names one other: a ring.
     members.open(vec![(0, vec![1]), (1, vec![2]), (2, vec![0])]).await;
-    members.assert_well().await;
+    members.assert_healthy().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,12 +84,12 @@ async fn one_moves_while_another_is_down() {
     let mut members = Members::start(3).await;
     members.close(2).await;
     members.close(1).await;
-    members.move_away(1);
+    members.change_address(1);
     // It knows where the first one is.
     members.open(vec![(1, vec![])]).await;
-    members.assert_well().await;
+    members.assert_healthy().await;
     members.open(vec![(2, vec![])]).await;
-    members.assert_well().await;
+    members.assert_healthy().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,27 +97,27 @@ async fn one_of_two_moves() {
     let mut members = Members::start(2).await;
     for i in 0..2 {
         members.close(i).await;
-        members.move_away(i);
+        members.change_address(i);
         members.open(vec![(i, vec![])]).await;
-        members.assert_well().await;
+        members.assert_healthy().await;
     }
 }
 
 /// Only a member itself may change its address.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_node_with_the_name_of_a_member_is_not_taken_for_it() {
+async fn a_new_node_cannot_impersonate_a_member() {
     let mut members = Members::start(3).await;
     let elsewhere = tempfile::tempdir().expect("a directory");
     let first = members.addresses[0].clone();
     let config = member(elsewhere.path(), "n1", &free_address(), &[&first]);
     assert_eq!(Node::open(config).await.unwrap_err().code(), "CONFIG_NODE_ID");
-    members.assert_well().await;
+    members.assert_healthy().await;
     // Two of three are needed from here on.
     members.close(2).await;
-    members.assert_well().await;
+    members.assert_healthy().await;
 }
 
-/// It would say that the member is where it is, and both would vote.
+/// The copy would announce its own address for the member, and both would vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_of_a_member_is_refused_while_the_member_runs() {
     let mut members = Members::start(3).await;
@@ -130,6 +130,6 @@ async fn a_copy_of_a_member_is_refused_while_the_member_runs() {
         let other = members.addresses[(i + 1) % 3].clone();
         let copy = member(elsewhere.path(), &name, &free_address(), &[&other]);
         assert_eq!(Node::open(copy).await.unwrap_err().code(), "CONFIG_NODE_ID");
-        members.assert_well().await;
+        members.assert_healthy().await;
     }
 }

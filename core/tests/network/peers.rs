@@ -73,7 +73,7 @@ async fn bootstrap_waits_for_all_peers() {
 
 /// Its unchanged options must not bootstrap a second cluster.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_was_lost_comes_back_to_its_cluster() {
+async fn a_peer_that_lost_its_directory_rejoins() {
     let dir = tempfile::tempdir().expect("a directory");
     let peers: Vec<_> = (0..3).map(|_| free_address()).collect();
     let named = |i: usize| config(dir.path(), i, &peers).node_id(format!("n{i}"));
@@ -84,7 +84,7 @@ async fn a_directory_that_was_lost_comes_back_to_its_cluster() {
         .map(|node| node.expect("it opens"))
         .collect();
     nodes[1].execute("CREATE TABLE t(a)", ()).await.expect("a table");
-    // The one that has begun it: its name comes first.
+    // The bootstrap node, whose name sorts first.
     nodes.remove(0).close().await.expect("it closes");
     std::fs::remove_dir_all(named(0).dir()).expect("removed");
     let back = Node::open(named(0)).await.expect("it comes back");

@@ -17,8 +17,8 @@ use crate::support::{
     Cluster, SECRET, equal_content, eventually, free_address, integer, member, query,
 };
 
-/// A refusal must not use up the 30 seconds that the configurations here give.
-const QUICKLY: Duration = Duration::from_secs(15);
+/// A refusal must come well before the configured 30-second timeout.
+const MAX_REFUSAL_TIME: Duration = Duration::from_secs(15);
 
 /// A node that uses plain TCP.
 fn unprotected(dir: &Path, id: &str, listen: &str, join: &[&str]) -> Config {
@@ -34,11 +34,11 @@ async fn refused(config: Config, code: &str) -> Error {
     let e = Node::open(config).await.expect_err("the node must be refused");
     assert_eq!((e.kind(), e.code()), (ErrorKind::Forbidden, code), "{e:?}");
     assert!(!e.retryable(), "{e:?}");
-    assert!(started.elapsed() < QUICKLY, "it took {:?}", started.elapsed());
+    assert!(started.elapsed() < MAX_REFUSAL_TIME, "it took {:?}", started.elapsed());
     e
 }
 
-/// What the member says of the peer that it turned away last, once that contains `reason`.
+/// Waits until the member's last reported refusal contains `reason`, and returns it.
 async fn last_refusal(member: &Node, reason: &str) -> String {
     eventually("the refusal in the member's status", || async {
         member.status().unwrap().last_refusal.filter(|r| r.contains(reason))
@@ -46,7 +46,7 @@ async fn last_refusal(member: &Node, reason: &str) -> String {
     .await
 }
 
-/// All nodes are members, and each writes what all others then read.
+/// Asserts that all nodes are members and can read each other's writes.
 async fn assert_progress(nodes: &[Node]) {
     for node in nodes {
         node.execute("CREATE TABLE IF NOT EXISTS goes_on(a)", ()).await.unwrap();
@@ -71,14 +71,14 @@ async fn a_wrong_secret_is_refused_and_reported_on_both_sides() {
     let e = refused(config.clone().secret("battery staple"), "FORBIDDEN_SECRET").await;
     assert!(e.message().contains(join[0]), "{e}");
     assert!(e.message().contains("give every node of the cluster the same secret"), "{e}");
-    let told = last_refusal(&cluster.nodes[1], "another secret").await;
-    assert!(told.starts_with("127.0.0.1:"), "{told}");
-    for text in [e.message(), &told, &format!("{config:?}")] {
+    let reported = last_refusal(&cluster.nodes[1], "another secret").await;
+    assert!(reported.starts_with("127.0.0.1:"), "{reported}");
+    for text in [e.message(), &reported, &format!("{config:?}")] {
         assert!(!text.contains("battery") && !text.contains(SECRET), "{text}");
     }
     assert_progress(&cluster.nodes).await;
 
-    // With the right one the same directory joins.
+    // The same directory can join with the correct secret.
     let fourth = Node::open(config).await.unwrap();
     let mut all = cluster.nodes.clone();
     all.push(fourth.clone());
@@ -112,8 +112,8 @@ async fn a_node_without_a_secret_is_refused_by_a_cluster_that_has_one() {
     let config = unprotected(dir.path(), "n4", &free_address(), &join);
     let e = refused(config, "FORBIDDEN_TLS_MISMATCH").await;
     assert!(e.message().contains("this node has no secret or certificates"), "{e}");
-    let told = last_refusal(&cluster.nodes[0], "does not use TLS").await;
-    assert!(told.starts_with("127.0.0.1:"), "{told}");
+    let reported = last_refusal(&cluster.nodes[0], "does not use TLS").await;
+    assert!(reported.starts_with("127.0.0.1:"), "{reported}");
     assert_progress(&cluster.nodes).await;
     cluster.close().await;
 }
@@ -130,8 +130,8 @@ async fn a_node_with_a_secret_is_refused_by_a_cluster_that_has_none() {
     let config = member(dir.path(), "n4", &free_address(), &[&first]);
     let e = refused(config, "FORBIDDEN_TLS_MISMATCH").await;
     assert!(e.message().contains("does not use TLS but this node does"), "{e}");
-    let told = last_refusal(&nodes[0], "uses TLS").await;
-    assert!(told.starts_with("127.0.0.1:"), "{told}");
+    let reported = last_refusal(&nodes[0], "uses TLS").await;
+    assert!(reported.starts_with("127.0.0.1:"), "{reported}");
     assert_progress(&nodes).await;
     close(&nodes).await;
 }
@@ -159,7 +159,7 @@ async fn a_node_of_another_cluster_is_refused_and_keeps_its_data() {
         (standalone, member(dir.path(), "standalone", &address, &[&cluster.addresses[0]])),
     ] {
         let (cluster_id, hash) = own_cluster(without_join.clone()).await;
-        // A standalone directory has made a name for itself.
+        // A standalone directory has a generated node ID.
         let config = match Node::open(without_join.clone()).await.unwrap() {
             node if without_join.dir().ends_with("standalone") => {
                 let id = node.status().unwrap().node_id;
@@ -174,8 +174,8 @@ async fn a_node_of_another_cluster_is_refused_and_keeps_its_data() {
         let e = refused(config, "FORBIDDEN_CLUSTER").await;
         assert!(e.message().contains("check the addresses in join"), "{e}");
         assert!(e.message().contains(&cluster_id), "{e}");
-        let told = last_refusal(&cluster.nodes[0], &cluster_id).await;
-        assert!(told.starts_with("127.0.0.1:"), "{told}");
+        let reported = last_refusal(&cluster.nodes[0], &cluster_id).await;
+        assert!(reported.starts_with("127.0.0.1:"), "{reported}");
 
         let node = Node::open(without_join).await.unwrap();
         assert_eq!(node.status().unwrap().cluster_id, cluster_id);
@@ -188,7 +188,7 @@ async fn a_node_of_another_cluster_is_refused_and_keeps_its_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_only_member_starts_again_though_nobody_answers_at_its_join_addresses() {
+async fn the_only_member_restarts_with_unreachable_join_addresses() {
     let dir = tempfile::tempdir().unwrap();
     let address = free_address();
     own_cluster(member(dir.path(), "n1", &address, &[])).await;
@@ -232,7 +232,7 @@ async fn a_foreign_service_at_the_join_address_is_reported_in_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn plain_tcp_beyond_loopback_needs_to_be_asked_for() {
+async fn plain_tcp_beyond_loopback_requires_opt_in() {
     let dir = tempfile::tempdir().unwrap();
     let address = free_address();
     let port = address.rsplit_once(':').unwrap().1;
@@ -337,8 +337,8 @@ async fn own_certificates_make_a_cluster_and_a_foreign_authority_is_refused() {
     );
     let e = refused(config, "FORBIDDEN_CERTIFICATE").await;
     assert!(e.message().contains("sign every node's certificate with the same ca"), "{e}");
-    let told = last_refusal(&nodes[0], "must be signed by ca").await;
-    assert!(told.starts_with("127.0.0.1:"), "{told}");
+    let reported = last_refusal(&nodes[0], "must be signed by ca").await;
+    assert!(reported.starts_with("127.0.0.1:"), "{reported}");
     // By secret.
     let config = member(dir.path(), "n4", &free_address(), &[&first]);
     refused(config, "FORBIDDEN_SECRET").await;
@@ -438,11 +438,11 @@ async fn every_invalid_option_is_refused_with_advice() {
         (node().join(["127.0.0.1:0"]), "CONFIG_ADDRESS", "join=\"127.0.0.1:0\" is not host:port"),
         (base().listen("0.0.0.0:7001").secret("s"), "CONFIG_ADVERTISE", "add advertise=\"host:port\""),
         (base().listen("[::]:7001").secret("s"), "CONFIG_ADVERTISE", "add advertise=\"host:port\""),
-        (node().advertise("0.0.0.0:7001"), "CONFIG_ADVERTISE", "no address that other nodes can dial"),
-        (node().advertise("0:7001"), "CONFIG_ADVERTISE", "no address that other nodes can dial"),
-        (node().advertise("[::ffff:0.0.0.0]:7001"), "CONFIG_ADVERTISE", "no address that other"),
-        (node().advertise("[::]:7001"), "CONFIG_ADVERTISE", "no address that other nodes can dial"),
-        // Protection.
+        (node().advertise("0.0.0.0:7001"), "CONFIG_ADVERTISE", "is a wildcard address"),
+        (node().advertise("0:7001"), "CONFIG_ADVERTISE", "is a wildcard address"),
+        (node().advertise("[::ffff:0.0.0.0]:7001"), "CONFIG_ADVERTISE", "is a wildcard address"),
+        (node().advertise("[::]:7001"), "CONFIG_ADVERTISE", "is a wildcard address"),
+        // Security options.
         (base().listen("192.0.2.1:7001"), "CONFIG_INSECURE", "add secret="),
         (base().listen("[2001:db8::1]:7001"), "CONFIG_INSECURE", "add secret="),
         (base().listen("db1.example:7001"), "CONFIG_INSECURE", "insecure=True"),
@@ -474,7 +474,7 @@ async fn every_invalid_option_is_refused_with_advice() {
     assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_ROLE"));
     assert!(e.message().contains("use \"voter\" or \"learner\""), "{e}");
 
-    // None of this spoiled the directory for a right configuration.
+    // The directory still opens with a valid configuration.
     let node = Node::open(base()).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     node.close().await.unwrap();

@@ -37,7 +37,7 @@ async fn a_large_write_reaches_nodes_behind_a_slow_link() {
     }
 }
 
-/// 160 kbit/s: this copy takes longer than a receiver may otherwise for its answer.
+/// 160 kbit/s: the snapshot takes longer than the normal response timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_crosses_a_very_slow_link_on_the_first_attempt() {
     let dir = tempfile::tempdir().unwrap();
@@ -65,7 +65,7 @@ async fn a_snapshot_crosses_a_very_slow_link_on_the_first_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_does_not_grow_without_bound_for_a_member_that_is_slower_than_the_writes() {
+async fn log_retention_for_a_slow_member_is_bounded() {
     const LOG_BYTES: u64 = 1 << 20;
     const VALUE: u64 = 200_000;
     let dir = tempfile::tempdir().unwrap();
@@ -87,7 +87,7 @@ async fn the_log_does_not_grow_without_bound_for_a_member_that_is_slower_than_th
             leader.execute("UPDATE t SET a = ?", params![value]).await.unwrap();
             let status = leader.status().unwrap();
             let kept = (status.last_log_index - status.purged_index) * VALUE;
-            // What is written while its snapshot is sent stays as well.
+            // Entries written during the snapshot transfer are also retained.
             assert!(kept < 150 * LOG_BYTES, "{kept} bytes after {round} writes");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -101,7 +101,7 @@ async fn the_log_does_not_grow_without_bound_for_a_member_that_is_slower_than_th
     leader.close().await.unwrap();
 }
 
-/// 80 kbit/s: the first of these entries alone is on its way for minutes.
+/// 80 kbit/s: sending the first entry takes minutes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_purge_does_not_wait_for_entries_in_flight_to_a_lagging_member() {
     let dir = tempfile::tempdir().unwrap();

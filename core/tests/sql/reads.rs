@@ -10,7 +10,7 @@ use quorumlite::{
     WriteOptions, params,
 };
 
-use crate::support::alone::ran_alone;
+use crate::support::alone::ran_in_subprocess;
 use crate::support::{Cluster, TEST_TIMEOUT, eventually, integer};
 
 /// A query that never finishes.
@@ -51,7 +51,7 @@ fn threads(name: &str) -> usize {
 
 #[test]
 fn cancelled_reads_leave_nothing_behind() {
-    // Its threads have a name: other tests have theirs in the same process.
+    // Name the threads to distinguish them from those of other tests.
     const NAME: &str = "cancelled-reads";
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).thread_name(NAME).enable_all().build().unwrap();
@@ -111,7 +111,7 @@ async fn a_read_is_cancelled_by_its_token_at_every_level() {
         let error = read.await.unwrap().unwrap_err();
         assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "CANCELLED"), "{level}");
         assert!(begin.elapsed() < TEST_TIMEOUT / 2, "{level}: {:?}", begin.elapsed());
-        // It stays so.
+        // The state persists.
         let error = node.query_with("SELECT 1".into(), options.clone()).await.unwrap_err();
         assert_eq!(error.code(), "CANCELLED");
         let error = node.query_stream("SELECT 1".into(), options).await.unwrap_err();
@@ -158,7 +158,7 @@ async fn closing_a_handle_fails_its_reads_as_closed() {
             result
         }));
     }
-    // On threads of their own, too, which nobody could stop otherwise.
+    // Include blocking reads on their own threads, which cannot be stopped otherwise.
     let threads: Vec<_> = (0..2)
         .map(|_| {
             let node = node.clone();
@@ -237,7 +237,7 @@ async fn sum(stream: &RowStream, max: usize) -> Result<(i64, i64), Error> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_exceeds_the_result_limit_in_little_memory() {
-    if ran_alone("reads::a_stream_exceeds_the_result_limit_in_little_memory") {
+    if ran_in_subprocess("reads::a_stream_exceeds_the_result_limit_in_little_memory") {
         return;
     }
     const ROWS: i64 = 1_500_000;
@@ -311,10 +311,10 @@ async fn a_stream_is_shared_by_threads_closed_from_any_and_a_futures_stream() {
     }
     assert_eq!(rows, 30_000);
 
-    // Closed while one waits: the next row never comes.
+    // Close while a consumer waits for a row that never arrives.
     let slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                 SELECT i FROM n WHERE i <= 1000 OR i < 0";
-    // A batch that takes long is cut short, and the rest of this one would never come.
+    // A slow batch is delivered early; the rest of this one would never arrive.
     let stream = eventually("a whole batch, in two pieces", || async {
         let stream = node.query_stream(slow.into(), local(TEST_TIMEOUT * 2)).await.unwrap();
         let first = stream.next_rows(2).await.unwrap().unwrap();
@@ -332,7 +332,7 @@ async fn a_stream_is_shared_by_threads_closed_from_any_and_a_futures_stream() {
     stream.close();
     assert_eq!(waiting.await.unwrap().unwrap_err().code(), "CANCELLED");
     assert_eq!(stream.next_batch().await.unwrap_err().code(), "CANCELLED");
-    // Closed while rows are left: nobody gets them.
+    // Closing discards the remaining rows.
     let stream = node.query_stream(limited(), local(TEST_TIMEOUT)).await.unwrap();
     stream.next_rows(1).await.unwrap();
     stream.close();

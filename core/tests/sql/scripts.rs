@@ -6,7 +6,7 @@ use quorumlite::{Config, Node, ScriptSummary, WriteOptions};
 
 use crate::support::{Cluster, equal_content, integer};
 
-async fn alone() -> (tempfile::TempDir, Node) {
+async fn standalone() -> (tempfile::TempDir, Node) {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::open(Config::new(dir.path().join("node"))).await.expect("it opens");
     (dir, node)
@@ -22,7 +22,7 @@ async fn count(node: &Node, sql: &str) -> i64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_is_atomic() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let script = "-- two tables\nCREATE TABLE t(a UNIQUE, b DEFAULT ';');\nINSERT INTO t(a) VALUES (1), (2);\n\
                   CREATE TRIGGER x AFTER INSERT ON t BEGIN UPDATE t SET b = 'x'; DELETE FROM t WHERE a = 9; END;";
     let summary = load(&node, script).await.expect("it runs");
@@ -46,7 +46,7 @@ async fn a_script_is_atomic() {
 /// The procedure of <https://www.sqlite.org/faq.html#q11>, which migrations have followed for years.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_can_rebuild_a_table_through_a_temporary_table() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     load(&node, "CREATE TABLE t(a UNIQUE, b); INSERT INTO t VALUES (1, 2), (3, 4);").await.unwrap();
     let script = "BEGIN; CREATE TEMPORARY TABLE kept(a, b); INSERT INTO kept SELECT a, b FROM t; DROP TABLE t; \
                   CREATE TABLE t(a); INSERT INTO t SELECT a FROM kept; DROP TABLE kept; COMMIT;";
@@ -64,8 +64,8 @@ async fn a_script_can_rebuild_a_table_through_a_temporary_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_setting_in_the_middle_of_a_transaction_does_not_cut_it_in_two() {
-    let (_dir, node) = alone().await;
+async fn a_setting_does_not_split_a_transaction() {
+    let (_dir, node) = standalone().await;
     load(&node, "CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p(id));")
         .await
         .expect("two tables");
@@ -78,7 +78,7 @@ async fn a_setting_in_the_middle_of_a_transaction_does_not_cut_it_in_two() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_comes_from_a_file() {
-    let (dir, node) = alone().await;
+    let (dir, node) = standalone().await;
     let path = dir.path().join("script.sql");
     std::fs::write(&path, "CREATE TABLE t(a);\nINSERT INTO t VALUES (1);").expect("a file");
     let summary = node.execute_script_file(&path, WriteOptions::default()).await.expect("it runs");
@@ -97,7 +97,7 @@ const DUMP: &str = include_str!("scripts/dump.sql");
 async fn a_dump_of_sqlite3_loads_unchanged() {
     let cluster = Cluster::start().await;
     let nodes = &cluster.nodes;
-    // Longer than a text may be for SQLite.
+    // Longer than the limit on SQL text.
     let dump = DUMP.replace("X'0102',0.1", &format!("X'{}',0.1", "00".repeat(3_000_000)));
     let script = Cursor::new(dump);
     nodes[1].execute_script_from(script, WriteOptions::default()).await.expect("it loads");
@@ -139,7 +139,7 @@ async fn a_folder_of_scripts_gives_the_same_result_as_sqlite() {
     }
     scripts.sort();
     assert!(!scripts.is_empty(), "no .sql file");
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let plain = rusqlite::Connection::open_in_memory().expect("plain SQLite");
     for path in &scripts {
         let script = std::fs::read_to_string(path).expect("text");
@@ -178,7 +178,7 @@ async fn a_folder_of_scripts_gives_the_same_result_as_sqlite() {
 /// SQLite ignores the PRAGMA there, and deletes the rows of the other table.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_referenced_table_is_not_dropped_if_disabling_foreign_keys_had_no_effect() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let schema = "CREATE TABLE parent(id INTEGER PRIMARY KEY); CREATE TABLE lonely(a); INSERT INTO parent VALUES (1);\
                   CREATE TABLE child(p REFERENCES parent ON DELETE CASCADE); INSERT INTO child VALUES (1);";
     load(&node, schema).await.expect("it runs");
@@ -196,7 +196,7 @@ async fn a_referenced_table_is_not_dropped_if_disabling_foreign_keys_had_no_effe
     load(&node, "DELETE FROM parent; INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1)")
         .await
         .expect("it runs");
-    // Made anew, it is there again.
+    // The table exists again once it is recreated.
     let rebuilt = "BEGIN; PRAGMA foreign_keys=OFF; \
                    CREATE TABLE new_child(p REFERENCES parent ON DELETE CASCADE); INSERT INTO new_child SELECT * FROM child; \
                    DROP TABLE child; ALTER TABLE new_child RENAME TO child; DROP TABLE parent; COMMIT;";
@@ -210,7 +210,7 @@ async fn a_referenced_table_is_not_dropped_if_disabling_foreign_keys_had_no_effe
 
 #[tokio::test(flavor = "multi_thread")]
 async fn last_insert_rowid_persists_after_a_transaction() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let script = "CREATE TABLE t(a); CREATE TABLE u(t); INSERT INTO t(rowid) VALUES (41); BEGIN; \
                   INSERT INTO u VALUES (last_insert_rowid()); COMMIT; PRAGMA foreign_keys = OFF; \
                   INSERT INTO t(rowid) VALUES (43); PRAGMA foreign_keys = ON; UPDATE u SET t = t + last_insert_rowid()";
@@ -220,7 +220,7 @@ async fn last_insert_rowid_persists_after_a_transaction() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dump_may_contain_a_vocabulary_table() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let create = |sql: &str| {
         format!(
             "INSERT INTO sqlite_schema VALUES('table','x','x',0,'{}');\n",
@@ -236,10 +236,10 @@ async fn a_dump_may_contain_a_vocabulary_table() {
     assert_eq!(count(&node, "SELECT count(*) FROM words").await, 2);
 }
 
-/// `.dump` writes so where there was once a table with AUTOINCREMENT.
+/// `.dump` emits this if the database ever had an AUTOINCREMENT table.
 #[tokio::test]
 async fn a_dump_may_empty_a_table_that_is_not_there() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let dump = "BEGIN TRANSACTION; CREATE TABLE t(a); INSERT INTO t VALUES (1); DELETE FROM sqlite_sequence; COMMIT;";
     load(&node, dump).await.unwrap();
     load(&node, "DELETE FROM sqlite_sequence; INSERT INTO t VALUES (2);").await.unwrap();

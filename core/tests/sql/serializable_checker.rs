@@ -1,6 +1,6 @@
 //! Tests that the serializability checker rejects anomalies.
 
-use crate::support::serializable::{Ended, Step, Tried, check};
+use crate::support::serializable::{CommitOutcome, Step, Attempt, check};
 
 const SCHEMA: &[&str] = &[
     "CREATE TABLE counter(n INTEGER)",
@@ -10,18 +10,18 @@ const SCHEMA: &[&str] = &[
     "CREATE TABLE booking(hour INTEGER)",
 ];
 
-/// Statements, with what they showed after `=>`.
-fn tried(name: &str, begun: u64, steps: &[&str]) -> Tried {
+/// Each step is a statement, optionally followed by `=>` and its result.
+fn attempt(name: &str, begun: u64, steps: &[&str]) -> Attempt {
     let step = |text: &&str| {
         let (sql, seen) = text.split_once(" => ").unwrap_or((text, ""));
         Step { sql: sql.to_owned(), seen: text.contains("=>").then(|| seen.to_owned()) }
     };
-    Tried { name: name.to_owned(), begun, steps: steps.iter().map(step).collect() }
+    Attempt { name: name.to_owned(), begun, steps: steps.iter().map(step).collect() }
 }
 
-/// Who ended when, and whether committed.
-fn ended(ends: &[(&str, u64, bool)]) -> Vec<Ended> {
-    let end = |(name, at, committed): &(&str, u64, bool)| Ended {
+/// Each tuple is a name, an end time and whether it committed.
+fn ended(ends: &[(&str, u64, bool)]) -> Vec<CommitOutcome> {
+    let end = |(name, at, committed): &(&str, u64, bool)| CommitOutcome {
         name: (*name).to_owned(),
         at: *at,
         committed: *committed,
@@ -29,17 +29,17 @@ fn ended(ends: &[(&str, u64, bool)]) -> Vec<Ended> {
     ends.iter().map(end).collect()
 }
 
-fn verdict(all: &[Tried], ends: &[(&str, u64, bool)], order: &[&str]) -> Result<(), String> {
+fn verdict(all: &[Attempt], ends: &[(&str, u64, bool)], order: &[&str]) -> Result<(), String> {
     let order: Vec<String> = order.iter().map(|name| (*name).to_owned()).collect();
     check(SCHEMA, all, &ended(ends), &order, &[])
 }
 
-fn increment(name: &str, begun: u64, from: i64) -> Tried {
+fn increment(name: &str, begun: u64, from: i64) -> Attempt {
     let (read, write) = (
         format!("SELECT n FROM counter => {from}"),
         format!("UPDATE counter SET n = {}", from + 1),
     );
-    tried(name, begun, &[&read, &write])
+    attempt(name, begun, &[&read, &write])
 }
 
 #[test]
@@ -60,14 +60,14 @@ fn a_lost_update_a_write_skew_and_a_phantom_are_found() {
 
     let leave = |name: &str, person: i64| {
         let write = format!("UPDATE duty SET here = 0 WHERE person = {person}");
-        tried(name, 0, &["SELECT sum(here) FROM duty => 2", &write])
+        attempt(name, 0, &["SELECT sum(here) FROM duty => 2", &write])
     };
     let error = verdict(&[leave("a", 1), leave("b", 2)], &both, &["b", "a"]).unwrap_err();
     assert!(error.starts_with("a saw \"2\""), "{error}");
 
     let free = "SELECT count(*) FROM booking WHERE hour BETWEEN 9 AND 11 => 0";
     let book = |name: &str, hour: i64| {
-        tried(name, 0, &[free, &format!("INSERT INTO booking VALUES ({hour})")])
+        attempt(name, 0, &[free, &format!("INSERT INTO booking VALUES ({hour})")])
     };
     let error = verdict(&[book("a", 9), book("b", 10)], &both, &["a", "b"]).unwrap_err();
     assert!(error.contains("would see \"1\""), "{error}");
@@ -75,7 +75,7 @@ fn a_lost_update_a_write_skew_and_a_phantom_are_found() {
 
 #[test]
 fn a_stale_read_is_found_even_if_serializable() {
-    let look = tried("b", 10, &["SELECT n FROM counter => 0"]);
+    let look = attempt("b", 10, &["SELECT n FROM counter => 0"]);
     let all = [increment("a", 0, 0), look];
     let error = verdict(&all, &[("a", 9, true), ("b", 12, true)], &["b", "a"]).unwrap_err();
     assert_eq!(error, "a had ended before b began, and comes after it");
@@ -85,14 +85,14 @@ fn a_stale_read_is_found_even_if_serializable() {
 #[test]
 fn lost_duplicated_and_refused_but_applied_transactions_are_found() {
     let all = [increment("a", 0, 0)];
-    for (committed, order, complaint) in [
+    for (committed, order, expected) in [
         (true, &[][..], "lost"),
         (true, &["a", "a"], "twice"),
         (false, &["a"], "refused"),
         (true, &["a", "x"], "nobody"),
     ] {
         let error = verdict(&all, &[("a", 9, committed)], order).unwrap_err();
-        assert!(error.contains(complaint), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
     let last = Step { sql: "SELECT n FROM counter".to_owned(), seen: Some("2".to_owned()) };
     let ends = ended(&[("a", 9, true)]);

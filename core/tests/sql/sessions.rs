@@ -9,7 +9,7 @@ use quorumlite::{
 
 use crate::support::{Cluster, equal_content};
 
-async fn alone() -> (tempfile::TempDir, Node) {
+async fn standalone() -> (tempfile::TempDir, Node) {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::open(Config::new(dir.path())).await.expect("it opens");
     (dir, node)
@@ -33,7 +33,7 @@ async fn all(session: &Session, sql: &str) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_are_controlled_by_text() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     let other = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "BEGIN", "INSERT INTO t VALUES (1)"]).await;
@@ -64,7 +64,7 @@ async fn transactions_are_controlled_by_text() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn savepoints_nest_and_may_be_returned_to_again() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(
         &session,
@@ -98,7 +98,7 @@ async fn savepoints_nest_and_may_be_returned_to_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_error_that_rolls_back_ends_the_transaction() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v UNIQUE)", "BEGIN", "INSERT INTO t VALUES (1)"]).await;
     let error = session.execute("INSERT INTO t VALUES (1)", ()).await.expect_err("it is there");
@@ -112,7 +112,7 @@ async fn an_error_that_rolls_back_ends_the_transaction() {
 /// Since SQLite 3.55, this error rolls back if the statement has no statement journal.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_that_is_too_big_ends_the_transaction() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "BEGIN", "INSERT INTO t VALUES (1)"]).await;
     let error = session.execute("INSERT INTO t VALUES (zeroblob(1e8))", ()).await.unwrap_err();
@@ -123,7 +123,7 @@ async fn a_value_that_is_too_big_ends_the_transaction() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn checks_on_sql_text_accept_the_same_whitespace_as_sqlite() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     node.execute("CREATE TABLE t(v)", ()).await.unwrap();
     for space in [" ", " \x0b", "--\n\x0b\x0b"] {
         let sql = format!("ALTER{space}TABLE t RENAME TO json_each");
@@ -132,8 +132,8 @@ async fn checks_on_sql_text_accept_the_same_whitespace_as_sqlite() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn counters_are_those_of_the_session() {
-    let (_dir, node) = alone().await;
+async fn counters_are_per_session() {
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     let other = node.session(SessionOptions::default()).expect("a session");
     run(
@@ -148,7 +148,7 @@ async fn counters_are_those_of_the_session() {
     run(&other, &["INSERT INTO parent(id) VALUES (100)"]).await;
     let counted = "SELECT last_insert_rowid() || ' ' || changes() || ' ' || total_changes()";
     assert_eq!(one(&session, counted).await, "8 2 2".into());
-    // In what it writes, too, each of them a command of its own.
+    // Counters also work in writes, although each is a separate command.
     run(&session, &["INSERT INTO child(rowid, parent) VALUES (50, last_insert_rowid())"]).await;
     assert_eq!(one(&session, "SELECT parent FROM child").await, 8.into());
     assert_eq!(session.last_insert_rowid(), 50);
@@ -164,7 +164,7 @@ async fn counters_are_those_of_the_session() {
         (9, 1, 5)
     );
     assert_eq!(one(&other, counted).await, "100 1 1".into());
-    // What fails has changed nothing: a common way to write what is not there yet.
+    // A failed statement has no changes. This is a common insert-if-absent idiom.
     for control in [&[][..], &["BEGIN"]] {
         run(&session, control).await;
         run(&session, &["UPDATE parent SET v = 'b'"]).await;
@@ -177,7 +177,7 @@ async fn counters_are_those_of_the_session() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn counters_are_read_beside_tables_within_a_transaction() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "INSERT INTO t VALUES (1), (2), (3)", "BEGIN"]).await;
     let asked = "SELECT changes(), 1 + Total_Changes( ), count(*) FROM t ORDER BY total_changes()";
@@ -220,7 +220,7 @@ const FAMILY: &[&str] = &[
 
 #[tokio::test(flavor = "multi_thread")]
 async fn read_only_statements_run_on_the_calling_thread() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "INSERT INTO t VALUES (7)"]).await;
     let now = |sql: &str| session.try_query_blocking(&sql.into(), Cancel::new()).expect(sql);
@@ -238,7 +238,7 @@ async fn read_only_statements_run_on_the_calling_thread() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn read_only_statements_are_streamed() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "INSERT INTO t VALUES (7), (8), (9)"]).await;
     let stream = async |sql: &str| session.query_stream(&sql.into()).await.expect(sql);
@@ -268,7 +268,7 @@ async fn a_table_is_rebuilt_as_sqlite_advises() {
     assert_eq!(described.columns.len(), 4);
     run(&session, &["COMMIT", "PRAGMA foreign_keys=ON"]).await;
     assert_eq!(one(&session, "SELECT count(*) FROM child").await, 3.into());
-    // It was for this session alone, and is over.
+    // The setting applied only to this session and has been reset.
     let error = nodes[1].execute("INSERT INTO child VALUES (3)", ()).await.expect_err("no parent");
     assert_eq!(error.code(), "SQLITE_CONSTRAINT_FOREIGNKEY");
     let error = session.execute("INSERT INTO child VALUES (3)", ()).await.expect_err("no parent");
@@ -278,7 +278,7 @@ async fn a_table_is_rebuilt_as_sqlite_advises() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rebuild_that_switches_too_late_deletes_nothing() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, FAMILY).await;
     run(&session, &["BEGIN", "PRAGMA foreign_keys=OFF"]).await;
@@ -293,7 +293,7 @@ async fn a_rebuild_that_switches_too_late_deletes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_shows_the_schema_without_our_tables() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(a INTEGER PRIMARY KEY, b TEXT)", "BEGIN", "SELECT * FROM t"])
         .await;
@@ -322,7 +322,7 @@ async fn a_transaction_shows_the_schema_without_our_tables() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_are_described_without_being_run() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(a INTEGER PRIMARY KEY, b VARCHAR(20))"]).await;
     let sql =
@@ -378,7 +378,7 @@ async fn a_session_can_continue_from_the_index_of_another() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_version_changes_with_what_others_write() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let [session, other] = [(); 2].map(|()| node.session(SessionOptions::default()).unwrap());
     run(&other, &["CREATE TABLE t(v)"]).await;
     let mut seen = Vec::new();
@@ -393,7 +393,7 @@ async fn data_version_changes_with_what_others_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_that_only_reads_refuses_writes() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "PRAGMA query_only = ON"]).await;
     let error = session.execute("INSERT INTO t VALUES (1)", ()).await.expect_err("it only reads");
@@ -433,7 +433,7 @@ async fn indirect_writes_in_a_transaction_count() {
         one(&session, "SELECT max(name) FILTER (WHERE name > 0 AND name < 99) FROM log").await,
         50.into()
     );
-    // Plans are shown, and WITH before a SELECT reads.
+    // EXPLAIN and WITH ... SELECT count as reads.
     run(
         &session,
         &["BEGIN", "EXPLAIN QUERY PLAN SELECT * FROM t", "COMMIT", "PRAGMA query_only = 1"],
@@ -447,9 +447,9 @@ async fn indirect_writes_in_a_transaction_count() {
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
 }
 
-/// SQLite looks at the tables in another order on each node, and names the first that is wrong.
+/// SQLite checks tables in a different order on each node and reports the first violation.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_check_of_foreign_keys_in_a_transaction_is_alike_on_all_nodes() {
+async fn foreign_key_checks_in_transactions_are_deterministic() {
     let cluster = Cluster::start().await;
     let nodes = &cluster.nodes;
     let session = nodes[2].session(SessionOptions::default()).expect("a session");
@@ -475,7 +475,7 @@ async fn a_check_of_foreign_keys_in_a_transaction_is_alike_on_all_nodes() {
 /// fails once instead of running in autocommit mode.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abandoned_statement_ends_its_transaction() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "BEGIN", "INSERT INTO t VALUES (1)"]).await;
     let long =
@@ -497,7 +497,7 @@ const ENDLESS: &str =
 /// Continuing would commit the rest of the transaction without its start.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_statement_after_an_abandoned_one_fails_once() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)"]).await;
     for next in
@@ -521,10 +521,10 @@ async fn the_next_statement_after_an_abandoned_one_fails_once() {
     assert_eq!(one(&session, "SELECT count(*) FROM t").await, 0.into());
 }
 
-/// How SQLite's users write "update it, or insert it".
+/// A common SQLite idiom for "update or insert".
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_knows_how_many_rows_the_one_before_it_has_changed() {
-    let (_dir, node) = alone().await;
+async fn a_write_sees_the_previous_change_count() {
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(id INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (7, 0)"])
         .await;
@@ -542,7 +542,7 @@ async fn a_write_knows_how_many_rows_the_one_before_it_has_changed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn closing_a_session_does_not_wait_for_what_it_reads() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     for begin in [None, Some("BEGIN")] {
         let session = node.session(SessionOptions::default()).expect("a session");
         if let Some(begin) = begin {
@@ -550,7 +550,7 @@ async fn closing_a_session_does_not_wait_for_what_it_reads() {
         }
         let mut reads = Box::pin(session.execute(ENDLESS, ()));
         assert!((&mut reads).now_or_never().is_none(), "it is under way");
-        // The read would go on for its timeout of ten seconds, or for ever.
+        // The read would otherwise run until its ten-second timeout, or forever.
         let both = futures_util::future::join(reads, session.close());
         let (read, ()) = tokio::time::timeout(Duration::from_secs(5), both).await.expect("closed");
         assert_eq!(read.unwrap_err().code(), "CANCELLED");
@@ -559,7 +559,7 @@ async fn closing_a_session_does_not_wait_for_what_it_reads() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn updates_and_deletes_take_a_limit() {
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     for (columns, write, left) in [
         ("(a, v)", "DELETE FROM t ORDER BY v DESC LIMIT 1", "1 2"),
@@ -612,7 +612,7 @@ async fn updates_and_deletes_take_a_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_can_opt_in_to_reading_invalid_utf8() {
     const SQL: &str = "SELECT CAST(x'61ff' AS TEXT)";
-    let (_dir, node) = alone().await;
+    let (_dir, node) = standalone().await;
     let lossy = SessionOptions { lossy_text: true, ..SessionOptions::default() };
     let session = node.session(lossy).expect("a session");
     assert!(session.try_query_blocking(&SQL.into(), Cancel::new()).expect(SQL).is_none());

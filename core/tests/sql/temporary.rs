@@ -1,4 +1,4 @@
-//! Temporary tables, views and indexes: they belong to one session, and no replica learns of them.
+//! Temporary tables, views and indexes belong to one session and are not replicated.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 F
                        INSERT INTO x SELECT i FROM n WHERE i < 5";
 
 /// With the replicated table `t`, whose rows are 1 and 2.
-async fn alone() -> (tempfile::TempDir, Node, Session) {
+async fn standalone() -> (tempfile::TempDir, Node, Session) {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::open(Config::new(dir.path())).await.expect("it opens");
     let session = open(&node);
@@ -101,7 +101,7 @@ async fn temporary_tables_work_and_belong_to_one_session() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_spelling_reaches_the_table_that_is_shadowed() {
-    let (_dir, node, session) = alone().await;
+    let (_dir, node, session) = standalone().await;
     run(&session, "CREATE TABLE u(a); CREATE INDEX i ON t(a); CREATE TEMP TABLE \"T\"(a)").await;
     let before = node.content_hash().await.unwrap();
     for sql in [
@@ -147,7 +147,7 @@ async fn no_spelling_reaches_the_table_that_is_shadowed() {
     ] {
         assert_eq!(code(&session, sql).await, "FORBIDDEN_TEMP", "{sql}");
     }
-    // The second one would be about the replicated table.
+    // The second statement would refer to the replicated table.
     let error = session.execute_batch(["DROP TABLE t", "DELETE FROM t"]).await.unwrap_err();
     assert_eq!(error.code(), IN_WRITE);
     assert_eq!(all(&session, "SELECT count(*) FROM t").await, "3");
@@ -155,7 +155,7 @@ async fn no_spelling_reaches_the_table_that_is_shadowed() {
     run(&session, "DROP TABLE u").await;
     assert_eq!(node.content_hash().await.unwrap().hash, before.hash);
 
-    // The name alone is no reason.
+    // A matching name alone is not rejected.
     run(&session, "INSERT INTO u SELECT 't' AS t FROM u AS t WHERE 1 IS DISTINCT FROM 't'").await;
     run(&session, "INSERT INTO main.t VALUES (3); DROP TABLE t; INSERT INTO t VALUES (4)").await;
     assert_eq!(all(&open(&node), "SELECT a FROM t").await, "1 2 3 4");
@@ -163,7 +163,7 @@ async fn no_spelling_reaches_the_table_that_is_shadowed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn temporary_tables_roll_back_with_the_transaction() {
-    let (_dir, node, session) = alone().await;
+    let (_dir, node, session) = standalone().await;
     run(&session, "BEGIN; CREATE TEMP TABLE t(a); ROLLBACK").await;
     assert!(!session.has_temporary());
     assert_eq!(all(&session, "SELECT a FROM t").await, "1 2");
@@ -198,14 +198,14 @@ async fn temporary_tables_roll_back_with_the_transaction() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_into_temporary_tables_are_validated_at_commit() {
-    let (_dir, node, session) = alone().await;
+    let (_dir, node, session) = standalone().await;
     run(&session, "CREATE TABLE u(a); CREATE TABLE other(a); CREATE TEMP TABLE x(a)").await;
     run(&session, "CREATE TRIGGER g AFTER DELETE ON u BEGIN DELETE FROM t;END").await;
     run(&session, "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('word')").await;
 
     run(&session, "BEGIN; INSERT INTO x SELECT a FROM t").await;
     node.execute("INSERT INTO t VALUES (3)", ()).await.unwrap();
-    // Its state, whichever was shown to the connection in between.
+    // It sees its own snapshot, even if the connection used another in between.
     assert_eq!(all(&session, "SELECT count(*) FROM x").await, "2");
     assert_eq!(all(&session, "SELECT count(*) FROM x, t").await, "4");
     run(&session, "INSERT INTO u VALUES (2)").await;
@@ -235,7 +235,7 @@ async fn reads_into_temporary_tables_are_validated_at_commit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn temporary_tables_are_limited_in_size_and_time() {
-    let (_dir, node, session) = alone().await;
+    let (_dir, node, session) = standalone().await;
     let fill = "INSERT INTO x SELECT zeroblob(9000000) FROM t, t AS u";
     run(&session, &format!("CREATE TEMP TABLE x(a); BEGIN; {fill}")).await;
     assert_eq!(code(&session, fill).await, "BUSY_TEMP_TOO_LARGE");
@@ -262,7 +262,7 @@ async fn temporary_tables_are_limited_in_size_and_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn temporary_tables_on_a_follower_survive_a_database_replacement() {
-    let (_dir, source, _) = alone().await;
+    let (_dir, source, _) = standalone().await;
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("copy.db");
     source.backup(&file, BackupOptions::default()).await.unwrap();

@@ -13,7 +13,7 @@ use quorumlite::{
 
 use crate::support::{Cluster, eventually, eventually_sync, integer};
 
-async fn alone() -> (tempfile::TempDir, Node) {
+async fn standalone() -> (tempfile::TempDir, Node) {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::open(Config::new(dir.path().join("node"))).await.expect("it opens");
     node.execute("CREATE TABLE t(a)", ()).await.expect("a table");
@@ -36,7 +36,7 @@ fn integers(path: &Path, sql: &str) -> Vec<i64> {
     rows.map(|row| row.expect("a row")).collect()
 }
 
-/// The names in a directory, but for that of the node.
+/// The directory's entries, except the node's data directory.
 fn names(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry"));
     let mut names: Vec<String> =
@@ -47,7 +47,7 @@ fn names(dir: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backups_made_while_others_write_have_all_up_to_their_index_and_nothing_later() {
+async fn concurrent_backups_end_exactly_at_their_index() {
     let cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(a INTEGER PRIMARY KEY, b)", ()).await.unwrap();
     let stop = Arc::new(AtomicBool::new(false));
@@ -94,7 +94,7 @@ async fn backups_made_while_others_write_have_all_up_to_their_index_and_nothing_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_never_overwrites_data_by_accident() {
-    let (dir, node) = alone().await;
+    let (dir, node) = standalone().await;
     let path = |name: &str| dir.path().join(name);
     fs::create_dir(path("folder")).unwrap();
     fs::write(path("mine.txt"), "mine").unwrap();
@@ -156,7 +156,7 @@ async fn a_dump_of_a_node_in_memory_fills_another_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_backup_leaves_no_files() {
-    let (dir, node) = alone().await;
+    let (dir, node) = standalone().await;
     node.execute("INSERT INTO t VALUES (zeroblob(8000000))", ()).await.unwrap();
     let path = dir.path().join("backup.db");
     let cancel = Cancel::new();
@@ -180,7 +180,7 @@ async fn a_cancelled_backup_leaves_no_files() {
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_is_reported_and_keeps_the_previous_backup() {
-    let (dir, node) = alone().await;
+    let (dir, node) = standalone().await;
     let small = dir.path().join("small");
     let Some(_mounted) = crate::support::small_disk::SmallDisk::mount(small.clone(), 4) else {
         return;
@@ -231,7 +231,7 @@ fn child_makes_backups() {
 }
 
 #[test]
-fn a_killed_process_leaves_the_backup_before_or_a_whole_one() {
+fn a_kill_leaves_the_previous_backup_or_a_complete_one() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("backup.db");
     for kill in 0..KILLS {
@@ -247,14 +247,14 @@ fn a_killed_process_leaves_the_backup_before_or_a_whole_one() {
             let now = fs::metadata(&path).and_then(|found| found.modified()).ok();
             (now != before && partial.exists()).then_some(())
         });
-        // Somewhere in the next ones.
+        // Kill it during one of the next backups.
         std::thread::sleep(Duration::from_micros(kill * 4_637 % 40_000));
         child.kill().unwrap();
         child.wait().unwrap();
         let pairs = "SELECT (SELECT count(*) FROM a) - (SELECT count(*) FROM b)";
         assert_eq!(integers(&path, pairs), [0]);
     }
-    // Whatever was left goes with the next backup.
+    // The next backup removes leftover files.
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let node = Node::open(Config::new(dir.path().join("node"))).await.unwrap();
         node.backup(&path, overwrite()).await.unwrap();

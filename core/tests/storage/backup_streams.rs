@@ -1,4 +1,4 @@
-//! Backups that are compressed, that go to a stream and come from one, and that are made under load.
+//! Compressed backups, streamed backups, and backups under load.
 
 use std::fs::{self, File};
 use std::io::{Cursor, Read};
@@ -81,11 +81,11 @@ async fn a_backup_reports_progress_and_waits_for_its_index() {
     let after = node.status().unwrap().applied_index + 1;
     let options = BackupOptions { vacuum: true, after, ..compressed(BackupFormat::Sqlite) };
     let backup = node.begin_backup(None, options);
-    let (mut told, mut bytes) = (Vec::new(), Vec::new());
+    let (mut reports, mut bytes) = (Vec::new(), Vec::new());
     let steps = async {
         loop {
             match backup.next().await.unwrap() {
-                BackupStep::Progress(now) => told.push(now),
+                BackupStep::Progress(now) => reports.push(now),
                 BackupStep::Bytes(some) => bytes.extend(some),
                 BackupStep::Done(done) => break done,
             }
@@ -96,8 +96,8 @@ async fn a_backup_reports_progress_and_waits_for_its_index() {
     assert_eq!((done.index, done.bytes), (written.unwrap().index, bytes.len() as u64));
     let place =
         |stage| ["copy", "vacuum", "check", "compress"].iter().position(|s| *s == stage).unwrap();
-    assert!(told.is_sorted_by_key(|now| (place(now.stage), now.done)), "{told:?}");
-    let last = told.last().unwrap();
+    assert!(reports.is_sorted_by_key(|now| (place(now.stage), now.done)), "{reports:?}");
+    let last = reports.last().unwrap();
     assert!(
         last.stage == "compress" && last.done == last.total && last.total > 1 << 20,
         "{last:?}"

@@ -17,7 +17,7 @@ const CONTENT: &str = "
     INSERT INTO t(rowid, a, b) VALUES (7, 1, 'one'), (9, 2, 'two'); INSERT INTO r VALUES (1, 2, 3);
     PRAGMA user_version = 5;";
 
-/// A file as another program has made it.
+/// Creates a file with plain SQLite.
 fn file(dir: &Path, name: &str, before: &str, content: &str) -> PathBuf {
     let path = dir.join(name);
     let conn = Connection::open(&path).expect("a database");
@@ -33,7 +33,7 @@ async fn count(node: &Node, sql: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_begins_with_a_file_and_its_members_have_all_of_it() {
+async fn a_cluster_bootstraps_from_a_file() {
     let dir = tempfile::tempdir().unwrap();
     let other_pages =
         "PRAGMA page_size = 1024; PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = WAL";
@@ -77,7 +77,7 @@ async fn a_node_boots_from_a_backup() {
     let again = Node::open(Config::new(dir.path().join("node")).boot(&path)).await.unwrap();
     assert_eq!(again.content_hash().await.unwrap().hash, before);
     again.close().await.unwrap();
-    // Nothing of the loading is left.
+    // The load leaves no temporary files.
     let mut names: Vec<_> =
         fs::read_dir(dir.path().join("node")).unwrap().map(|e| e.unwrap().file_name()).collect();
     names.retain(|name| name == "quorumlite.boot");
@@ -134,13 +134,13 @@ async fn an_unreplicable_file_is_refused_and_leaves_the_directory_empty() {
     let error = Node::open(Config::new(&data).boot(&good)).await.unwrap_err();
     assert_eq!(error.code(), "CONFIG_BOOT", "{error}");
     fs::remove_dir(data.join("log")).unwrap();
-    // As if nothing had been tried.
+    // The failed attempt had no effect.
     let node = Node::open(Config::new(&data).boot(good)).await.unwrap();
     assert_eq!(count(&node, "SELECT n FROM v").await, 2);
     node.close().await.unwrap();
 }
 
-/// What a crash leaves while the directory is filled.
+/// Simulate a crash during initialization.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_boot_is_repeated() {
     let dir = tempfile::tempdir().unwrap();
@@ -162,9 +162,9 @@ async fn an_interrupted_boot_is_repeated() {
     node.close().await.unwrap();
 }
 
-/// It would begin an empty cluster.
+/// It would bootstrap an empty cluster.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_never_joined_is_not_taken_for_one_with_data() {
+async fn a_node_that_never_joined_counts_as_empty() {
     let dir = tempfile::tempdir().unwrap();
     let from = file(dir.path(), "old.db", "", CONTENT);
     let joins = member(dir.path(), "n1", &free_address(), &[&free_address()]);

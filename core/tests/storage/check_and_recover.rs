@@ -41,7 +41,7 @@ fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
             }
         }
     }
-    // What only SQLite's own processes share, and who had the directory open last.
+    // Skip SQLite's shared memory file and the lock file.
     files.retain(|(path, _)| !path.to_string_lossy().ends_with("-shm"));
     files.sort();
     files
@@ -53,7 +53,7 @@ fn only_file(dir: &Path, suffix: &str) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sound_directory_is_ok_and_stays_as_it_is() {
+async fn a_healthy_directory_passes_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     standalone(dir.path()).await;
     let before = contents(dir.path());
@@ -73,7 +73,7 @@ async fn a_sound_directory_is_ok_and_stays_as_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_in_use_and_one_of_something_else_are_refused() {
+async fn locked_and_foreign_directories_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path())).await.unwrap();
     for refused in [check(dir.path()).unwrap_err(), recover_lost_quorum(dir.path()).unwrap_err()] {
@@ -200,7 +200,7 @@ async fn a_cluster_that_lost_its_majority_is_recovered_from_the_third() {
         node.close().await.unwrap();
     }
     let base = cluster.dir.path();
-    // An old member of which somebody kept the disk.
+    // An old member whose disk survived.
     let kept = base.join("kept");
     copy_directory(&cluster.data_dir(0), &kept);
     fs::remove_dir_all(cluster.data_dir(0)).unwrap();
@@ -247,8 +247,8 @@ async fn a_cluster_that_lost_its_majority_is_recovered_from_the_third() {
     }
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
 
-    // The old member is told why it cannot come back: whether it asks to join, or waits for the
-    // members that it remembers.
+    // The old member gets an explanatory error, whether it asks to join or waits for its former
+    // peers.
     for (listen, join) in [(free_address(), vec![address.clone()]), (free_address(), vec![])] {
         let old = Config::new(&kept)
             .node_id("n1")
@@ -271,7 +271,7 @@ async fn a_cluster_that_lost_its_majority_is_recovered_from_the_third() {
 async fn an_interrupted_recovery_is_repeated() {
     let dir = tempfile::tempdir().unwrap();
     standalone(dir.path()).await;
-    // As a crash right after the first step leaves it.
+    // Simulate a crash right after the first step.
     let identity = dir.path().join("node");
     let text = fs::read_to_string(&identity).unwrap();
     let new_id = "0123456789abcdef0123456789abcdef";

@@ -151,8 +151,8 @@ impl Process {
         Process { child, stdin, seen }
     }
 
-    fn say(&mut self, command: &str) {
-        // A child that was just killed does not listen any more.
+    fn send_command(&mut self, command: &str) {
+        // The child may just have been killed.
         let _ = writeln!(self.stdin, "{command}").and_then(|()| self.stdin.flush());
     }
 
@@ -215,12 +215,12 @@ impl Trio {
         self.processes.insert(i, process);
     }
 
-    /// The process that leads, by its own account.
+    /// The process that reports being the leader.
     fn leader(&mut self) -> usize {
         eventually_sync("a leader", || {
             for (i, process) in &mut self.processes {
                 process.seen.lock().expect("no panic").status = None;
-                process.say("status");
+                process.send_command("status");
                 let (state, _) = process.wait("a status", |seen| seen.status.clone());
                 if state == "leader" {
                     return Some(*i);
@@ -240,7 +240,7 @@ impl Trio {
 }
 
 #[test]
-fn acknowledged_writes_survive_a_leader_that_is_killed_again_and_again() {
+fn acknowledged_writes_survive_repeated_leader_kills() {
     let kills =
         std::env::var("QUORUMLITE_KILLS").ok().and_then(|k| k.parse().ok()).unwrap_or(KILLS);
     let mut trio = Trio {
@@ -272,15 +272,15 @@ fn acknowledged_writes_survive_a_leader_that_is_killed_again_and_again() {
     }
     trio.wait_for_progress(10);
     for process in trio.processes.values_mut() {
-        process.say("stop");
+        process.send_command("stop");
         process.wait("the writer stops", |seen| seen.stopped.then_some(()));
     }
     let mut hashes = Vec::new();
     let mut dumps = Vec::new();
     for process in trio.processes.values_mut() {
-        process.say("hash");
+        process.send_command("hash");
         hashes.push(process.wait("a hash", |seen| seen.hash.clone()));
-        process.say("dump");
+        process.send_command("dump");
         process.wait("a dump", |seen| seen.dumped.then_some(()));
         dumps.push(process.seen.lock().expect("no panic").rows.clone());
     }
@@ -303,7 +303,7 @@ fn acknowledged_writes_survive_a_leader_that_is_killed_again_and_again() {
     assert!(dumps.iter().all(|d| *d == dumps[0]), "the ledgers differ");
     assert!(hashes.iter().all(|h| h.1 == hashes[0].1), "the hashes differ: {hashes:?}");
     for process in trio.processes.values_mut() {
-        process.say("exit");
+        process.send_command("exit");
         let ended = eventually_sync("a clean exit", || process.child.try_wait().expect("a child"));
         assert!(ended.success());
     }
@@ -319,7 +319,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nothing may outlive a failed test.
+        // Kill the child even if the test fails.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -49,7 +49,7 @@ async fn stopped(node: &Node) {
     .await;
 }
 
-/// A stopped node says why it writes nothing any more.
+/// A stopped node reports why it rejects writes.
 async fn refusal(node: &Node) -> Error {
     let refused = node.execute("INSERT INTO t(x) VALUES (0)", ()).await;
     let refused = refused.expect_err("a stopped node writes nothing");
@@ -58,7 +58,7 @@ async fn refusal(node: &Node) -> Error {
     refused
 }
 
-/// The others go on, and the healed node has everything again.
+/// The others continue, and the repaired node catches up.
 async fn heals(trio: &Trio, mut nodes: [Node; 3], mut rows: i64) {
     for node in &nodes[..2] {
         node.execute("INSERT INTO t(x) VALUES ('without the third')", ()).await.unwrap();
@@ -79,7 +79,7 @@ async fn heals(trio: &Trio, mut nodes: [Node; 3], mut rows: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_gets_full_under_a_member_stops_it_alone() {
+async fn a_full_disk_stops_only_its_node() {
     let trio = Trio::new(tempfile::tempdir().unwrap());
     let Some(small) = SmallDisk::mount(trio.third.clone(), 24) else { return };
     let nodes = trio.start().await;
@@ -96,7 +96,7 @@ async fn a_disk_that_gets_full_under_a_member_stops_it_alone() {
         "the reason is a full disk: {refused:?}"
     );
     nodes[2].close().await.unwrap();
-    // While the disk is full the node does not come back, and says why.
+    // Reopening fails with a clear error while the disk is full.
     let refused = Node::open(trio.config(2)).await;
     if let Err(e) = &refused {
         assert_eq!(e.kind(), ErrorKind::Unavailable, "{e:?}");
@@ -109,7 +109,7 @@ async fn a_disk_that_gets_full_under_a_member_stops_it_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_becomes_read_only_stops_its_node_alone() {
+async fn a_read_only_disk_stops_only_its_node() {
     let trio = Trio::new(tempfile::tempdir().unwrap());
     let Some(small) = SmallDisk::mount(trio.third.clone(), 200) else { return };
     let nodes = trio.start().await;
@@ -119,9 +119,9 @@ async fn a_disk_that_becomes_read_only_stops_its_node_alone() {
         (integer(&rows) == 1).then_some(())
     })
     .await;
-    // With files open for writing the system refuses: the node finds it so when it starts.
+    // Remounting fails while files are open for writing, so do it while the node is closed.
     nodes[2].close().await.unwrap();
-    // The last descriptors go with the readers' own threads.
+    // The last descriptors close when the reader threads exit.
     eventually("nothing is open for writing there", || async {
         small.set("", libc::MS_RDONLY).ok()
     })
@@ -134,7 +134,7 @@ async fn a_disk_that_becomes_read_only_stops_its_node_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_data_directory_that_is_removed_stops_its_node_alone() {
+async fn a_removed_directory_stops_only_its_node() {
     let trio = Trio::new(tempfile::tempdir().unwrap());
     let nodes = trio.start().await;
     nodes[0].execute("INSERT INTO t(x) VALUES ('before')", ()).await.unwrap();
@@ -144,6 +144,6 @@ async fn a_data_directory_that_is_removed_stops_its_node_alone() {
     let refused = refusal(&nodes[2]).await;
     assert!(refused.message().contains(&lost.display().to_string()), "{refused}");
     nodes[2].close().await.unwrap();
-    // What it had is gone with the directory: it joins again as a new node.
+    // Its data is lost, so it rejoins as a new node.
     heals(&trio, nodes, 1).await;
 }

@@ -24,7 +24,7 @@ fn database(dir: &Path) -> PathBuf {
     dir.join("state/quorumlite.replica")
 }
 
-/// Looked at by name, never opened: that would drop SQLite's locks.
+/// Uses only the path: opening and closing the file would drop SQLite's locks.
 fn bytes(path: &Path) -> u64 {
     std::fs::metadata(path).map_or(0, |file| file.len())
 }
@@ -33,8 +33,8 @@ fn wal_bytes(dir: &Path) -> u64 {
     bytes(&database(dir).with_extension("replica-wal"))
 }
 
-/// All files below `dir`, but for the database.
-fn beside_the_database(dir: &Path) -> u64 {
+/// The size of all files under `dir` except the database.
+fn overhead_bytes(dir: &Path) -> u64 {
     let mut sum = 0;
     let mut folders = vec![dir.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -50,7 +50,7 @@ fn beside_the_database(dir: &Path) -> u64 {
     sum
 }
 
-/// Remembers the largest of the sizes that `size` gives until it is dropped.
+/// Tracks the maximum of `size` until dropped.
 struct Largest {
     seen: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
@@ -80,7 +80,7 @@ impl Drop for Largest {
     }
 }
 
-/// A query that holds its read transaction for longer than the gate of a checkpoint waits.
+/// A query that holds its read transaction longer than a checkpoint waits.
 async fn slow_query(node: &Node) -> String {
     let mut steps = 50_000_u64;
     loop {
@@ -97,8 +97,7 @@ async fn slow_query(node: &Node) -> String {
     }
 }
 
-/// Four readers whose transactions overlap all the time, and one without an end: none
-/// of them lets SQLite's write-ahead log grow without bound.
+/// The WAL stays bounded despite four constantly overlapping readers and one endless read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hot_readers_do_not_let_the_write_ahead_log_grow_without_bound() {
     const WRITTEN: u64 = 300 * MIB;
@@ -134,7 +133,7 @@ async fn hot_readers_do_not_let_the_write_ahead_log_grow_without_bound() {
                        SELECT count(*) FROM n WHERE EXISTS (SELECT 1 FROM t)";
             let options = ReadOptions {
                 consistency: Some(Consistency::None),
-                // Longer than the slowest machine takes to write what ends it.
+                // Long enough for even a slow machine to reach the WAL limit first.
                 timeout: Some(Duration::from_secs(1800)),
                 ..Default::default()
             };
@@ -144,7 +143,7 @@ async fn hot_readers_do_not_let_the_write_ahead_log_grow_without_bound() {
 
     let wal = dir.path().to_owned();
     let largest = Largest::watch(move || wal_bytes(&wal));
-    // The same rows again and again: the log of SQLite grows, the database does not.
+    // Rewrite the same rows, so that the WAL grows but the database does not.
     for i in 0..WRITTEN / ROW as u64 {
         let row = params![(i % 20) as i64, ROW];
         node.execute("REPLACE INTO t VALUES (?, randomblob(?))", row).await.expect("written");
@@ -167,7 +166,7 @@ async fn hot_readers_do_not_let_the_write_ahead_log_grow_without_bound() {
     assert!(answered > 0);
     let error = endless.await.expect("no panic").expect_err("it has no end");
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_READ_INTERRUPTED"));
-    // At rest it is emptied.
+    // An idle node truncates the WAL.
     eventually("an empty write-ahead log", || async {
         (wal_bytes(dir.path()) < 4 * MIB).then_some(())
     })
@@ -179,7 +178,7 @@ async fn hot_readers_do_not_let_the_write_ahead_log_grow_without_bound() {
 
 /// An unread stream fails with an error once it pins too much of the WAL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_left_alone_does_not_let_the_write_ahead_log_grow_without_bound() {
+async fn an_idle_stream_cannot_pin_the_wal_indefinitely() {
     const WRITTEN: u64 = 300 * MIB;
     /// As above.
     const BOUND: u64 = (128 + 96) * MIB;
@@ -220,12 +219,12 @@ async fn a_stream_left_alone_does_not_let_the_write_ahead_log_grow_without_bound
     node.close().await.expect("closed");
 }
 
-/// The database, and at most 64 MB beside it (with the defaults) whenever the writes pause.
+/// With default options, the disk overhead is at most 64 MB whenever writes pause.
 /// `QUORUMLITE_DISK_MEGABYTES` writes more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_and_write_ahead_log_use_bounded_space() {
     const BOUND: u64 = 64_000_000;
-    /// Between two pauses: no multiple of what the log or its segments hold.
+    /// The amount between pauses is not a multiple of the log or segment size.
     const ROWS: i64 = 23;
     let dir = temporary();
     let config = Config::new(dir.path()).timeout(Duration::from_secs(120));
@@ -234,7 +233,7 @@ async fn log_and_write_ahead_log_use_bounded_space() {
     let megabytes: u64 = std::env::var("QUORUMLITE_DISK_MEGABYTES")
         .map_or(200, |text| text.parse().expect("a number of megabytes"));
     let all = dir.path().to_owned();
-    let during = Largest::watch(move || beside_the_database(&all));
+    let during = Largest::watch(move || overhead_bytes(&all));
     let (mut rows, mut at_rest) = (0, 0);
     while ROW * rows < megabytes as i64 * 1_000_000 {
         for _ in 0..ROWS {
@@ -244,10 +243,10 @@ async fn log_and_write_ahead_log_use_bounded_space() {
             rows += 1;
         }
         eventually("at most 64 MB beside the database", || async {
-            (beside_the_database(dir.path()) <= BOUND).then_some(())
+            (overhead_bytes(dir.path()) <= BOUND).then_some(())
         })
         .await;
-        at_rest = at_rest.max(beside_the_database(dir.path()));
+        at_rest = at_rest.max(overhead_bytes(dir.path()));
     }
     let database = bytes(&database(dir.path()));
     println!(
@@ -258,5 +257,5 @@ async fn log_and_write_ahead_log_use_bounded_space() {
     assert!(database > (ROW * (rows - ROWS)) as u64, "the database is not where it is looked for");
     assert!(during.seen() > BOUND / 2, "what is looked at is not what grows");
     node.close().await.expect("closed");
-    assert!(beside_the_database(dir.path()) <= BOUND, "after closing");
+    assert!(overhead_bytes(dir.path()) <= BOUND, "after closing");
 }

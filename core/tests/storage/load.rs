@@ -86,7 +86,7 @@ async fn a_rejected_load_changes_nothing() {
     let mut bytes = std::fs::read(&damaged).unwrap();
     bytes[4096..8192].fill(0x5a);
     std::fs::write(&damaged, bytes).unwrap();
-    // With it no node could read its statistics, and so not open its database.
+    // This would make the statistics unreadable, so no node could open its database.
     let statistics = "PRAGMA writable_schema = ON; CREATE TABLE sqlite_stat1(x); CREATE TABLE t(a)";
     let view = "PRAGMA writable_schema = ON; CREATE TABLE t(a);
         CREATE VIEW sqlite_stat1(tbl, idx, stat) AS SELECT a, a, a FROM t";
@@ -125,7 +125,7 @@ async fn a_cancelled_load_keeps_the_content_and_the_next_one_succeeds() {
     let error = node.load(&from, options).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "CANCELLED"));
     assert_eq!(node.content_hash().await.unwrap().hash, before);
-    // Two at once: one wins as a whole, or both, one after the other.
+    // Of two concurrent loads, one wins completely or both run in sequence.
     let other = file(dir.path(), "other.db", "CREATE TABLE other(a); INSERT INTO other VALUES (1)");
     let (first, second) = tokio::join!(
         node.load(&from, LoadOptions::default()),
@@ -194,12 +194,12 @@ fn a_member_that_is_killed_has_the_old_content_or_the_new_one() {
     let is_whole = |content: &str| ["a3000", "b3000"].contains(&content);
     let everywhere = |nodes: &mut Processes| {
         eventually_sync("the same content everywhere", || {
-            let said: BTreeSet<String> = nodes.others().map(|node| node.ask("content")).collect();
+            let responses: BTreeSet<String> = nodes.others().map(|node| node.ask("content")).collect();
             assert!(
-                said.iter().all(|content| is_whole(content) || !content.contains("000")),
-                "{said:?}"
+                responses.iter().all(|content| is_whole(content) || !content.contains("000")),
+                "{responses:?}"
             );
-            said.iter().all(|content| is_whole(content) && said.len() == 1).then_some(())
+            responses.iter().all(|content| is_whole(content) && responses.len() == 1).then_some(())
         });
     };
     everywhere(&mut nodes);
@@ -212,8 +212,8 @@ fn a_member_that_is_killed_has_the_old_content_or_the_new_one() {
         everywhere(&mut nodes);
     }
     eventually_sync("equal hashes", || {
-        let said: BTreeSet<String> = nodes.others().map(|node| node.ask("hash")).collect();
-        (said.len() == 1).then_some(())
+        let responses: BTreeSet<String> = nodes.others().map(|node| node.ask("hash")).collect();
+        (responses.len() == 1).then_some(())
     });
     for i in 0..3 {
         nodes.kill(i);

@@ -9,7 +9,7 @@ use quorumlite::{
     SessionOptions, Statement, TransactionOptions, WriteOptions,
 };
 
-use crate::support::alone::{alone, ran_alone};
+use crate::support::alone::{run_in_subprocess, ran_in_subprocess};
 use crate::support::{TEST_TIMEOUT, free_address, integer, query};
 
 async fn open(name: &str) -> Node {
@@ -76,7 +76,7 @@ async fn a_name_is_free_as_soon_as_its_last_handle_is_dropped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_in_memory_is_no_member_of_a_cluster() {
+async fn an_in_memory_node_cannot_join_a_cluster() {
     let (memory, address) = (|| Config::new(":memory:"), free_address());
     for config in [
         memory().listen(&address),
@@ -89,7 +89,7 @@ async fn a_node_in_memory_is_no_member_of_a_cluster() {
     }
 }
 
-/// All that a node does, with more data than SQLite keeps in its caches. `file` has the table `loaded`, of 3 rows.
+/// Runs every operation on more data than SQLite caches. `file` has a table `loaded` with 3 rows.
 async fn do_everything(file: &Path) -> Result<()> {
     let node = open(":memory:").await;
     fill(&node, 8).await;
@@ -143,7 +143,7 @@ async fn do_everything(file: &Path) -> Result<()> {
 #[cfg(target_os = "linux")]
 #[test]
 fn no_operation_tries_to_create_a_file() {
-    alone("memory::no_operation_tries_to_create_a_file", || {
+    run_in_subprocess("memory::no_operation_tries_to_create_a_file", || {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("plain.db");
         let sql = "CREATE TABLE loaded(a); CREATE INDEX by_a ON loaded(a); INSERT INTO loaded VALUES (1), (2), (3)";
@@ -200,7 +200,7 @@ async fn readers_see_whole_states_while_much_is_written() {
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn hundreds_are_open_at_once_and_hold_no_descriptor() {
-    if ran_alone("memory::hundreds_are_open_at_once_and_hold_no_descriptor") {
+    if ran_in_subprocess("memory::hundreds_are_open_at_once_and_hold_no_descriptor") {
         return;
     }
     let limit = libc::rlimit { rlim_cur: 64, rlim_max: 64 };
@@ -218,7 +218,7 @@ async fn hundreds_are_open_at_once_and_hold_no_descriptor() {
         assert_eq!(number(node, "SELECT a FROM t").await, i);
     }
     assert_eq!(descriptors(), before);
-    // Nor does it ask for free ones, when it opens a second connection to read.
+    // Opening a second read connection does not need free descriptors either.
     let _all: Vec<_> = std::iter::from_fn(|| std::fs::File::open("/dev/null").ok()).collect();
     let transactions = [(); 3].map(|()| nodes[7].begin(TransactionOptions::default()).unwrap());
     for transaction in &transactions {
@@ -227,7 +227,7 @@ async fn hundreds_are_open_at_once_and_hold_no_descriptor() {
     }
 }
 
-/// The bytes that the process has got from its allocator, and not given back.
+/// The bytes currently allocated by this process.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 fn allocated() -> usize {
     // SAFETY: it has no precondition.
@@ -242,7 +242,7 @@ async fn memory_use_is_small_and_released_on_close() {
 
     use crate::support::eventually;
 
-    if ran_alone("memory::memory_use_is_small_and_released_on_close") {
+    if ran_in_subprocess("memory::memory_use_is_small_and_released_on_close") {
         return;
     }
     // Exclude one-time initialization.
@@ -283,9 +283,9 @@ fn refused(result: Result<()>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn temporary_data_has_a_bound_that_ends_the_statement_and_nothing_else() {
+async fn exceeding_the_temporary_data_limit_fails_only_the_statement() {
     // The limit is shared by all nodes in a process.
-    if ran_alone("memory::temporary_data_has_a_bound_that_ends_the_statement_and_nothing_else") {
+    if ran_in_subprocess("memory::exceeding_the_temporary_data_limit_fails_only_the_statement") {
         return;
     }
     let node = open(":memory:").await;
@@ -314,32 +314,32 @@ async fn temporary_data_has_a_bound_that_ends_the_statement_and_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_journal_of_savepoints_has_a_bound_too() {
-    if ran_alone("memory::the_journal_of_savepoints_has_a_bound_too") {
+    if ran_in_subprocess("memory::the_journal_of_savepoints_has_a_bound_too") {
         return;
     }
     let node = open(":memory:").await;
     fill(&node, 20).await;
     let before = node.content_hash().await.unwrap().hash;
-    // SQLite keeps what a statement has set aside where that has a page which none before it had.
+    // SQLite keeps a statement's journal if it has a page that no earlier statement journaled.
     let updates = (0..60).map(|i| {
         format!("UPDATE big SET v = printf('%1000d', {i}) WHERE id <= {}", 19_000 + 10 * i)
     });
     refused(node.execute_batch(updates).await.map(drop));
 
     let transaction = node.begin(TransactionOptions::default()).unwrap();
-    let mut tried = Ok(());
+    let mut outcome = Ok(());
     for i in 0..60 {
-        tried = async {
+        outcome = async {
             transaction.begin_savepoint().await?;
             let update = format!("UPDATE big SET v = printf('%1000d', {i})");
             transaction.execute(update, ()).await.map(drop)
         }
         .await;
-        if tried.is_err() {
+        if outcome.is_err() {
             break;
         }
     }
-    refused(tried);
+    refused(outcome);
     transaction.rollback().await;
     assert_eq!(node.content_hash().await.unwrap().hash, before);
     run(&node, "UPDATE big SET v = printf('%1000d', 1)").await;

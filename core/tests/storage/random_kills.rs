@@ -18,13 +18,13 @@ use quorumlite::{Config, Consistency, Node, params};
 use crate::support::{self, eventually_sync, free_address, integer, member, query};
 
 const CHILD: &str = "QUORUMLITE_KILLS_CHILD";
-/// How many processes are killed where no more are asked for.
+/// The default number of kills.
 const KILLS: usize = 40;
-/// Sequences that are looked at with one read.
+/// Sequence numbers checked per read.
 const BATCH_SIZE: usize = 20_000;
 /// Writers of one process.
 const WRITERS: usize = 3;
-/// The longest that a process lives, counted from when it is open.
+/// The maximum lifetime of a process after opening.
 const LIFE: Duration = Duration::from_millis(120);
 
 // ---- the child ---------------------------------------------------------------------------------
@@ -90,11 +90,11 @@ struct ChildOutput {
 
 struct Process {
     child: Child,
-    said: Arc<Mutex<ChildOutput>>,
+    output: Arc<Mutex<ChildOutput>>,
 }
 
 impl Process {
-    fn start(setup: &str, said: Arc<Mutex<ChildOutput>>) -> Process {
+    fn start(setup: &str, output: Arc<Mutex<ChildOutput>>) -> Process {
         let mut child = Command::new(std::env::current_exe().expect("this executable"))
             .args(["random_kills::child_node", "--exact", "--nocapture", "--test-threads=1"])
             .env(CHILD, setup)
@@ -104,41 +104,41 @@ impl Process {
             .expect("a child process");
         let stdout = child.stdout.take().expect("its output");
         {
-            let mut said = said.lock().expect("no panic");
-            (said.open, said.ended) = (false, false);
+            let mut output = output.lock().expect("no panic");
+            (output.open, output.ended) = (false, false);
         }
-        let shared = said.clone();
+        let shared = output.clone();
         thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 shared.lock().expect("no panic").line(&line);
             }
             shared.lock().expect("no panic").ended = true;
         });
-        Process { child, said }
+        Process { child, output }
     }
 
-    /// Whether it is open, or has ended instead.
+    /// Waits until the node is open. Panics if the process exits first.
     fn wait_open(&self) {
         eventually_sync("a child opens", || {
-            let said = self.said.lock().expect("no panic");
-            assert!(!said.ended, "the child ended before it was open");
-            said.open.then_some(())
+            let output = self.output.lock().expect("no panic");
+            assert!(!output.ended, "the child ended before it was open");
+            output.open.then_some(())
         });
     }
 
-    /// SIGKILL; returns when all that it had said is read.
+    /// Sends SIGKILL and waits until all output has been read.
     fn kill(mut self) {
         self.child.kill().expect("SIGKILL");
         self.child.wait().expect("the child ends");
         eventually_sync("the end of a child's output", || {
-            self.said.lock().expect("no panic").ended.then_some(())
+            self.output.lock().expect("no panic").ended.then_some(())
         });
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nothing may outlive a failed test.
+        // Kill the child even if the test fails.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -216,19 +216,19 @@ fn kills() -> usize {
     number("QUORUMLITE_RANDOM_KILLS").map_or(KILLS, |kills| kills as usize)
 }
 
-/// How often what is there is compared with what was acknowledged, in kills.
+/// Kills between checks of the acknowledged writes.
 const CHECK_EVERY: usize = 200;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_killed_at_any_moment_loses_nothing() {
     let (kills, mut random) = (kills(), Random::new());
     let dir = tempfile::tempdir().expect("a directory");
-    let said = Arc::new(Mutex::new(ChildOutput::default()));
+    let output = Arc::new(Mutex::new(ChildOutput::default()));
     let started = Instant::now();
     for kill in 1..=kills {
-        let first = said.lock().expect("no panic").highest + 1;
+        let first = output.lock().expect("no panic").highest + 1;
         let setup = format!("{}|n1|||{first}", dir.path().display());
-        let process = Process::start(&setup, said.clone());
+        let process = Process::start(&setup, output.clone());
         // One in eight dies while it opens.
         if random.below(8) > 0 {
             process.wait_open();
@@ -239,7 +239,7 @@ async fn a_node_that_is_killed_at_any_moment_loses_nothing() {
             let report = quorumlite::check(dir.path().join("n1")).expect("a report");
             assert!(report.ok, "{report:?}");
             let node = Node::open(Config::new(dir.path().join("n1"))).await.expect("it opens");
-            let acked = said.lock().expect("no panic").acked.clone();
+            let acked = output.lock().expect("no panic").acked.clone();
             let rows = verify(&node, &acked).await;
             node.close().await.expect("closed");
             println!(
@@ -249,7 +249,7 @@ async fn a_node_that_is_killed_at_any_moment_loses_nothing() {
             );
         }
     }
-    assert!(!said.lock().expect("no panic").acked.is_empty());
+    assert!(!output.lock().expect("no panic").acked.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -257,13 +257,13 @@ async fn members_that_are_killed_together_at_any_moment_lose_nothing() {
     let (kills, mut random) = (kills(), Random::new());
     let dir = tempfile::tempdir().expect("a directory");
     let addresses: Vec<String> = (0..3).map(|_| free_address()).collect();
-    let said: Vec<_> = (0..3).map(|_| Arc::new(Mutex::new(ChildOutput::default()))).collect();
+    let output: Vec<_> = (0..3).map(|_| Arc::new(Mutex::new(ChildOutput::default()))).collect();
     let start = |i: usize| {
-        let first = said[i].lock().expect("no panic").highest + 1;
+        let first = output[i].lock().expect("no panic").highest + 1;
         let join = if i == 0 { "" } else { &addresses[0] };
         let (dir, address) = (dir.path().display(), &addresses[i]);
         let setup = format!("{dir}|n{}|{address}|{join}|{first}", i + 1);
-        Process::start(&setup, said[i].clone())
+        Process::start(&setup, output[i].clone())
     };
     let mut living: Vec<Option<Process>> = Vec::new();
     for i in 0..3 {
@@ -302,7 +302,7 @@ async fn members_that_are_killed_together_at_any_moment_lose_nothing() {
             });
             let nodes = futures_util::future::try_join_all(opening).await.expect("all open");
             let acked: BTreeMap<_, _> =
-                said.iter().flat_map(|said| said.lock().expect("no panic").acked.clone()).collect();
+                output.iter().flat_map(|output| output.lock().expect("no panic").acked.clone()).collect();
             let mut rows = 0;
             for node in &nodes {
                 rows = verify(node, &acked).await;
@@ -324,5 +324,5 @@ async fn members_that_are_killed_together_at_any_moment_lose_nothing() {
             living.iter().flatten().for_each(Process::wait_open);
         }
     }
-    assert!(said.iter().any(|said| !said.lock().expect("no panic").acked.is_empty()));
+    assert!(output.iter().any(|output| !output.lock().expect("no panic").acked.is_empty()));
 }

@@ -32,7 +32,7 @@ fn replace(part: &str, from: &Path, to: &Path) {
     }
 }
 
-/// The directory is refused, and not only the first time.
+/// Asserts that repeated opens all fail.
 async fn is_refused(config: Config, code: &str) {
     for attempt in 1..=2 {
         let refused = Node::open(config.clone()).await.expect_err("it is refused");
@@ -57,7 +57,7 @@ async fn parts_of_different_directories_are_refused_at_every_open() {
         replace(part, &other, &mixed);
         is_refused(Config::new(&mixed), "CORRUPTION_AGREEMENT").await;
         assert_eq!(recover_lost_quorum(&mixed).unwrap_err().code(), "CORRUPTION_AGREEMENT");
-        // Nothing was made of it meanwhile.
+        // The failed opens left the directory unchanged.
         replace(part, &one, &mixed);
         written(Config::new(&mixed), 1).await;
         assert!(check(&mixed).unwrap().ok);
@@ -72,7 +72,7 @@ async fn the_log_of_another_member_is_refused() {
     for node in &cluster.nodes {
         node.close().await.unwrap();
     }
-    // It would know nothing of the votes that this one gave.
+    // It would forget this member's votes.
     replace("log", &cluster.data_dir(1), &cluster.data_dir(2));
     is_refused(cluster.config(2), "CORRUPTION_AGREEMENT").await;
 }
@@ -238,7 +238,7 @@ async fn different_commands_at_the_same_log_position_are_detected() {
     cluster.nodes = vec![a.unwrap(), b.unwrap(), c.unwrap()];
     insert(&cluster.nodes[0], 10).await;
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
-    // It shall not hear of the terms in which the others hand over.
+    // It must not learn the terms of the others' leadership transfers.
     cluster.nodes.rotate_right(1);
     close(&cluster.nodes).await;
     for name in ["n1", "n2"] {
@@ -246,7 +246,7 @@ async fn different_commands_at_the_same_log_position_are_detected() {
     }
     let (a, b) = tokio::join!(cluster.open(0), cluster.open(1));
     cluster.nodes = vec![a.unwrap(), b.unwrap()];
-    // With a later term in its log it would be the one that leads.
+    // With a later term in its log, it would win the election.
     let term = quorumlite::check(cluster.data_dir(2)).unwrap().last_log_term;
     while cluster.nodes[0].status().unwrap().term < term {
         let next = ["n2", "n1"][cluster.leader().await];
@@ -284,7 +284,7 @@ async fn a_first_node_whose_directory_was_lost_does_not_serve_beside_its_cluster
     };
     assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_CLUSTER"));
     assert!(error.message().contains("was its directory lost?"), "{error}");
-    // As it advises.
+    // Follow the error's advice.
     fs::remove_dir_all(cluster.data_dir(0)).unwrap();
     let members = cluster.addresses[1..].to_vec();
     cluster.nodes[0] = Node::open(cluster.config(0).join(members)).await.unwrap();
@@ -293,7 +293,7 @@ async fn a_first_node_whose_directory_was_lost_does_not_serve_beside_its_cluster
     cluster.close().await;
 }
 
-/// It is no reason for the others to stay away.
+/// It must not prevent the others from opening.
 #[tokio::test(flavor = "multi_thread")]
 async fn members_continue_without_one_that_lost_its_directory_and_bootstrapped() {
     let mut cluster = Cluster::start().await;
@@ -304,7 +304,7 @@ async fn members_continue_without_one_that_lost_its_directory_and_bootstrapped()
     }
     fs::remove_dir_all(cluster.data_dir(0)).unwrap();
     let anew = cluster.open(0).await.unwrap();
-    // It asks at the addresses that it knows before the third one is there.
+    // It contacts its known peers before the third node starts.
     cluster.nodes[1] = cluster.open(1).await.unwrap();
     cluster.nodes[2] = cluster.open(2).await.unwrap();
     insert(&cluster.nodes[1], 1).await;

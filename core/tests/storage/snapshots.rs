@@ -33,7 +33,7 @@ async fn write_past_purge(cluster: &Cluster, writer: &Node, index: u64, first: i
     next - first
 }
 
-/// Does something again and again until a condition holds.
+/// Repeats an action until a condition holds.
 trait AwaitWhile: Future<Output = ()> + Sized {
     async fn await_while<F, Fut>(self, mut work: F)
     where
@@ -57,7 +57,7 @@ impl<T: Future<Output = ()>> AwaitWhile for T {}
 async fn a_node_that_joins_after_the_purge_receives_a_snapshot() {
     let cluster = Cluster::start_with(small_log).await;
     cluster.nodes[1].execute("CREATE TABLE t(a INTEGER PRIMARY KEY, b BLOB)", ()).await.unwrap();
-    // More than fits into the chunks that are on their way at once.
+    // More data than fits in the in-flight chunks.
     let fill = "CREATE TABLE big AS WITH RECURSIVE n(i) AS \
                 (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 800) \
                 SELECT i, randomblob(10000) AS b FROM n";
@@ -145,7 +145,7 @@ async fn a_follower_with_an_old_copy_receives_only_what_differs() {
     let change = "UPDATE t SET b = randomblob(3000) WHERE i % 100 = 0";
     cluster.nodes[0].execute(change, ()).await.unwrap();
     let mut round = 0u8;
-    // Whichever of the two leads later, its log does not reach back so far.
+    // Both possible leaders have purged these entries.
     while !cluster.nodes.iter().all(|n| n.status().is_ok_and(|s| s.purged_index > seen + 1)) {
         round = round.wrapping_add(1);
         let bytes = vec![round; 20_000];

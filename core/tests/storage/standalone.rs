@@ -86,7 +86,7 @@ async fn a_failed_statement_changes_nothing_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_handles_share_a_node_and_close_by_themselves() {
+async fn two_handles_share_a_node_and_close_independently() {
     let dir = tempfile::tempdir().unwrap();
     let first = Node::open(standalone(&dir)).await.unwrap();
     let second = Node::open(standalone(&dir)).await.unwrap();

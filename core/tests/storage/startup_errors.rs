@@ -99,7 +99,7 @@ async fn a_missing_log_is_reported() {
         assert!(report.findings.iter().any(|f| f.code == "CORRUPTION_LOG"), "{report:?}");
     };
     missing().await;
-    // Empty, it is no less missing.
+    // An empty log directory also counts as missing.
     fs::create_dir(path.join("log")).unwrap();
     missing().await;
 
@@ -110,7 +110,7 @@ async fn a_missing_log_is_reported() {
     node.execute("INSERT INTO t VALUES (43)", ()).await.unwrap();
     node.close().await.unwrap();
 
-    // Without the database too: it must not begin a second time under the name of its cluster.
+    // Even without the database, it must not bootstrap again with the same cluster ID.
     fs::remove_dir_all(path.join("log")).unwrap();
     fs::remove_dir_all(path.join("state")).unwrap();
     missing().await;

@@ -42,7 +42,7 @@ pub async fn backed_up(node: &Node) -> ContentHash {
     content
 }
 
-/// The hash of what is restored, and its index in the log that it comes from.
+/// The restored content's hash and its index in the original log.
 pub async fn restored(restore: Restore) -> Result<ContentHash, Error> {
     let node = Node::open(patient(":memory:").restore(restore)).await?;
     let index = node.restored()?.map_or(0, |restored| restored.index);
@@ -68,7 +68,7 @@ pub fn objects(dir: &Path, kind: &str) -> Vec<PathBuf> {
 async fn every_index_and_time_is_restored_as_it_was() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    // All of it in one segment, when the node closes: a restore has to stop within that.
+    // Closing uploads everything as one segment, so a restore must stop inside it.
     let backups = Backups { key: Some(KEY.into()), continuous: TEST_TIMEOUT, ..quick(dir) };
     let config = patient(dir.join("node")).runaway_after(Duration::from_millis(300));
     let node = Node::open(config.clone()).await.unwrap();
@@ -287,7 +287,7 @@ async fn bases_are_made_under_load_and_old_ones_are_deleted() {
     node.close().await.unwrap();
     assert_eq!(kept.iter().map(|b| b.last_index).collect::<Vec<_>>(), [content.index; 2]);
     assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
-    // The log from the older one leads to the same.
+    // Replaying the log from the older base gives the same content.
     std::fs::remove_file(dir.join("store").join(&kept[1].name)).unwrap();
     assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
 }
@@ -309,7 +309,7 @@ async fn a_single_name_backup_is_rewritten_only_after_a_change() {
         if made.len() != 1 {
             backed_up(&node).await;
         }
-        // It looks once more whether one is due.
+        // The node checks again whether a backup is due.
         node.close().await.unwrap();
         made.push(listed(dir).await[0].time);
     }

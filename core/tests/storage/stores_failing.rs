@@ -30,7 +30,7 @@ async fn a_missing_store_is_reported_and_refilled() {
     run(&node, "CREATE TABLE t(a)").await;
     backed_up(&node).await;
     let events = node.events().unwrap();
-    // The node may be at work in it, and Windows removes nothing that is open.
+    // The node may be using the store, and Windows cannot remove open files.
     eventually("a file in the place of the store", || async {
         let _ = std::fs::remove_dir_all(dir.join("store"));
         std::fs::write(dir.join("store"), "no folder").ok()
@@ -40,8 +40,8 @@ async fn a_missing_store_is_reported_and_refilled() {
     assert!(failure(&node).await.starts_with("STORE_FAILED: "));
     for pause in ["in 1 s", "in 2 s"] {
         let is_it = |e: Event| e.kind == EventKind::BackupFailed && e.message.contains(pause);
-        let told = async { while !is_it(events.next().await.unwrap()) {} };
-        tokio::time::timeout(TEST_TIMEOUT, told).await.expect(pause);
+        let reported = async { while !is_it(events.next().await.unwrap()) {} };
+        tokio::time::timeout(TEST_TIMEOUT, reported).await.expect(pause);
         run(&node, "INSERT INTO t VALUES (2)").await;
     }
     std::fs::remove_file(dir.join("store")).unwrap();
@@ -69,7 +69,7 @@ async fn a_lost_base_is_detected_and_recreated() {
 
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
-async fn closing_tries_once_more_where_the_store_has_failed() {
+async fn closing_retries_a_failed_upload() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     // Switch atomically, or the node would recreate the missing store.
@@ -85,7 +85,7 @@ async fn closing_tries_once_more_where_the_store_has_failed() {
     run(&node, "CREATE TABLE t(a)").await;
     let content = node.content_hash().await.unwrap();
     failure(&node).await;
-    // Within the pause.
+    // Still within the retry delay.
     lead_to("folder");
     node.close().await.unwrap();
     assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
@@ -149,7 +149,7 @@ async fn an_unresponsive_store_blocks_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_options_are_refused_at_once() {
+async fn invalid_store_options_fail_immediately() {
     let with = |name: &str, value: &str| Backups {
         options: [(name.to_owned(), value.to_owned())].into(),
         ..Backups::new("s3://bucket")
@@ -205,7 +205,7 @@ async fn damage_is_seen_and_leaves_the_directory_empty() {
         assert_eq!(node.restored().unwrap().is_some(), is_first);
         assert_eq!(node.content_hash().await.unwrap().hash, content.hash);
         node.close().await.unwrap();
-        // A directory that has a database does not ask for it.
+        // A directory with a database does not access the store.
         _ = std::fs::remove_dir_all(dir.join("store"));
     }
 }
@@ -291,7 +291,7 @@ async fn a_process_that_is_killed_leaves_the_old_state_or_the_new() {
     let content = backed_up(&node).await;
     node.close().await.unwrap();
 
-    // While the database is copied, with the first part of it in the store, and when it has got its name.
+    // Kill during the copy, after the first part is uploaded, and after the final rename.
     for moment in 0..3 {
         let before = objects(dir, "base-");
         let is_new = |part: bool| {
@@ -306,7 +306,7 @@ async fn a_process_that_is_killed_leaves_the_old_state_or_the_new() {
         });
         assert_eq!(restored(Restore::new(url(dir))).await.unwrap().hash, content.hash, "{moment}");
     }
-    // While it is fetched, while the log is applied, and while the directory takes it.
+    // Kill during the download, the log replay and the installation.
     for (i, sign) in
         ["quorumlite.boot/state", "quorumlite.boot/applying", "node", "log"].iter().enumerate()
     {

@@ -5,15 +5,15 @@ use std::process::{Command, Stdio};
 
 const CHILD: &str = "QUORUMLITE_TEST_ALONE";
 
-/// Runs `test`, the one of this `name`, in a process of its own.
-pub fn alone(name: &str, test: impl FnOnce()) {
-    if !ran_alone(name) {
+/// Runs `test`, the body of the test called `name`, in a child process.
+pub fn run_in_subprocess(name: &str, test: impl FnOnce()) {
+    if !ran_in_subprocess(name) {
         test();
     }
 }
 
 /// Reruns the calling test, `name`, in a child process. Returns true in the parent and false in the child.
-pub fn ran_alone(name: &str) -> bool {
+pub fn ran_in_subprocess(name: &str) -> bool {
     if std::env::var_os(CHILD).is_some() {
         return false;
     }

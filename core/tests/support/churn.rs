@@ -7,8 +7,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::TEST_TIMEOUT;
 
-/// Hands leadership to the next node again and again for `total`, and returns how often the term
-/// rose meanwhile. Where a busy machine has hindered most of the moves, it goes on for longer.
+/// Repeatedly transfers leadership for `total` and returns the number of term increases. Runs
+/// longer if most transfers failed on a busy machine.
 pub async fn move_leadership(nodes: &[Node], every: Duration, total: Duration) -> u64 {
     let term = || nodes.iter().map(|n| n.status().expect("a status").term).max().expect("a node");
     let before = term();
@@ -19,7 +19,7 @@ pub async fn move_leadership(nodes: &[Node], every: Duration, total: Duration) -
     let too_few = || u128::from(term() - before) <= total.as_millis() / every.as_millis() / 4;
     while Instant::now() < end || too_few() && Instant::now() < end + TEST_TIMEOUT {
         pace.tick().await;
-        // Asked of every node in turn, the one that leads or not.
+        // Send the request to each node in turn, leader or not.
         let asked = &nodes[turn % nodes.len()];
         turn += 1;
         let Some(leader) = asked.status().expect("a status").leader_id else { continue };
@@ -27,8 +27,8 @@ pub async fn move_leadership(nodes: &[Node], every: Duration, total: Duration) -
         let next = &nodes[(at.expect("a member leads") + 1) % nodes.len()];
         let next = next.status().expect("a status").node_id;
         if let Err(e) = asked.transfer_leadership(&next, Some(Duration::from_secs(5))).await {
-            // A transfer may fail to happen, or be refused where the next one does not answer now; it must
-            // not fail in another way.
+            // A transfer may not complete, or be refused if the target is unreachable. Any other
+            // error is a bug.
             let passes = matches!(e.kind(), ErrorKind::Unavailable | ErrorKind::Timeout);
             assert!(passes || e.code() == "CONFIG_TRANSFER", "{e:?}");
         }

@@ -68,7 +68,7 @@ pub fn copy_directory(from: &Path, to: &Path) {
     }
 }
 
-/// A member of a cluster of the tests.
+/// The configuration of a test cluster member.
 pub fn member(dir: &Path, id: &str, listen: &str, join: &[&str]) -> Config {
     Config::new(dir.join(id))
         .node_id(id)

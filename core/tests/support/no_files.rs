@@ -2,8 +2,9 @@
 
 use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_K, BPF_LD, BPF_RET, BPF_W, sock_filter};
 
-/// From here on this process is killed (`SIGSYS`) where this thread, or one that it starts, so much as tries to make a file
-/// or a directory, or to open a file for writing (<https://docs.kernel.org/userspace-api/seccomp_filter.html>).
+/// Kills the process (`SIGSYS`) if this thread or one that it spawns tries to create a file or
+/// directory, or open a file for writing
+/// (<https://docs.kernel.org/userspace-api/seccomp_filter.html>).
 pub fn forbid_files() {
     let op = |code: u32, k: u32, jt, jf| sock_filter { code: code as u16, jt, jf, k };
     let load = |offset| op(BPF_LD | BPF_W | BPF_ABS, offset, 0, 0);

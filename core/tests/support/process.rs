@@ -16,12 +16,12 @@ use super::{eventually_sync, free_address, member};
 
 const SETUP: &str = "QUORUMLITE_TEST_MEMBER";
 
-/// Microseconds, the same in all processes.
+/// Wall-clock time in microseconds, comparable across processes.
 pub fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_micros() as u64
 }
 
-/// Which member this process is to be; none where the test runs as any other.
+/// This child's member configuration, or `None` in a normal test run.
 pub fn setup() -> Option<Config> {
     let setup = std::env::var(SETUP).ok()?;
     let [dir, id, listen, join] = setup.split('|').collect::<Vec<_>>()[..] else {
@@ -31,7 +31,7 @@ pub fn setup() -> Option<Config> {
     Some(member(Path::new(dir), id, listen, &join))
 }
 
-/// Answers `open`, and then each line as `handle_command` says, until the input ends.
+/// Prints `open`, then answers each input line with `handle_command`.
 pub fn serve(mut handle_command: impl FnMut(&[&str]) -> String) {
     println!("\n= open");
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
@@ -86,7 +86,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nothing may outlive a failed test.
+        // Kill the child even if the test fails.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

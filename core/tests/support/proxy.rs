@@ -15,14 +15,14 @@ enum Link {
     Far(Duration),
 }
 
-/// Passes connections on to a node until told to cut them.
+/// Forwards connections to a node, and can cut them.
 pub struct Proxy {
     address: String,
     cuts: watch::Sender<u64>,
 }
 
 impl Proxy {
-    /// A proxy, at an address of its own, in front of `target`; it ends with the runtime.
+    /// Starts a proxy for `target` that runs until the runtime shuts down.
     pub async fn start(target: String) -> Proxy {
         Proxy::over(target, Link::Near).await
     }
@@ -70,7 +70,7 @@ impl Proxy {
         &self.address
     }
 
-    /// Cuts every connection that is open now; what is on its way is lost.
+    /// Cuts all open connections, losing any data in flight.
     pub fn cut(&self) {
         self.cuts.send_modify(|cuts| *cuts += 1);
     }
@@ -80,9 +80,9 @@ async fn copy_slowly(near: TcpStream, far: TcpStream, rate: u32) {
     let (near_in, near_out) = near.into_split();
     let (far_in, far_out) = far.into_split();
     let copy = |mut from: OwnedReadHalf, mut to: OwnedWriteHalf| async move {
-        let mut piece = vec![0; 16 * 1024];
-        while let Ok(n @ 1..) = from.read(&mut piece).await {
-            if to.write_all(&piece[..n]).await.is_err() {
+        let mut chunk = vec![0; 16 * 1024];
+        while let Ok(n @ 1..) = from.read(&mut chunk).await {
+            if to.write_all(&chunk[..n]).await.is_err() {
                 return;
             }
             tokio::time::sleep(Duration::from_secs_f64(n as f64 / f64::from(rate))).await;
@@ -98,19 +98,19 @@ async fn copy_later(near: TcpStream, far: TcpStream, delay: Duration) {
     // Simulate the round trip of the TCP handshake.
     tokio::time::sleep(2 * delay).await;
     let copy = |mut from: OwnedReadHalf, mut to: OwnedWriteHalf| async move {
-        let (under_way, mut arriving) = mpsc::channel::<(Instant, Vec<u8>)>(1024);
+        let (in_flight, mut arriving) = mpsc::channel::<(Instant, Vec<u8>)>(1024);
         let send = async move {
-            let mut piece = vec![0; 16 * 1024];
-            while let Ok(n @ 1..) = from.read(&mut piece).await {
-                if under_way.send((Instant::now() + delay, piece[..n].to_vec())).await.is_err() {
+            let mut chunk = vec![0; 16 * 1024];
+            while let Ok(n @ 1..) = from.read(&mut chunk).await {
+                if in_flight.send((Instant::now() + delay, chunk[..n].to_vec())).await.is_err() {
                     return;
                 }
             }
         };
         let receive = async move {
-            while let Some((at, piece)) = arriving.recv().await {
+            while let Some((at, chunk)) = arriving.recv().await {
                 tokio::time::sleep_until(at).await;
-                if to.write_all(&piece).await.is_err() {
+                if to.write_all(&chunk).await.is_err() {
                     return;
                 }
             }

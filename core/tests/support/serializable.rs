@@ -1,9 +1,9 @@
-//! Whether a history of transactions is strictly serializable: as if they had run one after the other, each between its
-//! begin and its end (Herlihy and Wing, "Linearizability", 1990, section 3.3).
+//! Checks that a history is strictly serializable: equivalent to a serial order that respects real
+//! time (Herlihy and Wing, "Linearizability", 1990, section 3.3).
 //!
-//! The database itself says in which order: each transaction inserts its name into one table. So nothing is searched.
-//! All of them run again in that order, in plain SQLite, and every statement must show what its caller saw. That holds
-//! for any SQL: lists, sums, predicates.
+//! Each transaction inserts its name into one table, which gives the order without a search. The
+//! checker replays them in that order in plain SQLite, and every statement must return what its
+//! caller saw. This works for any SQL.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,7 +11,7 @@ use rusqlite::Connection;
 use rusqlite::types::Value;
 use serde::{Deserialize, Serialize};
 
-/// A statement without parameters, and the rows that its caller read, if any, formatted by [`shown`].
+/// A statement without parameters, and the rows that its caller read, if any, formatted by [`format_rows`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Step {
     pub sql: String,
@@ -20,7 +20,7 @@ pub struct Step {
 
 /// A transaction that was about to commit.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Tried {
+pub struct Attempt {
     pub name: String,
     /// When its first statement began, in microseconds of a clock that all callers share.
     pub begun: u64,
@@ -29,31 +29,31 @@ pub struct Tried {
 
 /// The outcome of a commit. A killed caller records none.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Ended {
+pub struct CommitOutcome {
     pub name: String,
     pub at: u64,
     pub committed: bool,
 }
 
-/// Rows as one text.
-pub fn shown(rows: impl IntoIterator<Item = Vec<String>>) -> String {
+/// Formats rows as one string.
+pub fn format_rows(rows: impl IntoIterator<Item = Vec<String>>) -> String {
     rows.into_iter().map(|row| row.join(",")).collect::<Vec<_>>().join(";")
 }
 
-/// Checks a history. `order` is what the database says: the names of those that were applied, the first one first.
-/// `last` is what was read at the end.
+/// Checks a history. `order` lists the applied transactions in the database's order, and `last` has
+/// the final reads.
 ///
 /// # Errors
 /// A description of the violation.
 pub fn check(
     schema: &[&str],
-    tried: &[Tried],
-    ended: &[Ended],
+    attempts: &[Attempt],
+    ended: &[CommitOutcome],
     order: &[String],
     last: &[Step],
 ) -> Result<(), String> {
-    let by_name: HashMap<&str, &Tried> = tried.iter().map(|t| (&*t.name, t)).collect();
-    let ends: HashMap<&str, &Ended> = ended.iter().map(|e| (&*e.name, e)).collect();
+    let by_name: HashMap<&str, &Attempt> = attempts.iter().map(|t| (&*t.name, t)).collect();
+    let ends: HashMap<&str, &CommitOutcome> = ended.iter().map(|e| (&*e.name, e)).collect();
     let mut applied = HashSet::new();
     for name in order {
         if !applied.insert(&**name) {
@@ -69,8 +69,8 @@ pub fn check(
     if let Some(lost) = ended.iter().find(|e| e.committed && !applied.contains(&*e.name)) {
         return Err(format!("{} was acknowledged, and is lost", lost.name));
     }
-    // Of those that come later, the one that had ended first.
-    let mut earliest: Option<&Ended> = None;
+    // The earliest end among the transactions later in the order.
+    let mut earliest: Option<&CommitOutcome> = None;
     for name in order.iter().rev() {
         let begun = by_name[&**name].begun;
         if let Some(end) = earliest.filter(|end| end.at < begun) {
@@ -101,7 +101,7 @@ fn run(db: &Connection, name: &str, steps: &[Step]) -> Result<(), String> {
             (0..columns).map(|i| row.get(i).map(as_text)).collect::<rusqlite::Result<Vec<_>>>()
         });
         let found = found.and_then(Iterator::collect::<rusqlite::Result<Vec<_>>>);
-        let now = shown(found.map_err(failed)?);
+        let now = format_rows(found.map_err(failed)?);
         if let Some(seen) = seen
             && *seen != now
         {

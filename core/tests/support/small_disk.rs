@@ -10,7 +10,7 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// None where this user may not mount.
+    /// Returns `None` if this user cannot mount.
     pub fn mount(path: PathBuf, megabytes: u32) -> Option<SmallDisk> {
         std::fs::create_dir_all(&path).expect("a mount point");
         match mount(&path, &format!("size={megabytes}m"), 0) {

@@ -33,7 +33,7 @@ pub struct ConnectionFlood {
 }
 
 impl ConnectionFlood {
-    /// Starts them, spread over `addresses`, and returns when each has been connected once.
+    /// Starts a flood across `addresses` and waits until each client has connected once.
     pub fn start(addresses: &[String], size: FloodSize) -> ConnectionFlood {
         let FloodSize { silent, talking, dials_per_second } = size;
         let mut child = Command::new(std::env::current_exe().expect("this executable"))
@@ -49,7 +49,7 @@ impl ConnectionFlood {
         flood
     }
 
-    /// How many connections they have had until now.
+    /// The number of connections made so far.
     pub fn connections(&mut self) -> u64 {
         let input = self.child.stdin.as_mut().expect("its input");
         input.write_all(b"\n").expect("it listens");
@@ -90,8 +90,8 @@ pub fn run() {
     let words = nonsense();
     for i in 0..silent + talking {
         let address = addresses[i % addresses.len()].to_owned();
-        let says = if i < silent { Vec::new() } else { words[i % words.len()].clone() };
-        runtime.spawn(keep_reconnecting(address, says, pace.clone(), connections.clone()));
+        let payload = if i < silent { Vec::new() } else { words[i % words.len()].clone() };
+        runtime.spawn(keep_reconnecting(address, payload, pace.clone(), connections.clone()));
     }
     runtime.block_on(async {
         while connections.load(Ordering::Relaxed) < (silent + talking) as u64 {
@@ -111,7 +111,7 @@ pub fn run() {
 
 async fn keep_reconnecting(
     address: String,
-    says: Vec<u8>,
+    payload: Vec<u8>,
     pace: Arc<Mutex<Interval>>,
     connections: Arc<AtomicU64>,
 ) {
@@ -123,7 +123,7 @@ async fn keep_reconnecting(
         }
         let Ok(mut tcp) = TcpStream::connect(&address).await else { continue };
         connections.fetch_add(1, Ordering::Relaxed);
-        let _ = tcp.write_all(&says).await;
+        let _ = tcp.write_all(&payload).await;
         while matches!(tcp.read(&mut sink).await, Ok(n) if n > 0) {}
     }
 }

@@ -11,9 +11,9 @@ use crate::{Local, Peer};
 pub struct Build {
     /// The cluster's current feature version as known to this node, or 0 if there is none yet.
     pub feature_version: u32,
-    /// The oldest feature version that the build can apply...
+    /// The oldest feature version that the build supports.
     pub oldest_feature_version: u32,
-    /// ...and the newest.
+    /// The newest feature version that the build supports.
     pub newest_feature_version: u32,
     /// Covers SQLite's version and options, our functions and limits, and the platform.
     pub fingerprint: String,
@@ -31,8 +31,8 @@ impl Build {
     }
 
     /// Whether this previously accepted build is compatible with a node that is now at `feature_version`.
-    pub(super) fn knows(&self, feature_version: u32) -> bool {
-        // FeatureVersions only rise: one of the two may not have applied yet what raised the other.
+    pub(super) fn supports(&self, feature_version: u32) -> bool {
+        // Feature versions only rise: either node may not have applied the latest raise yet.
         let feature_version = feature_version.max(self.feature_version);
         feature_version == 0
             || (self.oldest_feature_version..=self.newest_feature_version)
@@ -67,7 +67,7 @@ pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
         format!(
             "nodes {me:?} ({ours}) and {node:?} ({}) could compute different rows from the same \
              statement and do not replicate to each other: {advice}. Reads at \"none\" and \
-             \"session\" go on",
+             \"session\" still work",
             peer.build
         ),
     );
@@ -77,7 +77,7 @@ pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
 
 /// Repeats [`check_compatible`] for an accepted peer, since the cluster's feature version may have risen.
 pub fn recheck_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
-    match peer.build.knows(local.feature_version()) {
+    match peer.build.supports(local.feature_version()) {
         true => Ok(()),
         false => check_compatible(local, peer),
     }
@@ -88,7 +88,7 @@ fn advice(a: (&str, &Build), b: (&str, &Build)) -> Option<String> {
     let feature_version = match a.1.feature_version.max(b.1.feature_version) {
         // The lowest feature version at which the two could bootstrap a cluster.
         0 => a.1.oldest_feature_version.max(b.1.oldest_feature_version),
-        // FeatureVersions only rise: the other node has not applied yet what raised this one.
+        // Feature versions only rise: the node with the lower one has yet to apply the raise.
         feature_version => feature_version,
     };
     for ((node, build), (other, _)) in [(a, b), (b, a)] {
@@ -97,8 +97,8 @@ fn advice(a: (&str, &Build), b: (&str, &Build)) -> Option<String> {
         }
         if build.oldest_feature_version > feature_version {
             return Some(format!(
-                "upgrade {other:?}, and first to a version that knows feature version {feature_version} too, which {node:?} \
-                 does not know any more"
+                "upgrade {other:?}, and first to a version that supports feature version \
+                 {feature_version} too, which {node:?} no longer supports"
             ));
         }
     }
@@ -130,14 +130,14 @@ mod tests {
     fn builds_are_compatible_if_both_support_the_cluster_feature_version() {
         for (a, b, expected) in [
             (build(4, 4, 4), build(4, 4, 5), None),
-            // B has applied what raises the cluster, A has not yet.
+            // B has applied the raise; A has not yet.
             (build(4, 4, 5), build(5, 5, 6), None),
             (build(4, 4, 4), build(5, 4, 5), Some("upgrade \"a\"")),
             (build(4, 4, 5), build(4, 5, 6), Some("upgrade \"a\", and first")),
             // Neither is in a cluster yet.
             (build(0, 4, 6), build(0, 6, 7), None),
             (build(0, 4, 5), build(0, 6, 7), Some("upgrade \"a\"")),
-            // B is to join.
+            // B is joining.
             (build(6, 5, 6), build(0, 6, 7), None),
             (build(5, 5, 6), build(0, 6, 7), Some("upgrade \"a\", and first")),
             (build(4, 4, 4), Build::default(), Some("upgrade \"b\"")),
@@ -160,9 +160,9 @@ mod tests {
     #[test]
     fn an_accepted_peer_must_keep_supporting_the_feature_version() {
         let joiner = build(0, 4, 5);
-        assert!([0, 4, 5].into_iter().all(|feature_version| joiner.knows(feature_version)));
-        assert!(!joiner.knows(6));
-        assert!(!build(0, 5, 6).knows(4), "it has forgotten that one");
-        assert!(build(5, 5, 6).knows(4), "this node has not applied yet what raised the other");
+        assert!([0, 4, 5].into_iter().all(|feature_version| joiner.supports(feature_version)));
+        assert!(!joiner.supports(6));
+        assert!(!build(0, 5, 6).supports(4), "version 4 is no longer supported");
+        assert!(build(5, 5, 6).supports(4), "this node has yet to apply the raise");
     }
 }

@@ -25,7 +25,7 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// The error itself, for a caller to whom the distinction does not matter.
+    /// Converts to the underlying error.
     pub fn into_error(self) -> Error {
         match self {
             CallError::NotSent(e)
@@ -35,7 +35,7 @@ impl CallError {
         }
     }
 
-    /// The error inside.
+    /// The underlying error.
     pub fn error(&self) -> &Error {
         match self {
             CallError::NotSent(e)
@@ -54,10 +54,10 @@ impl fmt::Display for CallError {
 
 impl std::error::Error for CallError {}
 
-/// The answer to a call.
+/// The result of a call.
 pub(super) type Response = Result<Bytes, CallError>;
 
-/// The calls of one connection that wait for their answers.
+/// The pending calls of one connection.
 #[derive(Default)]
 pub(super) struct Calls(Mutex<Waiting>);
 
@@ -65,7 +65,7 @@ pub(super) struct Calls(Mutex<Waiting>);
 struct Waiting {
     next_id: u64,
     answers: HashMap<u64, oneshot::Sender<Response>>,
-    /// Set once; from then on nothing waits.
+    /// Set once; no call can register afterwards.
     closed: Option<Error>,
 }
 
@@ -96,8 +96,7 @@ impl Calls {
         self.0.lock().answers.remove(&id);
     }
 
-    /// Refuses calls from now on; those whose request may still be unsent keep waiting until
-    /// [`Calls::fail_all`].
+    /// Rejects new calls. Pending ones, which may be unsent, wait until [`Calls::fail_all`].
     pub(super) fn close(&self, error: Error) {
         self.0.lock().closed.get_or_insert(error);
     }

@@ -31,7 +31,7 @@ struct Loaded {
     checked: Instant,
 }
 
-/// Changes when a file is written or replaced; `None` while it cannot be seen.
+/// Changes when a file is written or replaced. `None` if its metadata is unreadable.
 type Stamp = Option<(SystemTime, u64)>;
 
 impl Certificates {
@@ -61,8 +61,8 @@ impl Certificates {
         })
     }
 
-    /// The configurations for a new connection. While changed files cannot be used (half of them
-    /// replaced, say) the previous ones stay in force and a warning is logged.
+    /// The configurations for a new connection. If changed files are unusable (for example, only
+    /// partly replaced), logs a warning and keeps the previous ones.
     pub(super) fn current(&self) -> Configs {
         let mut loaded = self.loaded.lock();
         if env::since(loaded.checked) >= self.check_every {
@@ -77,7 +77,7 @@ impl Certificates {
                     }
                     Err(error) => tracing::warn!(
                         %error,
-                        "changed certificate files cannot be used; the previous ones stay in force"
+                        "changed certificate files cannot be used; keeping the previous ones"
                     ),
                 }
             }

@@ -47,7 +47,7 @@ struct Slot(Mutex<SlotState>);
 #[derive(Default)]
 struct SlotState {
     phase: Phase,
-    /// Attempts in a row that failed, or gave a connection that broke at once.
+    /// Consecutive attempts that failed or produced a short-lived connection.
     failures: u32,
     /// Why the last of them failed.
     last_error: Option<Error>,
@@ -59,7 +59,7 @@ struct SlotState {
 enum Phase {
     #[default]
     Idle,
-    /// Everyone who needs the connection waits for the same attempt.
+    /// All callers wait for the same attempt.
     Connecting(Attempt),
     Open(Arc<Connection>),
 }
@@ -82,7 +82,7 @@ impl Client {
         Self::with_limits(tls, local, Limits::default())
     }
 
-    /// [`Client::new`] with other deadlines and bounds.
+    /// [`Client::new`] with custom limits.
     pub(crate) fn with_limits(
         tls: Option<Arc<Tls>>,
         local: Arc<dyn Local>,
@@ -165,7 +165,7 @@ impl Client {
             }
             let error = match connection.calls.register() {
                 Ok((id, answer)) => {
-                    // Forgets the call if queueing is given up.
+                    // Dropping this unregisters the call if queueing fails or is cancelled.
                     let pending = PendingCall::new(
                         id,
                         connection.calls.clone(),
@@ -237,7 +237,7 @@ impl Client {
         let hello = tokio::select! {
             () = self.pool.stop.cancelled() => Err(Error::closed()),
             hello = env::timeout_at(deadline(timeout), dialling) => {
-                hello.unwrap_or_else(|_| Err(silent(address)))
+                hello.unwrap_or_else(|_| Err(connect_timeout(address)))
             }
         };
         Ok(hello.map_err(CallError::NotSent)?.peer)
@@ -248,12 +248,12 @@ impl Client {
     pub async fn shutdown(&self) {
         self.pool.stop.cancel();
         self.pool.tasks.close();
-        let _ = env::timeout(CLOSING, self.pool.tasks.wait()).await;
+        let _ = env::timeout(SHUTDOWN_TIMEOUT, self.pool.tasks.wait()).await;
     }
 }
 
-/// How long a shutdown waits for its tasks, which have nothing left to wait for.
-const CLOSING: Duration = Duration::from_secs(1);
+/// How long a shutdown waits for its cancelled tasks to exit.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Pool {
     /// Returns the connection to `address`, waiting until `deadline`. A new connection sends `expect` in its hello.
@@ -271,7 +271,7 @@ impl Pool {
                 // If the peer no longer supports the cluster's feature version, a new handshake tells it why it is refused.
                 Phase::Open(connection)
                     if connection.calls.closed().is_none()
-                        && connection.peer.build.knows(self.local.feature_version()) =>
+                        && connection.peer.build.supports(self.local.feature_version()) =>
                 {
                     return Ok(connection.clone());
                 }
@@ -289,7 +289,7 @@ impl Pool {
         };
         env::timeout_at(deadline, attempt).await.unwrap_or_else(|_| {
             // During backoff, the last error is more useful than a timeout.
-            Err(slot.0.lock().last_error.clone().unwrap_or_else(|| silent(address)))
+            Err(slot.0.lock().last_error.clone().unwrap_or_else(|| connect_timeout(address)))
         })
     }
 
@@ -347,7 +347,7 @@ impl Pool {
         let dialling = dial(address, expect, self.tls.as_deref(), &*self.local, lane);
         let Established { reader, writer, peer } = env::timeout(self.limits.connect, dialling)
             .await
-            .unwrap_or_else(|_| Err(silent(address)))?;
+            .unwrap_or_else(|_| Err(connect_timeout(address)))?;
         let (outbox, queue) = Outbox::new(&self.limits);
         let calls = Arc::new(Calls::default());
         env::spawn_tracked(
@@ -377,7 +377,7 @@ async fn run(
     mut queue: mpsc::Receiver<Queued>,
 ) {
     let error = tokio::select! {
-        error = read_answers(&limits, &address, &calls, &mut reader) => error,
+        error = read_responses(&limits, &address, &calls, &mut reader) => error,
         written = write_loop(&mut writer, &mut queue, &limits) => match written {
             Ok(()) => Error::closed(),
             Err(e) => lost(&address, &e),
@@ -394,8 +394,8 @@ async fn run(
     calls.fail_all();
 }
 
-/// Hands answers to the calls that wait for them; returns why it ended.
-async fn read_answers(limits: &Limits, address: &str, calls: &Calls, reader: &mut Reader) -> Error {
+/// Delivers responses to pending calls. Returns the error that ended the connection.
+async fn read_responses(limits: &Limits, address: &str, calls: &Calls, reader: &mut Reader) -> Error {
     loop {
         let frame = match reader.next_frame(limits.silence).await {
             Ok(Some(frame)) => frame,
@@ -431,19 +431,19 @@ fn deadline(timeout: Duration) -> Instant {
     env::now() + timeout.min(Duration::from_secs(365 * 24 * 3600))
 }
 
-fn lost(address: &str, why: impl std::fmt::Display) -> Error {
+fn lost(address: &str, reason: impl std::fmt::Display) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "PEER_LOST",
-        format!("the connection to {address} was lost ({why}); try again"),
+        format!("the connection to {address} was lost ({reason}); try again"),
     )
 }
 
-fn silent(address: &str) -> Error {
+fn connect_timeout(address: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "PEER_UNREACHABLE",
-        format!("{address} cannot be reached in time; check that the node there runs"),
+        format!("{address} cannot be reached in time; check that its node is running"),
     )
 }
 
@@ -452,7 +452,7 @@ fn too_large(bytes: usize, lane: Lane) -> Error {
         ErrorKind::Busy,
         "MESSAGE_TOO_LARGE",
         format!(
-            "a message of {bytes} bytes is beyond the limit of {} bytes; send less at once",
+            "a message of {bytes} bytes exceeds the limit of {} bytes; send less at once",
             lane.max_body()
         ),
     )

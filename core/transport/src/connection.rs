@@ -29,7 +29,7 @@ pub(super) fn split(
     (FrameReader::new(reader, max_frame), writer)
 }
 
-/// Cuts a byte stream into frames.
+/// Splits a byte stream into frames.
 pub(super) struct FrameReader<R> {
     io: R,
     codec: LengthDelimitedCodec,
@@ -46,11 +46,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.codec.set_max_frame_length(max_frame);
     }
 
-    /// The content of the next frame, `None` at the end of the stream. Cancelling loses nothing.
+    /// The next frame's content, or `None` at the end of the stream. Cancel safe.
     ///
     /// # Errors
-    /// `TimedOut` when not one byte came for `silence`; `InvalidData` when a length is beyond the
-    /// limit; `UnexpectedEof` in the middle of a frame.
+    /// `TimedOut` if no data arrives for `silence`; `InvalidData` for an oversized frame;
+    /// `UnexpectedEof` in the middle of a frame.
     pub(super) async fn next(&mut self, silence: Duration) -> io::Result<Option<Bytes>> {
         loop {
             if let Some(frame) = self.codec.decode(&mut self.buf)? {
@@ -83,9 +83,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             .map_err(|e| io::Error::new(io::ErrorKind::InvalidData, format!("bad frame: {e}")))
     }
 
-    /// Reads and drops what still comes until the end of the stream, for at most `limit`: closing a
-    /// TCP socket with unread bytes resets it, which can destroy what was written last before the
-    /// peer has read it.
+    /// Discards input until the end of the stream, for at most `limit`. Closing a TCP socket with
+    /// unread bytes resets it, which can discard our last write before the peer reads it.
     pub(super) async fn drain(&mut self, limit: Duration) {
         let _ = env::timeout(limit, async {
             loop {
@@ -104,8 +103,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 const READ_BUFFER: usize = 64 * 1024;
 /// A batch of small frames is written once it has grown to this.
 const WRITE_BUFFER: usize = 64 * 1024;
-/// Bodies from this size on are written from where they are; copying smaller ones costs less than
-/// another write.
+/// Bodies of at least this size are not copied. For smaller ones, a copy is cheaper than a write.
 const UNCOPIED_BODY: usize = 16 * 1024;
 
 /// A frame that waits to be written, with its share of the queue's bytes.
@@ -142,7 +140,7 @@ impl Outbox {
     /// Queues a frame, waiting for capacity. If cancelled, nothing is queued.
     pub(super) async fn push(&self, frame: Frame) -> Result<(), Closed> {
         let bytes = share(frame.body.len(), self.max_bytes);
-        // The writer drops its end of the queue, and with it all waiting shares, when it stops.
+        // A stopped writer drops the receiver, which releases the queued frames' permits.
         tokio::select! {
             capacity = self.capacity.clone().acquire_many_owned(bytes) => {
                 let Ok(_bytes) = capacity else { return Err(Closed) };
@@ -153,16 +151,16 @@ impl Outbox {
     }
 }
 
-/// How many permits of a byte budget a body takes: never more than there are.
+/// The number of permits that a body takes from a byte budget, capped at the budget.
 pub(super) fn share(bytes: usize, budget: u32) -> u32 {
     u32::try_from(bytes).unwrap_or(u32::MAX).clamp(1, budget.max(1))
 }
 
-/// Writes queued frames, several to one flush, and a ping when there was nothing to write for a
-/// while; returns once all senders are gone and everything is written and shut down.
+/// Writes queued frames in batches, and pings when idle. Once all senders are dropped and the queue
+/// is empty, shuts the stream down and returns.
 ///
 /// # Errors
-/// Of the stream; `TimedOut` when the peer takes in nothing. The rest stays in `queue`.
+/// An I/O error, or `TimedOut` if the peer stops reading. Remaining frames stay in `queue`.
 pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
     io: &mut W,
     queue: &mut mpsc::Receiver<Queued>,
@@ -196,7 +194,7 @@ pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
             batch.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(capacity));
         }
         expected = if batch.len() >= BURST { EXPECTED } else { expected.saturating_sub(1) };
-        // Each share of the queue's bytes is given back when its frame has been passed on.
+        // Each frame releases its permits once it is buffered or written.
         for Queued { frame, _bytes } in batch.drain(..) {
             let body = frame.encode_head(&mut buf);
             if body.len() < UNCOPIED_BODY {

@@ -39,11 +39,11 @@ pub(super) struct Established {
     pub peer: Peer,
 }
 
-/// Dials `address`, where the node `expect` should be, if that is given, and says hello. The caller sets
-/// the deadline.
+/// Connects to `address` and performs the handshake, sending the expected node ID if given. The
+/// caller sets the deadline.
 ///
 /// # Errors
-/// `Forbidden` where the peer or we refuse, `Unavailable` (`PEER_UNREACHABLE`) otherwise.
+/// `Forbidden` if either side refuses, otherwise `Unavailable` (`PEER_UNREACHABLE`).
 pub(super) async fn dial(
     address: &str,
     expect: Option<&str>,
@@ -74,8 +74,8 @@ pub(super) async fn dial(
         }
     };
     let (mut reader, mut writer) = split(stream, MAX_HELLO, local.traffic());
-    // In TLS 1.3 the server looks at our certificate after our side of the handshake is done: its
-    // refusal arrives here.
+    // In TLS 1.3 the server verifies our certificate after our side of the handshake completes, so
+    // its refusal arrives here.
     let explain = |e: io::Error| match tls.and_then(|tls| tls.refusal(address, &e)) {
         Some(refusal) => refusal,
         None => unreachable(address, &e),
@@ -98,7 +98,7 @@ pub(super) async fn dial(
         }),
     )
     .await;
-    // The reason of a failed write, if there is one, is in what can be read.
+    // Read even if the write failed: the peer may have sent the reason.
     let reply = match reader.next(Duration::MAX).await {
         Ok(Some(reply)) => reply,
         Ok(None) => {
@@ -138,9 +138,9 @@ pub(super) async fn dial(
 
 /// Why an accepted connection did not become a peer.
 pub(super) enum Rejected {
-    /// A node that may not take part; it was told why.
+    /// A node was refused and was sent the reason.
     Refused(Error),
-    /// No node at all: a port scan, garbage, a connection that went away.
+    /// A port scan, garbage or a dropped connection.
     NotANode(io::Error),
 }
 
@@ -349,7 +349,7 @@ async fn refuse_mismatch(tcp: socket::Stream, address: &str, we_use_tls: bool) -
         }
     }
     // Worded from the point of view of the peer, which reports this error.
-    let told = Error::new(
+    let peer_error = Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_TLS_MISMATCH",
         if we_use_tls {
@@ -365,7 +365,7 @@ async fn refuse_mismatch(tcp: socket::Stream, address: &str, we_use_tls: bool) -
         min_version: MIN_VERSION,
         cluster_id: Vec::new(),
         node_id: String::new(),
-        refusal: Some(WireError::from(&told)),
+        refusal: Some(WireError::from(&peer_error)),
         ..Default::default()
     };
     if send(&mut writer, &encode_hello(&reply)).await.is_ok() {
@@ -380,7 +380,7 @@ async fn send<W: AsyncWrite + Unpin>(writer: &mut W, bytes: &[u8]) -> io::Result
     writer.flush().await
 }
 
-/// Ends a failed TLS handshake so that the alert which says why reaches the peer.
+/// Closes gracefully after a failed TLS handshake, so that the peer receives the alert.
 async fn linger(mut tcp: socket::Stream) {
     let _ = tcp.shutdown().await;
     let mut sink = [0; 4096];
@@ -394,8 +394,8 @@ fn common_version(theirs: u32, their_min: u32, address: &str) -> Result<u32, Err
     let version = VERSION.min(theirs);
     if version < MIN_VERSION || version < their_min {
         return Err(protocol(format!(
-            "{address} speaks the protocol versions {their_min} to {theirs}, this node {MIN_VERSION} \
-             to {VERSION}; upgrade one release at a time"
+            "{address} supports protocol versions {their_min} to {theirs}, this node \
+             {MIN_VERSION} to {VERSION}; upgrade one release at a time"
         )));
     }
     Ok(version)
@@ -435,9 +435,9 @@ fn protocol(message: String) -> Error {
     Error::new(ErrorKind::Forbidden, "FORBIDDEN_PROTOCOL", message)
 }
 
-fn not_quorumlite(address: &str, why: &dyn std::fmt::Display) -> Error {
+fn not_quorumlite(address: &str, reason: &dyn std::fmt::Display) -> Error {
     protocol(format!(
-        "the service at {address} is not a quorumlite node ({why}); check the address"
+        "the service at {address} is not a quorumlite node ({reason}); check the address"
     ))
 }
 
@@ -452,7 +452,7 @@ pub(super) fn unreachable(address: &str, error: &io::Error) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "PEER_UNREACHABLE",
-        format!("{address} cannot be reached ({what}); check that the node there runs"),
+        format!("{address} cannot be reached ({what}); check that its node is running"),
     )
     .with_source(io::Error::from(error.kind()))
 }

@@ -97,7 +97,7 @@ pub struct Peer {
     pub cluster_id: Option<ClusterId>,
     /// The newest protocol version that both sides speak.
     pub version: u32,
-    /// What the connection is for.
+    /// The connection's lane.
     pub lane: Lane,
     /// The peer's build.
     pub build: Build,
@@ -105,7 +105,7 @@ pub struct Peer {
     pub address: Option<String>,
     /// Distinguishes nodes with the same ID. Only set on outgoing connections.
     pub instance: Vec<u8>,
-    /// Which nodes it has met, where it waits with them for a cluster to begin.
+    /// A digest of the initial peers that it has reached, while it waits to bootstrap.
     pub peers_digest: Option<String>,
     /// The node ID that the peer expected when it dialled, if it sent one.
     pub expects: Option<String>,
@@ -113,7 +113,7 @@ pub struct Peer {
 
 /// This node's identity. It changes once, when a joining node learns its cluster.
 pub trait Local: Send + Sync + 'static {
-    /// This node's name.
+    /// This node's ID.
     fn node_id(&self) -> String;
 
     /// The cluster that this node belongs to, once that is known.
@@ -129,7 +129,7 @@ pub trait Local: Send + Sync + 'static {
         self.build().feature_version
     }
 
-    /// Where others reach this node, if it is a member of its cluster.
+    /// This node's advertised address, if it is a member of its cluster.
     fn address(&self) -> Option<String> {
         None
     }
@@ -139,12 +139,12 @@ pub trait Local: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Which nodes this one has met, while it waits with them for a cluster to begin.
+    /// A digest of the initial peers that this node has reached, while it waits to bootstrap.
     fn peers_digest(&self) -> Option<String> {
         None
     }
 
-    /// Where the bytes of all connections are counted.
+    /// The byte counters shared by all connections.
     fn traffic(&self) -> Arc<Traffic> {
         Arc::default()
     }
@@ -155,8 +155,8 @@ pub trait Local: Send + Sync + 'static {
     /// Called when either side refuses the other because their builds are incompatible.
     fn on_incompatible_build(&self, _refusal: &Error) {}
 
-    /// May this peer talk to us? Asked once per connection; the error is sent to the peer as the
-    /// refusal. By default two known and different cluster ids are refused.
+    /// Decides whether to accept a peer, once per connection. An error is sent to the peer. By
+    /// default, refuses a peer from another cluster.
     fn admit(&self, peer: &Peer) -> Result<()> {
         same_cluster(self.cluster_id(), peer)
     }
@@ -186,22 +186,20 @@ fn hex(id: &ClusterId) -> String {
 
 /// Answers the requests of peers whose hello was accepted.
 pub trait Handler: Send + Sync + 'static {
-    /// Answers one request.
+    /// Handles one request.
     ///
-    /// Called in the order in which the requests of one connection arrived. The returned future is
-    /// polled once before the next request of that connection is handed over, then runs
-    /// concurrently with others: a handler that cares about order does that part before its first
-    /// await point. At most [`Lane::concurrency`] requests of a connection run at once; beyond it
-    /// reading pauses. A request runs to its end even when its caller has gone, unless
-    /// [`Handler::cancels_on_disconnect`]; otherwise only [`Server::shutdown`] cuts it off.
+    /// Called in arrival order per connection. The future is polled once before the next request is
+    /// dispatched, then runs concurrently: do order-sensitive work before the first await. Reading
+    /// pauses while [`Lane::concurrency`] requests are running. A request outlives its connection
+    /// unless [`Handler::cancels_on_disconnect`]; otherwise only [`Server::shutdown`] aborts it.
     ///
-    /// `body` is a slice of the connection's read buffer: copy what is to be kept for long.
+    /// `body` is a slice of the connection's read buffer: copy any data that is kept for long.
     fn handle(&self, peer: &Peer, method: u32, body: Bytes) -> BoxFuture<'static, Result<Bytes>>;
 
     /// Called after a successful handshake on an incoming connection.
     fn connected(&self, _peer: &Peer) {}
 
-    /// A connection of this peer has ended, and not because this node shuts down.
+    /// Called when a connection from this peer closes, except during this node's shutdown.
     fn disconnected(&self, _peer: &Peer) {}
 
     /// Whether to cancel requests of this method when their connection closes. For methods without side effects.

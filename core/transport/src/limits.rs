@@ -9,18 +9,18 @@ pub struct Limits {
     pub hello: Duration,
     /// For TCP, TLS and the hello together, on the dialling side.
     pub connect: Duration,
-    /// A side that has written nothing for this long, at most, writes a ping.
+    /// The maximum idle time before a ping is sent.
     pub keep_alive: Duration,
-    /// A peer from which nothing came for this long is disconnected; several times `keep_alive`.
+    /// A peer that sends nothing for this long is disconnected. Several times `keep_alive`.
     pub silence: Duration,
     /// A peer that accepts no bytes for this long is disconnected. Long enough for a slow link to
     /// drain the socket buffer; `silence` detects dead peers sooner.
     pub write: Duration,
     /// How long a shutdown waits for requests in flight.
     pub drain: Duration,
-    /// The first pause before a failed connection is tried again; doubles, up to `max_back_off`.
+    /// The initial reconnect backoff, which doubles up to `max_back_off`.
     pub min_back_off: Duration,
-    /// The longest pause before a failed connection is tried again.
+    /// The maximum reconnect backoff.
     pub max_back_off: Duration,
     /// Connections in each of the two handshake stages: before the first message, and before the hello is accepted.
     pub max_unauthenticated: usize,

@@ -49,7 +49,7 @@ mod with {
 
     use super::SERVICE;
 
-    /// The property that says where a member is reached. Its host need not be in DNS under that name.
+    /// The TXT property with a member's address. The announced host name need not be in DNS.
     const ADDRESS: &str = "address";
     /// How long to listen in total, and after the first response (all members are queried at once).
     const LISTEN: Duration = Duration::from_millis(900);
@@ -70,7 +70,7 @@ mod with {
     }
 
     async fn start() -> io::Result<Announcement> {
-        let started = blocking::run(|| threads::starting(ServiceDaemon::new)).await;
+        let started = blocking::run(|| threads::with_signals_blocked(ServiceDaemon::new)).await;
         Ok(Announcement(started.map_err(io::Error::other)?.map_err(io::Error::other)?))
     }
 

@@ -16,10 +16,10 @@ use crate::srv::is_service;
 use crate::{local_network, srv};
 
 /// The delay before the next address is tried in parallel.
-const NEXT: Duration = Duration::from_millis(250);
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// The timeout for resolving a service name.
-const LOOKUP: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Separates a name from the socket address that it is pinned to.
 const AT: char = '@';
@@ -58,7 +58,7 @@ pub async fn resolve_service(address: String) -> Vec<String> {
         }
     };
     // Leave the caller time for the handshakes.
-    let found = env::timeout(LOOKUP, look_up).await;
+    let found = env::timeout(LOOKUP_TIMEOUT, look_up).await;
     match found.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok(nodes) if !nodes.is_empty() => nodes,
         Ok(_) => vec![address],
@@ -78,7 +78,7 @@ pub async fn machines(address: &str) -> Vec<String> {
     }
 }
 
-/// One machine has an address of each family at most.
+/// Assumes that a machine has at most one address per family.
 fn split_by_machine(address: &str, found: &[SocketAddr]) -> Vec<String> {
     let v4 = found.iter().filter(|at| at.is_ipv4()).count();
     match v4.max(found.len() - v4) {
@@ -92,12 +92,12 @@ fn interleave_families(found: impl Iterator<Item = SocketAddr>) -> VecDeque<Sock
     let is_first = |at: &SocketAddr| at.is_ipv4() == found[0].is_ipv4();
     let (first, second): (Vec<_>, Vec<_>) = found.iter().copied().partition(is_first);
     let (mut first, mut second) = (first.into_iter(), second.into_iter());
-    let mut turns = VecDeque::with_capacity(found.len());
-    while turns.len() < found.len() {
-        turns.extend(first.next());
-        turns.extend(second.next());
+    let mut ordered = VecDeque::with_capacity(found.len());
+    while ordered.len() < found.len() {
+        ordered.extend(first.next());
+        ordered.extend(second.next());
     }
-    turns
+    ordered
 }
 
 async fn connect_any(mut addresses: VecDeque<SocketAddr>) -> io::Result<socket::Stream> {
@@ -114,7 +114,7 @@ async fn connect_any(mut addresses: VecDeque<SocketAddr>) -> io::Result<socket::
                 Ok(tcp) => return Ok(tcp),
                 Err(e) => last = e,
             },
-            () = env::sleep(NEXT), if !addresses.is_empty() => {}
+            () = env::sleep(ATTEMPT_DELAY), if !addresses.is_empty() => {}
         }
     }
 }
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn several_machines_are_told_apart_from_one_with_two_addresses() {
+    fn a_dual_stack_host_is_one_machine() {
         let one = [at("10.0.0.1:7001"), at("[fd00::1]:7001")];
         assert_eq!(split_by_machine("db:7001", &one), ["db:7001"]);
         assert_eq!(split_by_machine("db:7001", &[]), ["db:7001"]);
@@ -147,8 +147,8 @@ mod tests {
     #[test]
     fn address_families_alternate() {
         let found = ["[fd00::1]:1", "[fd00::2]:1", "[fd00::3]:1", "10.0.0.1:1"].map(at);
-        let turns = interleave_families(found.into_iter());
-        assert_eq!(turns, ["[fd00::1]:1", "10.0.0.1:1", "[fd00::2]:1", "[fd00::3]:1"].map(at));
+        let ordered = interleave_families(found.into_iter());
+        assert_eq!(ordered, ["[fd00::1]:1", "10.0.0.1:1", "[fd00::2]:1", "[fd00::3]:1"].map(at));
         assert!(interleave_families(std::iter::empty()).is_empty());
     }
 
@@ -158,7 +158,7 @@ mod tests {
         let good = listener.local_addr().unwrap();
         let closed = at(&quorumlite_base::testing::free_address());
         let begun = Instant::now();
-        // The first one is reserved for documentation (RFC 5737): nobody is there.
+        // The first address is reserved for documentation (RFC 5737) and never responds.
         let all = VecDeque::from([at("192.0.2.1:7001"), closed, good]);
         let peer = |stream| match stream {
             socket::Stream::Tcp(stream) => stream.peer_addr().ok(),

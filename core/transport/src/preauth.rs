@@ -16,7 +16,7 @@ use ring::{hmac, pbkdf2};
 const PREFIX: &[u8] = b"quorumlite ";
 const NONCE: usize = 16;
 const SALT: &[u8] = b"quorumlite transport 1 pass";
-/// Some milliseconds, once for each node that is opened.
+/// PBKDF2 iterations, which take a few milliseconds each time a node is opened.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(10_000).expect("not 0");
 
 /// Issues and verifies tokens.

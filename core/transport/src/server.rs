@@ -58,8 +58,8 @@ impl Server {
     /// Listens at `listen` (`host:port`; port 0 takes a free one) and serves until shut down.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`]: `CONFIG_ADDRESS_IN_USE`, or `CONFIG_ADDRESS` where the address is not
-    /// one of this machine.
+    /// [`ErrorKind::Config`]: `CONFIG_ADDRESS_IN_USE`, or `CONFIG_ADDRESS` if the address is not
+    /// local.
     pub async fn bind(
         listen: &str,
         tls: Option<Arc<Tls>>,
@@ -69,7 +69,7 @@ impl Server {
         Self::bind_with_limits(listen, tls, local, handler, Limits::default()).await
     }
 
-    /// [`Server::bind`] with other deadlines and bounds.
+    /// [`Server::bind`] with custom limits.
     pub(crate) async fn bind_with_limits(
         listen: &str,
         tls: Option<Arc<Tls>>,
@@ -129,7 +129,7 @@ impl Server {
         Ok(Server { shared, local_addr, _kill: kill.drop_guard() })
     }
 
-    /// The address that is listened at, with the actual port.
+    /// The bound address, with the actual port.
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
@@ -163,10 +163,10 @@ pub(super) async fn accept_loop<F, S>(
     const MIN_PAUSE: Duration = Duration::from_millis(10);
     const MAX_PAUSE: Duration = Duration::from_secs(1);
     /// Far below the limit on unauthenticated connections, so each is read before it can be evicted.
-    const AT_ONCE: usize = 4;
+    const ACCEPT_BATCH: usize = 4;
     let mut pause = MIN_PAUSE;
     for accepted in 1_usize.. {
-        if accepted % AT_ONCE == 0 {
+        if accepted % ACCEPT_BATCH == 0 {
             tokio::task::yield_now().await;
         }
         match accept().await {
@@ -174,7 +174,7 @@ pub(super) async fn accept_loop<F, S>(
                 pause = MIN_PAUSE;
                 serve(tcp, address);
             }
-            // The peer left before we got to it.
+            // The peer disconnected before it was accepted.
             Err(e)
                 if matches!(
                     e.kind(),
@@ -213,7 +213,7 @@ impl Shared {
         address: SocketAddr,
         first_permit: Permit,
     ) {
-        let hello = self.introduce(tcp, address, first_permit);
+        let hello = self.run_handshake(tcp, address, first_permit);
         let established = tokio::select! {
             () = self.stop.cancelled() => return,
             hello = env::timeout(self.limits.hello, hello) => match hello {
@@ -267,7 +267,7 @@ impl Shared {
         }
     }
 
-    async fn introduce(
+    async fn run_handshake(
         &self,
         tcp: socket::Stream,
         address: SocketAddr,
@@ -300,7 +300,7 @@ impl Shared {
 enum Ended {
     /// The server shuts down, and every request of the connection has its response queued.
     Stopped,
-    /// The peer left, or broke the rules.
+    /// The peer disconnected or violated the protocol.
     Broken(Option<io::Error>),
 }
 
@@ -347,7 +347,7 @@ impl Requests {
         }
     }
 
-    /// Refuses what still comes until everything in flight is answered.
+    /// Refuses new requests until all those in flight are answered.
     async fn finish(&self, reader: &mut Reader) -> Ended {
         let all = self.peer.lane.concurrency();
         let answered = self.running.acquire_many(all);
@@ -396,7 +396,7 @@ impl Requests {
                 Ok(body) if body.len() > max_body => Err(response_too_large(body.len(), max_body)),
                 result => result,
             };
-            // A peer that has gone needs no response.
+            // The push only fails if the connection is closed.
             let _ = outbox.push(Frame::response(id, result)).await;
             drop(slot);
         };
@@ -421,7 +421,7 @@ impl Requests {
         let error = Error::new(
             ErrorKind::Unavailable,
             "SHUTTING_DOWN",
-            "the node is shutting down; ask another node",
+            "the node is shutting down; try another node",
         );
         let _ = self.outbox.push(Frame::refused(id, &error)).await;
     }
@@ -448,7 +448,7 @@ fn response_too_large(bytes: usize, max: usize) -> Error {
     Error::new(
         ErrorKind::Busy,
         "MESSAGE_TOO_LARGE",
-        format!("the response of {bytes} bytes is beyond the limit of {max} bytes; ask for less"),
+        format!("the response of {bytes} bytes exceeds the limit of {max} bytes; request less"),
     )
     .with_retryable(false)
 }

@@ -15,18 +15,18 @@ const MAX_NODES: usize = 64;
 
 /// The error for a service name that resolves to no nodes.
 pub(super) fn no_nodes_error(service: &str) -> io::Error {
-    let why = match cfg!(feature = "dns-srv") {
+    let reason = match cfg!(feature = "dns-srv") {
         _ if is_local_network(service) => "no member announces itself on the local network",
         true => "DNS has no SRV records of that name",
         false => "this program was built without quorumlite's feature dns-srv",
     };
-    io::Error::new(io::ErrorKind::NotFound, format!("{service} names no nodes: {why}"))
+    io::Error::new(io::ErrorKind::NotFound, format!("{service} names no nodes: {reason}"))
 }
 
-/// The nodes of a service, each as "host:port". The system's name servers are asked.
+/// Looks up a service's nodes ("host:port") on the system's name servers.
 ///
 /// # Errors
-/// Where none of them answers.
+/// The name is invalid or the lookup fails.
 #[cfg(feature = "dns-srv")]
 pub(super) async fn nodes(service: &str) -> io::Result<Vec<String>> {
     use domain::base::Name;
@@ -42,7 +42,7 @@ pub(super) async fn nodes(service: &str) -> io::Result<Vec<String>> {
     let servers =
         quorumlite_base::env::blocking::run(ResolvConf::default).await.map_err(io::Error::other)?;
     #[cfg(feature = "testing")]
-    let servers = test_server::pretended().unwrap_or(servers);
+    let servers = test_server::resolver_config().unwrap_or(servers);
     let answer = StubResolver::from_conf(servers).query((name, Rtype::SRV)).await?;
     let rcode = answer.header().rcode();
     if !matches!(rcode, Rcode::NOERROR | Rcode::NXDOMAIN) {
@@ -84,7 +84,7 @@ pub mod test_server {
 
     static SERVER: Mutex<Option<SocketAddr>> = Mutex::new(None);
 
-    pub(super) fn pretended() -> Option<domain::resolv::stub::conf::ResolvConf> {
+    pub(super) fn resolver_config() -> Option<domain::resolv::stub::conf::ResolvConf> {
         let server = (*SERVER.lock())?;
         let mut conf = domain::resolv::stub::conf::ResolvConf::new();
         conf.servers.push(ServerConf::new(server, Transport::UdpTcp));
@@ -98,8 +98,8 @@ pub mod test_server {
         labels.chain([0]).collect()
     }
 
-    /// Answers every question of this process for SRV records of `service` with `nodes`, and all others with none,
-    /// as long as the test runs.
+    /// Answers this process's SRV queries for `service` with `nodes`, and others with NXDOMAIN,
+    /// until the test ends.
     pub async fn serve(service: &str, nodes: &[(&str, u16)]) {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         *SERVER.lock() = Some(socket.local_addr().unwrap());

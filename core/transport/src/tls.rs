@@ -16,7 +16,7 @@ use crate::{Security, secret};
 
 /// Mutual TLS 1.3: both sides present a certificate and both verify.
 ///
-/// From a secret: see [`secret`]. With certificates of one's own, a peer's certificate must come
+/// From a secret: see [`secret`]. With user-provided certificates, a peer's certificate must come
 /// from the given authority, be good for server and client use, and carry the host part of the
 /// address at which it is dialled (a DNS name or an IP address) as a subject alternative name.
 pub struct Tls(Source);
@@ -32,7 +32,7 @@ enum Source {
 }
 
 impl Tls {
-    /// The protection that the options ask for; `None` is plain TCP.
+    /// Builds the TLS configuration, or returns `None` for plain TCP.
     ///
     /// # Errors
     /// [`ErrorKind::Config`], naming the file and what is wrong with it.
@@ -56,7 +56,7 @@ impl Tls {
         Arc::new(Tls(Source::Certificates(certificates)))
     }
 
-    /// The configuration for a new connection that is dialled.
+    /// The configuration for an outgoing connection.
     pub(super) fn client(&self) -> Arc<ClientConfig> {
         match &self.0 {
             Source::Secret { configs, .. } => configs.client.clone(),
@@ -103,8 +103,8 @@ impl Tls {
         })
     }
 
-    /// What a failure of the handshake, or of the first read after it, says about the peer; `None`
-    /// when it says nothing (a lost connection, garbage).
+    /// Explains an authentication failure in the handshake or the first read after it. `None` for
+    /// other errors, such as a lost connection or garbage.
     pub(super) fn refusal(&self, peer: &str, error: &io::Error) -> Option<Error> {
         let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
         match error {
@@ -134,14 +134,14 @@ impl Tls {
     }
 }
 
-/// The peer does not know our secret.
+/// The error for a peer with a different secret.
 pub(super) fn wrong_secret(peer: &str) -> Error {
     Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_SECRET",
         format!(
-            "the peer at {peer} has another secret than this node; give every node of the cluster \
-             the same secret"
+            "the peer at {peer} uses another secret; give every node of the cluster the same \
+             secret"
         ),
     )
 }
@@ -154,7 +154,7 @@ fn refusing() -> std::result::Result<Arc<ServerConfig>, rustls::Error> {
     Ok(Arc::new(config))
 }
 
-/// Our side speaks TLS and the peer does not, or the other way round.
+/// The error for a connection on which only one side uses TLS.
 pub(super) fn mismatch(peer: &str, we_use_tls: bool) -> Error {
     let message = if we_use_tls {
         format!(

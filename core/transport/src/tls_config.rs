@@ -25,7 +25,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 }
 
 impl Configs {
-    /// Configurations that present `chain` and accept what `roots` vouch for.
+    /// Configurations that present `chain` and trust `roots`.
     pub(super) fn new(
         provider: Arc<CryptoProvider>,
         roots: RootCertStore,
@@ -45,7 +45,7 @@ impl Configs {
             .with_protocol_versions(versions)?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)?;
-        // A resumed session would not look at certificates again after they were replaced.
+        // A resumed session would skip verification after the certificates were replaced.
         server.send_tls13_tickets = 0;
         client.resumption = Resumption::disabled();
         Ok(Configs { client: Arc::new(client), server: Arc::new(server) })

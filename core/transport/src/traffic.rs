@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Bytes of frames and hellos, without what TLS adds.
+/// Bytes of frames and hellos, excluding TLS overhead.
 #[derive(Debug, Default)]
 pub struct Traffic {
     sent: AtomicU64,

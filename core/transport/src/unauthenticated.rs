@@ -113,8 +113,8 @@ impl Permit {
             biased;
             result = work => result,
             () = self.evicted.cancelled() => {
-                let why = "evicted: too many unauthenticated connections";
-                Err(io::Error::new(io::ErrorKind::ConnectionAborted, why).into())
+                let reason = "evicted: too many unauthenticated connections";
+                Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason).into())
             }
         }
     }
@@ -145,7 +145,7 @@ mod tests {
         assert!(evicted(&permits).is_empty());
         let more = enter(&unauthenticated, &["10.0.0.4"]);
         assert_eq!(evicted(&permits), [1]);
-        // All have one now.
+        // Each source now has one connection.
         let _last = enter(&unauthenticated, &["10.0.0.4"]);
         assert!([[0, 1], [1, 2]].contains(&evicted(&permits)[..].try_into().unwrap()));
         assert!(evicted(&more).is_empty());
@@ -154,13 +154,13 @@ mod tests {
     #[test]
     fn a_connection_is_safe_until_half_of_the_permits_are_reissued() {
         let unauthenticated = Unauthenticated::new(8);
-        let mut crowd = enter(&unauthenticated, &["10.0.0.1"; 8]);
+        let mut flooders = enter(&unauthenticated, &["10.0.0.1"; 8]);
         let mut outlived = 0;
         for _ in 0..200 {
             let member = unauthenticated.enter("10.0.0.1".parse().unwrap());
-            crowd.extend(enter(&unauthenticated, &["10.0.0.1"; 4]));
+            flooders.extend(enter(&unauthenticated, &["10.0.0.1"; 4]));
             assert!(!member.evicted.is_cancelled());
-            crowd.extend(enter(&unauthenticated, &["10.0.0.1"; 4]));
+            flooders.extend(enter(&unauthenticated, &["10.0.0.1"; 4]));
             outlived += usize::from(!member.evicted.is_cancelled());
         }
         // About 3 in 10 survive as many arrivals as there are permits.
@@ -171,7 +171,7 @@ mod tests {
     fn a_flooding_source_only_evicts_itself() {
         let unauthenticated = Unauthenticated::new(8);
         let members = enter(&unauthenticated, &["10.0.0.1", "10.0.0.2", "2001:db8::1"]);
-        // The host part of an IPv6 address is free to choose.
+        // An attacker can choose the host part of an IPv6 address.
         for i in 0..1000 {
             let address = format!("2001:db8:0:1::{i:x}");
             let flood = enter(&unauthenticated, &[&address, "::ffff:10.0.0.9", "10.0.0.9"]);

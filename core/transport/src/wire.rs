@@ -20,7 +20,7 @@ pub(super) const MAGIC: u32 = 0x514C_5450;
 pub(super) const MAX_HELLO: usize = 64 * 1024;
 /// Space reserved for all fields of a frame except its body.
 pub(super) const MAX_HEAD: usize = 128 * 1024;
-/// Longer texts of errors are cut, so that an error always fits beside an empty body.
+/// Longer error messages are truncated, so that an error always fits in a frame.
 const MAX_TEXT: usize = 32 * 1024;
 
 #[allow(unreachable_pub)]
@@ -73,7 +73,7 @@ impl Frame {
     }
 }
 
-/// A hello or its reply with its length in front.
+/// Encodes a hello or its reply with a length prefix.
 pub(super) fn encode_hello(message: &impl Message) -> BytesMut {
     let len = message.encoded_len();
     let mut buf = BytesMut::with_capacity(4 + len);
@@ -86,10 +86,10 @@ impl From<&Error> for WireError {
     fn from(error: &Error) -> Self {
         WireError {
             kind: error.kind().as_str().to_owned(),
-            code: cut(error.code(), 128),
-            message: cut(error.message(), MAX_TEXT),
+            code: truncate(error.code(), 128),
+            message: truncate(error.message(), MAX_TEXT),
             retryable: error.retryable(),
-            leader: error.leader().map(|leader| cut(leader, 128)),
+            leader: error.leader().map(|leader| truncate(leader, 128)),
             sqlite_code: error.sqlite_code(),
             index: error.index(),
             maybe_applied: error.effect() == Effect::Unknown,
@@ -99,7 +99,7 @@ impl From<&Error> for WireError {
 
 impl From<WireError> for Error {
     fn from(wire: WireError) -> Self {
-        // A kind that only newer nodes know: the code still tells them apart.
+        // A newer node may send an unknown kind; the code still identifies the error.
         let kind = ErrorKind::from_name(&wire.kind).unwrap_or(ErrorKind::Unavailable);
         let mut error = Error::new(kind, wire.code, wire.message)
             .with_retryable(wire.retryable)
@@ -117,7 +117,7 @@ impl From<WireError> for Error {
     }
 }
 
-fn cut(text: &str, max: usize) -> String {
+fn truncate(text: &str, max: usize) -> String {
     let mut end = text.len().min(max);
     while !text.is_char_boundary(end) {
         end -= 1;

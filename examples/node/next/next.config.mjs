@@ -5,6 +5,6 @@
 //   curl localhost:3000/notes
 
 export default {
-  // It has a native library, which no bundle can hold.
+  // Its native library cannot be bundled.
   serverExternalPackages: ["quorumlite"],
 };

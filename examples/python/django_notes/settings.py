@@ -1,4 +1,4 @@
-"""Django's settings. Those of the database are the only ones that are special."""
+"""Django settings. Only the database settings are specific to Quorumlite."""
 
 import os
 from pathlib import Path

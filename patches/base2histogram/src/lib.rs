@@ -1,21 +1,21 @@
-//! In the place of the crate of this name, of which openraft uses one type: to count how many entries go
-//! into a message.
+//! Replaces the `base2histogram` crate, which openraft uses to count entries per message.
 //!
-//! The original makes tables for all its sixteen precisions when the first histogram is made: 26 MB, half of
-//! the memory of an idle node, and a good part of the time in which it opens. This one needs none. It is
-//! built into the packages for other languages, and into everything in this repository; a Rust program that
-//! depends on `quorumlite` gets the original, unless its own `Cargo.toml` patches it alike.
+//! The original builds tables for all sixteen precisions on first use. They take 26 MB, half of an
+//! idle node's memory, and slow down opening. This version needs none. This repository and the
+//! language packages use it; a Rust program that depends on `quorumlite` gets the original unless
+//! it applies the same patch.
 //!
-//! It can go when the original (0.2.4 at the time of writing) makes each table at its first use: with a `OnceLock` for each
-//! width in `LogScale::get` a program with one histogram has 2 MB in place of 28, and the crate's own tests pass.
+//! Remove it when the original (currently 0.2.4) builds tables lazily. A `OnceLock` per width in
+//! `LogScale::get` reduces a program with one histogram from 28 MB to 2, and passes the crate's
+//! tests.
 
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Counts values by their number of binary digits.
+/// Counts values by bit length.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
-    /// At `n`: of the values with `n` binary digits.
+    /// Element `n` counts the values with `n` bits.
     counts: [u64; 65],
     _slot: PhantomData<T>,
 }
@@ -33,7 +33,7 @@ impl<T> Default for Histogram<T> {
 }
 
 impl<T> Histogram<T> {
-    /// An empty one.
+    /// Creates an empty histogram.
     pub fn new() -> Self {
         Self::default()
     }
@@ -43,7 +43,7 @@ impl<T> Histogram<T> {
         self.record_n(value, 1);
     }
 
-    /// Counts `value` so many times.
+    /// Counts `value` several times.
     pub fn record_n(&mut self, value: u64, count: u64) {
         self.counts[(u64::BITS - value.leading_zeros()) as usize] += count;
     }
@@ -53,8 +53,8 @@ impl<T> Histogram<T> {
         self.counts.iter().sum()
     }
 
-    /// A value that this part of all values (0 to 1) does not exceed, less than twice the smallest such
-    /// one; 0 where there are none.
+    /// An upper bound for the given quantile (0 to 1), less than twice the exact value. Returns 0
+    /// if the histogram is empty.
     pub fn percentile(&self, part: f64) -> u64 {
         let wanted = (part * self.total() as f64).ceil() as u64;
         let mut seen = 0;
@@ -103,12 +103,12 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// Histograms one below the other: a line for each.
+/// A text chart with one line per histogram.
 #[derive(Debug, Clone, Default)]
 pub struct AsciiChart(Vec<(String, PercentileStats)>);
 
 impl AsciiChart {
-    /// One without lines.
+    /// Creates an empty chart.
     pub fn new() -> AsciiChart {
         AsciiChart::default()
     }
@@ -127,7 +127,7 @@ impl fmt::Display for AsciiChart {
     }
 }
 
-/// Where the original keeps its tables.
+/// A stub for the original's lookup tables.
 #[derive(Debug)]
 pub struct LogScale;
 
@@ -135,7 +135,7 @@ impl LogScale {
     /// The precision that [`Histogram::new`] has.
     pub const DEFAULT_WIDTH: usize = 3;
 
-    /// Makes nothing: there are no tables.
+    /// Allocates nothing, since there are no tables.
     pub fn get(_width: usize) -> &'static LogScale {
         &LogScale
     }

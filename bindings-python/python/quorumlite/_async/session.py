@@ -44,7 +44,7 @@ class AsyncSession(Handle[NativeSession]):
         if IS_ASYNC:
             start = self._native.execute
         else:
-            start = self._native.execute_here
+            start = self._native.execute_inline
         return await run(start, sql, params)
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:

@@ -121,7 +121,7 @@ def connect(
         )
         if value is not default
     }
-    # Only what was given: the factory may take less than a connection does.
+    # Pass only explicit arguments: the factory may accept fewer than Connection.
     return factory(database, **given, **options)
 
 

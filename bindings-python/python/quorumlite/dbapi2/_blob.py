@@ -30,14 +30,14 @@ class Blob:
     Its length is fixed. It becomes unusable if another writer changes the value.
     """
 
-    __slots__ = ("_at", "_closed", "_connection", "_place", "_readonly", "_row", "_value")
+    __slots__ = ("_at", "_closed", "_connection", "_location", "_readonly", "_row", "_value")
 
     _connection: Connection
-    _place: tuple[str, str, str]
+    _location: tuple[str, str, str]
     _row: int
     _readonly: bool
     _value: bytearray
-    """What it was when it was last seen."""
+    """The value when it was last read."""
     _at: int
     _closed: bool
 
@@ -50,7 +50,7 @@ class Blob:
         cls, connection: Connection, place: tuple[str, str, str], row: int, readonly: bool
     ) -> Self:
         blob = object.__new__(cls)
-        blob._connection, blob._place, blob._row = connection, place, row
+        blob._connection, blob._location, blob._row = connection, place, row
         blob._readonly, blob._at, blob._closed = readonly, 0, False
         value = blob._read()
         if value is None:
@@ -59,7 +59,7 @@ class Blob:
         return blob
 
     def _read(self) -> bytearray | None:
-        name, table, column = map(quoted, self._place)
+        name, table, column = map(quoted, self._location)
         sql = f"SELECT {table}.{column} FROM {name}.{table} WHERE rowid = ?"
         rows = self._connection._run(sql, [self._row]).rows
         if not rows:
@@ -83,8 +83,8 @@ class Blob:
         if self._readonly:
             message = "attempt to write a readonly database"
             raise _failed(message, codes.SQLITE_READONLY, "SQLITE_READONLY")
-        name, table, column = map(quoted, self._place)
-        # Only what changes goes to the other nodes.
+        name, table, column = map(quoted, self._location)
+        # Replicate only the changed bytes.
         sql = (
             f"UPDATE {name}.{table} SET {column} = CAST("
             f"substr({column}, 1, ?) || ? || substr({column}, ?) AS BLOB) WHERE rowid = ?"
@@ -146,7 +146,7 @@ class Blob:
         self._check()
         self.close()
 
-    # It has indices, and is no sequence.
+    # A blob is indexable, but not a sequence.
     __iter__ = None
 
     def __len__(self) -> int:

@@ -33,7 +33,7 @@ def enable_callback_tracebacks(flag: bool, /) -> None:
 
 
 def report(error: Exception, callback: object) -> None:
-    """Show what a callback has raised, where that is wanted."""
+    """Report a callback's exception if tracebacks are enabled."""
     if _shows_tracebacks:
         _quorumlite.unraisable(error, callback)
 

@@ -71,7 +71,7 @@ class Connection:
     NotSupportedError = errors.NotSupportedError
 
     row_factory: Callable[[Any, tuple[Any, ...]], Any] | None = None
-    """Makes a row of a cursor and a tuple, such as ``Row``; new cursors take it over."""
+    """Builds a row from a cursor and a tuple, such as ``Row``; new cursors inherit it."""
     text_factory: Callable[..., Any] = str
     """Converts the bytes of a TEXT value."""
 
@@ -223,7 +223,7 @@ class Connection:
 
     def _run(self, sql: str, values: Any = None) -> TransactionResult:
         native = self._check()._native
-        return self._send(lambda: native.execute_here(sql, values), commits=sql == "COMMIT")
+        return self._send(lambda: native.execute_inline(sql, values), commits=sql == "COMMIT")
 
     def _send(self, start: Callable[[], Operation[_T]], *, commits: bool = False) -> _T:
         """Run an operation, and record whether its failure ended the transaction."""
@@ -284,7 +284,7 @@ class Connection:
         return self._run(statement.sql, named)
 
     def _execute_batch(self, statement: Statement, batch: list[Any]) -> list[TransactionResult]:
-        """Run it with each item of `batch`. An error leaves what came before it, as in SQLite."""
+        """Run the statement for each item. As in SQLite, an error keeps earlier writes."""
         native = self._check()._native
         in_transaction = self.in_transaction
         if self._trace is None and len(batch) > 1:
@@ -311,7 +311,7 @@ class Connection:
         if self._autocommit is True or self.in_transaction:
             return
         if self._autocommit is False:
-            # An error has ended the last one.
+            # An error ended the previous transaction.
             self._control("BEGIN")
         elif self._isolation_level is not None and statement.begins:
             self._control(f"BEGIN {self._isolation_level}")
@@ -572,7 +572,7 @@ class Connection:
 
     def enable_load_extension(self, enable: bool, /) -> None:
         """Raise ``NotSupportedError``, unless it is false."""
-        refused = self._unsupported("enable_load_extension", "all nodes have to compute the same")
+        refused = self._unsupported("enable_load_extension", "all nodes must get equal results")
         if enable:
             raise refused
 
@@ -589,7 +589,7 @@ class Connection:
 
     def setlimit(self, category: int, limit: int, /) -> int:
         """Raise ``NotSupportedError``."""
-        raise self._unsupported("setlimit", "limits are the same on all nodes, and stay so")
+        raise self._unsupported("setlimit", "limits are fixed, and the same on all nodes")
 
     def serialize(self, *, name: str = "main") -> bytes:
         """Return the database as the bytes of a SQLite file."""

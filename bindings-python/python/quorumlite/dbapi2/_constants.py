@@ -1,6 +1,6 @@
 """SQLite's constants, named as in `sqlite3`."""
 
-# Result codes: what `sqlite_errorcode & 0xff` is.
+# Primary result codes: `sqlite_errorcode & 0xff`.
 SQLITE_OK = 0
 SQLITE_ERROR = 1
 SQLITE_INTERNAL = 2
@@ -33,7 +33,7 @@ SQLITE_WARNING = 28
 SQLITE_ROW = 100
 SQLITE_DONE = 101
 
-# Extended result codes: what `sqlite_errorcode` is.
+# Extended result codes: `sqlite_errorcode`.
 SQLITE_OK_LOAD_PERMANENTLY = 256
 SQLITE_OK_SYMLINK = 512
 SQLITE_ERROR_MISSING_COLLSEQ = 257

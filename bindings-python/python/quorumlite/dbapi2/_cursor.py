@@ -26,7 +26,7 @@ class Cursor:
     arraysize: int = 1
     """The default number of rows for ``fetchmany``."""
     row_factory: Callable[[Any, tuple[Any, ...]], Any] | None = None
-    """Makes a row of the cursor and a tuple."""
+    """Builds a row from the cursor and a tuple."""
 
     _connection: Connection | None = None
     _description: tuple[tuple[Any, ...], ...] | None = None
@@ -97,12 +97,12 @@ class Cursor:
         """
         if not self._has_run:
             return None
-        # Where this statement has inserted nothing it is that of an earlier one.
+        # If this statement inserted nothing, the rowid is that of an earlier one.
         own = 0 if self._last is None else self._last.last_insert_rowid
         return own or self.connection._last_insert_rowid()
 
     def execute(self, sql: str, parameters: Parameters = (), /) -> Self:
-        """Run one statement. It begins a transaction where ``isolation_level`` says so."""
+        """Run one statement, beginning a transaction if ``isolation_level`` requires it."""
         connection = self._begin()
         try:
             self._forget()

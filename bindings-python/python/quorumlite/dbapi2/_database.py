@@ -19,7 +19,7 @@ NODES = (Node, AsyncNode)
 
 _FILES = (".db", ".sqlite", ".sqlite3")
 OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout"}
-"""The options of ``open`` that a URL may have. ``timeout`` is another one in `sqlite3`."""
+"""The options of ``open`` that a URL may have. ``timeout`` has another meaning in `sqlite3`."""
 
 
 def open_database(

@@ -59,7 +59,7 @@ _NAMES = {
 
 
 def _code_of(error: Error) -> int:
-    """SQLite's code for what SQLite itself does not know."""
+    """Map an error from outside SQLite to a SQLite code."""
     if error.code == "CANCELLED":
         return codes.SQLITE_INTERRUPT
     if error.kind == "Conflict":
@@ -78,7 +78,7 @@ def closed() -> ProgrammingError:
 
 
 def translated(error: Error) -> Error:
-    """Return the exception that `sqlite3` would raise, with all that quorumlite's own one says."""
+    """Return the exception that `sqlite3` would raise, keeping quorumlite's details."""
     if error.kind == "Closed":
         return closed()
     message = str(error)

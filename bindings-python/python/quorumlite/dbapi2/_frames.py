@@ -45,7 +45,7 @@ def _python_values(array: Any) -> Any:
 
 
 def _pandas_values(column: Any) -> list[Any]:
-    """Return Python's values, and None for what is missing."""
+    """Return Python values, with None for missing data."""
     missing = column.isna()
     return [
         None if gone else value.to_pydatetime() if hasattr(value, "to_pydatetime") else value

@@ -22,7 +22,7 @@ from ._errors import translated, unsupported
 if TYPE_CHECKING:
     from .._quorumlite import Rows
 
-# They are not part of a dump, and applications count on them.
+# A dump omits these values, but applications rely on them.
 _NUMBERS = ("user_version", "application_id")
 
 
@@ -51,7 +51,7 @@ def _write(connection: Connection, path: Path) -> None:
             copy.execute(f"PRAGMA {name} = {_number(connection, name)}")
 
 
-def _ask(connection: Connection, sql: str) -> Rows:
+def _query(connection: Connection, sql: str) -> Rows:
     """Query the node directly, so that an unused transaction takes no snapshot."""
     return connection._node._native.query_wait(sql, None, None, None, None)
 
@@ -77,7 +77,7 @@ def deserialize(connection: Connection, data: Any) -> None:
         if not view.c_contiguous:
             raise BufferError("the data must be contiguous")
         image = view.tobytes()
-    if _ask(connection, "SELECT 1 FROM sqlite_schema LIMIT 1"):
+    if _query(connection, "SELECT 1 FROM sqlite_schema LIMIT 1"):
         raise unsupported("deserialize", "the database is not empty: open another one")
     with TemporaryDirectory(prefix="quorumlite-") as folder:
         path = Path(folder) / "image.db"
@@ -99,7 +99,7 @@ def backup(
     name: str,
     sleep: float,
 ) -> None:
-    """Replace what is in ``target`` with what is in ``source``."""
+    """Replace the contents of ``target`` with those of ``source``."""
     if progress is not None and not callable(progress):
         raise TypeError("progress argument must be a callable")
     if name not in ("main", "temp"):
@@ -125,8 +125,8 @@ def backup(
 
 
 def _load(target: Connection, dump: Iterable[str], numbers: list[int]) -> None:
-    """Run a dump in place of what is there. A large one goes in several writes."""
-    found = _ask(
+    """Replace the contents with a dump. A large dump takes several writes."""
+    found = _query(
         target,
         "SELECT type, name FROM sqlite_schema WHERE type IN ('table', 'view') "
         "AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY type = 'table'",

@@ -65,12 +65,12 @@ def python_row(
             return values
         by_column = [None] * len(values)
     return tuple(
-        _made_of_text(value, text_factory) if convert is None else _converted(value, convert)
+        _apply_text_factory(value, text_factory) if convert is None else _converted(value, convert)
         for value, convert in zip(values, by_column, strict=True)
     )
 
 
-def _made_of_text(value: Any, text_factory: Callable[..., Any]) -> Any:
+def _apply_text_factory(value: Any, text_factory: Callable[..., Any]) -> Any:
     if type(value) is not str or text_factory is str:
         return value
     return text_factory(value.encode())

@@ -48,7 +48,7 @@ class Statement:
 
     sql: str
     keyword: str
-    """The word that it begins with, in capitals."""
+    """The first keyword, in upper case."""
     is_blank: bool
     """Whether there is nothing to run."""
     _names: tuple[str | None, ...] | None
@@ -96,7 +96,7 @@ class Statement:
         return self._names
 
     def bound(self, parameters: Parameters, describe: Describe) -> list[Any] | dict[str, Any]:
-        """Return what the session takes for ``parameters``."""
+        """Convert ``parameters`` for the session."""
         # As CPython has it: whatever can be indexed is a sequence, unless it says that it is none.
         if isinstance(parameters, Mapping):
             return self._by_name(parameters, self.names(describe))

@@ -24,7 +24,7 @@ Binary = memoryview
 
 
 class PrepareProtocol:
-    """What ``__conform__`` is asked for where a value is to be stored."""
+    """The protocol passed to ``__conform__`` when a value is bound."""
 
 
 adapters: dict[Any, Adapter] = {}
@@ -35,14 +35,14 @@ converters: dict[str, Converter] = {}
 _MISSING = object()
 # Python 3.10 knows fractions of three or six digits only.
 _TIMESTAMP = re.compile(r"(.*?)(?:\.(\d*))?([+-]\d\d:\d\d)?")
-# What is stored as it is.
+# Types stored without conversion.
 _PLAIN: frozenset[type] = frozenset((int, float, str, bytes, bytearray, type(None)))
 adapted_plain: set[type] = set()
-"""Those of them that have ever had an adapter."""
+"""The plain types that have ever had an adapter."""
 
 
 def register_adapter(type: type, adapter: Adapter, /) -> None:  # noqa: A002
-    """Store values of ``type`` as what ``adapter`` makes of them."""
+    """Convert values of ``type`` with ``adapter`` before storing them."""
     if not isinstance(type, _Type):
         raise TypeError(f"register_adapter() takes a type, not {type!r}")
     adapters[type, PrepareProtocol] = adapter
@@ -51,12 +51,12 @@ def register_adapter(type: type, adapter: Adapter, /) -> None:  # noqa: A002
 
 
 def register_converter(typename: str, converter: Converter, /) -> None:
-    """Have ``converter`` make values of columns of that type, from their bytes."""
+    """Register a converter from bytes for columns of the given type."""
     converters[typename.upper()] = converter
 
 
 def adapt(obj: Any, proto: Any = PrepareProtocol, alt: Any = _MISSING, /) -> Any:
-    """Return what is stored for ``obj``."""
+    """Adapt ``obj`` to a storable value."""
     if (adapter := adapters.get((type(obj), proto))) is not None:
         return adapter(obj)
     for owner, method, argument in ((proto, "__adapt__", obj), (obj, "__conform__", proto)):
@@ -78,7 +78,7 @@ def plain_types() -> frozenset[type]:
 
 
 def stored(value: Any, place: int | str) -> Any:
-    """Return what is bound for ``value``; ``place`` names the parameter, for messages."""
+    """Convert ``value`` for binding; ``place`` names the parameter in messages."""
     kind = type(value)
     if kind not in _PLAIN or (kind, PrepareProtocol) in adapters:
         value = adapt(value, PrepareProtocol, value)

@@ -1,4 +1,4 @@
-"""`DatabaseClient`: what `manage.py dbshell` starts."""
+"""`DatabaseClient`: the backend of `manage.py dbshell`."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ class DatabaseClient(BaseDatabaseClient):
 
     @classmethod
     def settings_to_cmd_args_env(cls, settings_dict: Any, parameters: Any) -> NoReturn:
-        """Say what to do instead."""
+        """Raise an error that names the alternatives."""
         raise CommandError(
-            "use `python -m quorumlite shell DIRECTORY`, which also attaches to a node that runs, "
+            "use `python -m quorumlite shell DIRECTORY`, which also attaches to a running node, "
             "or `manage.py shell`, with `from django.db import connection`"
         )

@@ -60,7 +60,7 @@ class DatabaseCreation(sqlite3.DatabaseCreation):
         """Remove the directory of a node, and nothing else."""
         _nodes.close(name)
         if not os.path.isfile(os.path.join(name, "quorumlite.lock")):
-            self.log(f"{name} is no directory of quorumlite's: remove it, or name another one")
+            self.log(f"{name} is not a quorumlite data directory: remove it, or name another one")
             sys.exit(2)
         shutil.rmtree(name)
 

@@ -1,34 +1,34 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// What a backup is.
+/// The format of a backup.
 public enum BackupFormat: String, Sendable, Hashable, CaseIterable {
-    /// A database file that everything opens that knows SQLite.
+    /// An SQLite database file.
     case sqlite
-    /// A text of SQL statements, for the `sqlite3` shell and for `Node.executeScriptFile`.
+    /// An SQL script, for the `sqlite3` shell or `Node.executeScriptFile`.
     case sql
 }
 
-/// What a file has in it that was written or loaded.
+/// The result of a backup or load.
 public struct BackupSummary: Sendable, Hashable {
-    /// The log index at which that is the content: all that was written up to there, and nothing later.
+    /// The log index that the content corresponds to exactly.
     public let index: UInt64
-    /// Its size.
+    /// The file size.
     public let bytes: Int
 }
 
-/// How far a backup is.
+/// The progress of a backup.
 public struct BackupProgress: Sendable, Hashable {
-    /// `copy`, `vacuum`, `check`, `dump` and `compress`, in this order, as far as they are wanted.
+    /// `copy`, `vacuum`, `check`, `dump` or `compress`, in this order, as needed.
     public let stage: String
-    /// Bytes of this stage that are done.
+    /// The bytes processed in this stage.
     public let done: Int
-    /// Bytes that this stage reads.
+    /// The bytes to process in this stage.
     public let total: Int
 }
 
-/// Takes the steps of `backup`, which ends with this call.
-func follow(
+/// Runs `backup` to completion and closes it.
+func runBackup(
     _ backup: NativeBackup,
     isolation: isolated (any Actor)? = #isolation,
     _ progress: (BackupProgress) -> Void,
@@ -45,8 +45,8 @@ func follow(
     }
 }
 
-/// Hands all that `read` gives to `upload`, which ends with this call, and has it loaded.
-func fill(
+/// Copies the chunks from `read` into `upload`, loads it, and closes the upload.
+func runUpload(
     _ upload: NativeUpload,
     isolation: isolated (any Actor)? = #isolation,
     _ read: () async throws -> Data?
@@ -55,7 +55,7 @@ func fill(
     while let chunk = try await read(), !chunk.isEmpty {
         try await detachable { try await upload.add(bytes: chunk) }
     }
-    return BackupSummary(try await endable { try await upload.finish(cancellation: $0) })
+    return BackupSummary(try await cancellable { try await upload.finish(cancellation: $0) })
 }
 
 extension BackupFormat {

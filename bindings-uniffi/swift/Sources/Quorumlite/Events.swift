@@ -1,7 +1,7 @@
 internal import QuorumliteFFI
 
-/// The events of `Node.events`: `for await event in try node.events() { ... }`. It ends with its node, and
-/// when its task is cancelled. Where it is iterated more than once, each event goes to one of them.
+/// A sequence of events: `for await event in try node.events() { ... }`. It ends when the node
+/// closes or the task is cancelled. With several iterators, each event goes to only one.
 public struct EventStream: AsyncSequence, Sendable {
     public typealias Element = Event
 

@@ -1,8 +1,8 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// A lock that was taken by `Node.lock`. It is renewed in the background until it is released or let go
-/// of, or its node is shut down.
+/// A lock acquired by `Node.lock`. It is renewed in the background until it is released or
+/// deallocated, or its node closes.
 public final class Lock: Sendable {
     private let native: NativeLock
     /// Its name.
@@ -16,31 +16,31 @@ public final class Lock: Sendable {
     /// The fencing token: greater than that of every earlier holder.
     public var token: UInt64 { native.token() }
 
-    /// A statement that fails (`LOCK_LOST`) once the lock is released or somebody else has taken it. A
-    /// batch or a transaction that has it is applied only while that is not so.
+    /// A fencing statement: add it to a batch or transaction, which then fails with `LOCK_LOST` if
+    /// the lock was released or taken over.
     public var guardSQL: String { native.guardSql() }
 
-    /// Whether it is held for certain; once it is not, it never is again. Asks nobody.
+    /// Whether the lock is certainly held, checked locally. Once false, it stays false.
     public var isHeld: Bool { native.isHeld() }
 
-    /// Waits until it is held no longer: lost, released, or closed with its node.
+    /// Waits until the lock is lost or released, or its node closes.
     public func lost() async throws {
-        _ = try await endable { [native] in try await native.lost(cancellation: $0) }
+        _ = try await cancellable { [native] in try await native.lost(cancellation: $0) }
     }
 
-    /// Releases it, also in a task that is cancelled. Doing so again is harmless.
+    /// Releases the lock, even in a cancelled task. Idempotent.
     ///
-    /// - Throws: `QuorumliteError.conflict` (`LOCK_LOST`) where it had been lost before, so that somebody
-    ///   else may have had it meanwhile.
+    /// - Throws: `conflict` if the lock was already lost (`LOCK_LOST`), so another holder may have
+    ///   had it.
     public func release() async throws {
         let outcome = await Task { [native] in try await native.release() }.result
         if case .failure(let error) = outcome { throw QuorumliteError(any: error) }
     }
 }
 
-/// Who holds a lock.
+/// The holder of a lock.
 public struct LockHolder: Sendable, Hashable {
-    /// The node on which it was taken.
+    /// The node that acquired the lock.
     public let nodeId: String
     /// Its fencing token.
     public let token: UInt64
@@ -53,7 +53,7 @@ extension LockHolder {
     }
 }
 
-/// What `Node.watchLock` gives: who holds a lock (nil: nobody), and then each change. It ends with its node.
+/// From `Node.watchLock`: a lock's holder (nil if free), then each change until the node closes.
 public struct LockHolders: AsyncSequence, Sendable {
     public typealias Element = LockHolder?
 
@@ -65,16 +65,16 @@ public struct LockHolders: AsyncSequence, Sendable {
     public struct Iterator: AsyncIteratorProtocol {
         let node: Node
         let name: String
-        var hasBegun = false
+        var started = false
         var known: UInt64?
 
         /// Waits for the next change.
         public mutating func next() async throws -> LockHolder?? {
             let holder: LockHolder?
-            if hasBegun {
+            if started {
                 do {
                     holder = LockHolder(
-                        try await endable { [native = node.native, name, known] in
+                        try await cancellable { [native = node.native, name, known] in
                             try await native.nextLockHolder(
                                 name: name, known: known, cancellation: $0)
                         })
@@ -84,37 +84,36 @@ public struct LockHolders: AsyncSequence, Sendable {
             } else {
                 holder = try await node.lockHolder(name)
             }
-            (hasBegun, known) = (true, holder?.token)
+            (started, known) = (true, holder?.token)
             return .some(holder)
         }
     }
 }
 
 extension Node {
-    /// Takes the lock `name`, of which there is one in the whole cluster, and waits while somebody else
-    /// has it. It is not reentrant. A task that is cancelled meanwhile holds nothing.
+    /// Acquires the cluster-wide lock `name`, waiting while it is held. The lock is not reentrant.
+    /// A task that is cancelled while waiting holds nothing.
     ///
     /// - Parameters:
-    ///   - ttl: For how many seconds it stays taken after its holder was last heard of; 15 by default.
-    ///   - timeout: How long to wait for it (`TIMEOUT_LOCK`).
+    ///   - ttl: How long the lock stays held after its last renewal; 15 seconds by default.
+    ///   - timeout: How long to wait before failing with `TIMEOUT_LOCK`.
     public func lock(
         _ name: String, ttl: TimeInterval? = nil, timeout: TimeInterval? = nil
     ) async throws -> Lock {
-        guard let lock = try await take(name, ttl, timeout, wait: true) else {
+        guard let lock = try await acquire(name, ttl, timeout, wait: true) else {
             throw CancellationError()
         }
         return lock
     }
 
-    /// As `lock`, but gives nil where somebody else has it.
+    /// Like `lock`, but returns nil if the lock is held.
     public func tryLock(
         _ name: String, ttl: TimeInterval? = nil, timeout: TimeInterval? = nil
     ) async throws -> Lock? {
-        try await take(name, ttl, timeout, wait: false)
+        try await acquire(name, ttl, timeout, wait: false)
     }
 
-    /// Takes a `lock`, hands it to `body`, and releases it however that ends. Throws `LOCK_LOST` where
-    /// it was lost before `body` returned.
+    /// Runs `body` under a `lock` and always releases it. Throws `LOCK_LOST` if it was lost.
     @discardableResult
     public func withLock<T: Sendable>(
         _ name: String, ttl: TimeInterval? = nil, timeout: TimeInterval? = nil,
@@ -133,18 +132,18 @@ extension Node {
         return result
     }
 
-    /// Who holds the lock `name`, as fresh as a read; nil where nobody does.
+    /// Returns a lock's holder at the node's consistency level, or `nil` if it is free.
     public func lockHolder(_ name: String) async throws -> LockHolder? {
         LockHolder(try await detachable { [native] in try await native.lockHolder(name: name) })
     }
 
-    /// Follows who holds the lock `name`. One who comes and goes quickly may be left out.
+    /// Streams a lock's holder and each change until the node closes. Brief holders may be missed.
     public func watchLock(_ name: String) -> LockHolders { LockHolders(node: self, name: name) }
 
-    private func take(
+    private func acquire(
         _ name: String, _ ttl: TimeInterval?, _ timeout: TimeInterval?, wait: Bool
     ) async throws -> Lock? {
-        let attempt = try await endable { [native] in
+        let attempt = try await cancellable { [native] in
             try await native.takeLock(
                 name: name, ttl: ttl, timeout: timeout, wait: wait, cancellation: $0)
         }

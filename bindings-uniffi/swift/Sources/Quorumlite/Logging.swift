@@ -5,21 +5,21 @@ public enum LogLevel: String, Sendable {
     case error, warning, info, debug, off
 }
 
-/// Something that was logged.
+/// A log record.
 public struct LogRecord: Sendable, Hashable {
     public let level: LogLevel
     public let message: String
-    /// The part of the library that logs.
+    /// The module that logged it.
     public let target: String
-    /// The node that it is about, where that is known.
+    /// The node concerned, if known.
     public let nodeId: String?
-    /// The index of the log entry that was worked on, if it was one.
+    /// The index of the Raft entry being processed, if any.
     public let index: UInt64?
 }
 
-/// Has `callback` called with what nodes log at `level` and above, on a thread of its own. Nothing is
-/// logged before; `.off` ends it. Called again, it changes both. Call it before nodes are opened. No node
-/// waits for the callback: where it is slow, records are lost, and one says how many.
+/// Sends log records at `level` and above to `callback`, on a dedicated thread. Call it before
+/// opening nodes. A later call replaces both settings; the default is `.off`. Nodes never wait for
+/// a slow callback: records are dropped, and their count is logged.
 public func startLogging(
     _ level: LogLevel, _ callback: @escaping @Sendable (LogRecord) -> Void = { _ in }
 ) throws {

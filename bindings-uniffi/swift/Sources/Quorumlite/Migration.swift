@@ -1,24 +1,24 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// One numbered change of the database. With `foreignKeysOff` they are off while it runs, and checked at
-/// its end: for rebuilding a table.
+/// A versioned database change. To rebuild a table, set `foreignKeysOff`: foreign keys are then
+/// checked only at the end.
 public struct Migration: Sendable {
     /// Its position in the order of migrations.
     public let version: UInt64
-    /// For people. It is recorded, and must not change.
+    /// A descriptive name. It is recorded and must not change.
     public let name: String
     let foreignKeysOff: Bool
     let sql: String?
     let body: (@Sendable (Transaction) async throws -> Void)?
 
-    /// One that runs the statements of a text.
+    /// A migration that runs an SQL script.
     public init(_ version: UInt64, _ name: String, sql: String, foreignKeysOff: Bool = false) {
         (self.version, self.name, self.foreignKeysOff) = (version, name, foreignKeysOff)
         (self.sql, self.body) = (sql, nil)
     }
 
-    /// One that calls `body` with a transaction, maybe more than once.
+    /// A migration that runs `body` in a transaction, possibly more than once.
     public init(
         _ version: UInt64, _ name: String, foreignKeysOff: Bool = false,
         _ body: @escaping @Sendable (Transaction) async throws -> Void
@@ -29,27 +29,25 @@ public struct Migration: Sendable {
     }
 }
 
-/// What `Node.migrate` has found and done: versions, in rising order.
+/// The result of `Node.migrate`: lists of versions in ascending order.
 public struct MigrationReport: Sendable, Hashable {
-    /// Those that this call has applied.
+    /// Applied by this call.
     public let applied: [UInt64]
-    /// Those that a dry run has executed and rolled back.
+    /// Executed and rolled back by a dry run.
     public let pending: [UInt64]
-    /// Those that were applied before, or by somebody else meanwhile.
+    /// Applied earlier, or concurrently by another caller.
     public let present: [UInt64]
-    /// Those of the database that come after all of this program.
+    /// In the database, and newer than all of this program's migrations.
     public let newer: [UInt64]
 }
 
 extension Node {
-    /// Applies those of `migrations` that the database has not been through, in the order of their
-    /// versions, each all or nothing and once in the whole cluster, however many call this at the same
-    /// time. When it returns, this node reads the new schema.
+    /// Applies the pending `migrations` in version order, each atomically and once per cluster,
+    /// even with concurrent callers. On return, this node sees the new schema.
     ///
     /// - Parameters:
-    ///   - dryRun: Runs all that are pending in one transaction on this node, and rolls it back.
-    ///   - timeout: How long to wait for others who migrate, and how long each migration may take; 600
-    ///     seconds by default.
+    ///   - dryRun: Runs them in one local transaction and rolls it back.
+    ///   - timeout: For each migration, and for awaiting other callers; 10 minutes by default.
     @discardableResult
     public func migrate(
         _ migrations: [Migration], dryRun: Bool = false, timeout: TimeInterval? = nil
@@ -57,7 +55,7 @@ extension Node {
         try await migrate(nil, migrations, dryRun, timeout)
     }
 
-    /// The same with the files of a folder that are called like `0001_people.sql`.
+    /// Applies the migration files in a folder, named like `0001_people.sql`.
     @discardableResult
     public func migrate(
         folder: String, dryRun: Bool = false, timeout: TimeInterval? = nil
@@ -78,7 +76,7 @@ extension Node {
         do {
             return try await run(migrator, all)
         } catch {
-            // Also in a task that is cancelled.
+            // A new task, so that this runs even after cancellation.
             await Task { try? await migrator.end() }.value
             throw error
         }
@@ -87,7 +85,7 @@ extension Node {
 
 private func run(_ migrator: NativeMigrator, _ all: [Migration]) async throws -> MigrationReport {
     while true {
-        switch try await endable({ try await migrator.next(cancellation: $0) }) {
+        switch try await cancellable({ try await migrator.next(cancellation: $0) }) {
         case .done(let applied, let pending, let present, let newer):
             return MigrationReport(
                 applied: applied, pending: pending, present: present, newer: newer)

@@ -2,25 +2,23 @@ import Foundation
 internal import QuorumliteFFI
 
 /// Opens a node: `let node = try await Quorumlite.open(Config(directory: "data/n1"))`. Without
-/// `listen` it is standalone: a replicated log of one, and no network at all. Opening a directory
-/// that is open in this process already gives another handle on the same node.
+/// `listen` it is standalone and uses no network. If this process already has the directory open,
+/// this returns another handle on the same node.
 ///
-/// While the node is open, another SQLite (the system's SQLite3, GRDB, Core Data) finds the database
-/// file inside the directory locked and leaves it alone: read through the node.
+/// The database file is locked against other SQLite libraries (GRDB, Core Data): query the node.
 ///
-/// - Throws: `QuorumliteError`; `CancellationError` where the task is cancelled: what was begun is
-///   then closed again in the background.
+/// - Throws: `QuorumliteError`, or `CancellationError`, which closes the node in the background.
 public func open(_ config: Config) async throws -> Node {
     _ = closeAtExit
     return Node(
-        try await endable(
-            // It had opened already.
+        try await cancellable(
+            // The node opened despite the cancellation.
             abandoned: { try? await $0.shutdown() },
             { try await openNode(config: config.native, cancellation: $0) }
         ))
 }
 
-/// Opens a node, hands it to `body`, and shuts it down however that ends.
+/// Opens a node, runs `body`, and shuts the node down, even after an error.
 public func withNode<T: Sendable>(
     _ config: Config,
     isolation: isolated (any Actor)? = #isolation,
@@ -42,14 +40,14 @@ private let closeAtExit: Void = {
     atexit { _ = closeAll(seconds: 5) }
 }()
 
-/// A member of a cluster, or a standalone database, inside this process; made by `open`. It may be
-/// used from any number of tasks at once.
+/// A cluster member or standalone database in this process, created by `open`. Any number of tasks
+/// may share it.
 ///
-/// A call whose task is cancelled throws `CancellationError` at once. It is abandoned, not undone:
-/// **cancelled does not mean not written**. The same goes for timeouts. A read ends. Timeouts are in
-/// seconds, and by default the node's.
+/// A cancelled call throws `CancellationError` immediately, and a read stops. But **cancelled does
+/// not mean not written**, and neither does a timeout. Timeouts are in seconds and default to the
+/// node's.
 ///
-/// A node that is let go of without `shutdown` closes in the background.
+/// A node that is deallocated without `shutdown` closes in the background.
 public final class Node: Sendable {
     let native: NativeNode
 
@@ -57,13 +55,13 @@ public final class Node: Sendable {
         self.native = native
     }
 
-    /// Runs one write on the cluster, from whichever node, and waits until it is committed. It is
-    /// retried through a change of leader within the timeout, and never applied twice.
+    /// Runs one write on the cluster and returns when it is committed. Any node accepts writes. A
+    /// write is retried across leader changes until the timeout, and applied at most once.
     ///
-    /// - Parameter key: An idempotency key: a text that you choose for this write and no other one. Asked
-    ///   for again with it, within a day, from whichever process, a write that was applied is not applied
-    ///   again, and gives what it gave first. One that failed leaves its key free.
-    /// - Throws: `QuorumliteError`, `CancellationError`; so do all others.
+    /// - Parameter key: An idempotency key, unique to this write. If any process repeats an applied
+    ///   write with the same key within a day, it gets the first result. A failed write does not
+    ///   use up its key.
+    /// - Throws: `QuorumliteError` or `CancellationError`, like the other methods.
     @discardableResult
     public func execute(
         _ sql: String, _ params: Params = [], timeout: TimeInterval? = nil, key: String? = nil
@@ -75,7 +73,7 @@ public final class Node: Sendable {
             })
     }
 
-    /// Runs several statements as one write, all or nothing, with a result for each. `key` as for `execute`.
+    /// Runs several statements as one atomic write, with a result for each. `key` as for `execute`.
     @discardableResult
     public func executeBatch(
         _ statements: [Statement], timeout: TimeInterval? = nil, key: String? = nil
@@ -87,16 +85,15 @@ public final class Node: Sendable {
         return results.map { ExecuteResult($0) }
     }
 
-    /// Takes a write into a queue, and returns at once; `wait()` of what it gives has the result. Queued
-    /// writes go together, hundreds at a time, yet each for itself: one that fails takes no other with it.
-    /// Each is applied exactly once, in the order of the calls, and retried until it is. A failure that nobody
-    /// waits for is only logged.
+    /// Queues a write and returns without waiting for its commit. Queued writes are sent in groups
+    /// but succeed or fail independently. Each is retried until it is applied, exactly once and in
+    /// call order. `QueuedWrite.wait` returns the result; otherwise a failure is only logged.
     ///
-    /// The queue is in memory: what was not sent is lost with the process; `shutdown` writes what is in it,
-    /// within 5 seconds. With 16,384 writes or 16 MiB in it this waits until there is space.
+    /// The queue is in memory, so unsent writes are lost if the process dies. `shutdown` drains it
+    /// for up to 5 seconds. It holds 16,384 writes or 16 MiB.
     ///
     /// - Parameters:
-    ///   - timeout: How many seconds it waits for space; then it throws `busy`.
+    ///   - timeout: How many seconds to wait for space before throwing `busy`.
     ///   - key: As for `execute`.
     @discardableResult
     public func enqueue(
@@ -109,16 +106,16 @@ public final class Node: Sendable {
             })
     }
 
-    /// Waits until all writes that were enqueued before have their results, whatever these are.
+    /// Waits until every write queued so far has succeeded or failed.
     public func flush(timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in try await native.flush(timeout: timeout) }
     }
 
-    /// Reads, at the node's level of consistency; a result of at most 64 MiB. Where the task is
-    /// cancelled, the read ends at once, here or on the leader.
+    /// Runs a query at the node's consistency level. The result is limited to 64 MiB. Cancellation
+    /// stops the read, here or on the leader.
     ///
-    /// - Parameter maxStaleness: No answer (`unavailable`) if the data of this node is older than
-    ///   so many seconds.
+    /// - Parameter maxStaleness: The maximum age of this node's data, in seconds. If the data is
+    ///   older, the call throws `unavailable`.
     public func query(
         _ sql: String,
         _ params: Params = [],
@@ -130,8 +127,8 @@ public final class Node: Sendable {
             ReadOptions(consistency: nil, maxStaleness: maxStaleness, timeout: timeout))
     }
 
-    /// Reads, at a level of consistency.
-    // Of its own: were the level optional, `.none` would be Optional's.
+    /// Runs a query at the given consistency level.
+    // A separate overload: with an optional level, `.none` would mean `Optional.none`.
     public func query(
         _ sql: String,
         _ params: Params = [],
@@ -147,25 +144,24 @@ public final class Node: Sendable {
 
     private func read(_ statement: Statement, _ options: ReadOptions) async throws -> Rows {
         Rows(
-            try await endable { [native] in
+            try await cancellable { [native] in
                 try await native.query(
                     statement: statement.native, options: options, cancellation: $0)
             })
     }
 
-    /// Reads a result of any size, row by row, with a few hundred rows of it in memory at a time, at
-    /// the node's level of consistency: `for try await row in node.queryStream("SELECT * FROM t")`.
+    /// Streams a result of any size at the node's consistency level, keeping a few hundred rows in
+    /// memory: `for try await row in node.queryStream("SELECT * FROM t")`.
     ///
-    /// All rows of one iteration are of one state of the database, that of its beginning. Go on
-    /// without long pauses: SQLite's write-ahead log grows meanwhile, and a read that holds it up for
-    /// too long is ended (`busy`). Where the node is closed meanwhile, the iteration throws `closed`.
+    /// Each iteration reads one snapshot. Avoid long pauses: SQLite's write-ahead log grows
+    /// meanwhile, and a read that blocks checkpoints too long throws `busy`. If the node closes,
+    /// the iteration throws `closed`.
     ///
     /// - Parameters:
-    ///   - sql: Exactly one SQL statement that does not write.
+    ///   - sql: One read-only statement.
     ///   - maxStaleness: As for `query`.
-    ///   - timeout: For the beginning, and for each time that rows are waited for.
-    ///   - idleTimeout: After so many seconds in which no row was asked for, the read ends; 300 by
-    ///     default.
+    ///   - timeout: For the start, and for each wait for rows.
+    ///   - idleTimeout: How long the stream may go unread; 300 seconds by default.
     public func queryStream(
         _ sql: String,
         _ params: Params = [],
@@ -180,8 +176,8 @@ public final class Node: Sendable {
                 idleTimeout: idleTimeout))
     }
 
-    /// Reads a result of any size, row by row, at a level of consistency.
-    // Of its own, as that of `query`.
+    /// Streams a result of any size at the given consistency level.
+    // A separate overload: see `query`.
     public func queryStream(
         _ sql: String,
         _ params: Params = [],
@@ -204,8 +200,7 @@ public final class Node: Sendable {
         }
     }
 
-    /// Runs `body` in a transaction that reads, decides and writes, commits it, and returns what `body`
-    /// returned:
+    /// Runs `body` in a transaction, commits it, and returns the result of `body`:
     ///
     ///     let left = try await node.transaction { tx in
     ///         let rows = try await tx.query("SELECT balance FROM account WHERE id = 1")
@@ -214,20 +209,18 @@ public final class Node: Sendable {
     ///         return left
     ///     }
     ///
-    /// **`body` may run more than once**: where others came first with something that it should have seen,
-    /// all of it runs again. So it should do nothing outside of the transaction that must not be repeated.
-    /// What it throws rolls back, and is thrown on; so does a cancelled task.
+    /// **`body` may run more than once**, if a concurrent write changes what it read (optimistic
+    /// concurrency), so avoid side effects. An error or cancellation rolls back and is rethrown.
     ///
     /// - Parameters:
-    ///   - retries: How often `body` runs again after conflicts, at most. After two conflicts it
-    ///     takes a write reservation, which holds back other writes.
-    ///   - readOnly: It only reads, all of one state of the database, at the node's level of consistency.
-    ///   - mode: What is done about others who write at the same time.
+    ///   - retries: The retry limit. After two conflicts it takes a write reservation.
+    ///   - readOnly: Allows only reads, from one snapshot at the node's consistency level.
+    ///   - mode: How concurrent writes are handled.
     ///   - timeout: For each call.
-    ///   - idleTimeout: After so many seconds without a statement the state is given up; 5 by default.
-    ///   - totalTimeout: The same after so many seconds in all; 60 by default.
-    ///   - key: An idempotency key, as for `execute`. A transaction whose key has committed before is not run
-    ///     again: it throws `config` with the code `CONFIG_KEY_COMMITTED`.
+    ///   - idleTimeout: How long an idle transaction keeps its snapshot; 5 seconds by default.
+    ///   - totalTimeout: How long it keeps its snapshot in total; 60 seconds by default.
+    ///   - key: An idempotency key, as for `execute`. If it has already committed, the call throws
+    ///     `config` (`CONFIG_KEY_COMMITTED`).
     public func transaction<T: Sendable>(
         retries: UInt32 = 10,
         readOnly: Bool = false,
@@ -245,8 +238,8 @@ public final class Node: Sendable {
         return try await runTransaction(try attempts(options), body)
     }
 
-    /// Runs `body` in a transaction that reads a state of the database at a level of consistency.
-    // Of its own, as that of `query`.
+    /// Runs `body` in a transaction whose snapshot has the given consistency level.
+    // A separate overload: see `query`.
     public func transaction<T: Sendable>(
         retries: UInt32 = 10,
         readOnly: Bool = false,
@@ -274,15 +267,14 @@ public final class Node: Sendable {
         }
     }
 
-    /// Opens a session, in which BEGIN, COMMIT and their like are statements, for tools that were written for
-    /// SQLite. There may be any number of them. In an application, `transaction` is simpler.
+    /// Opens a SQLite-style connection, in which BEGIN and COMMIT are statements. It suits drivers
+    /// and tools; in an application, `transaction` is simpler.
     ///
     /// - Parameters:
     ///   - timeout: For each statement.
-    ///   - idleTimeout: After so many seconds without a statement the state of a transaction is given up; 60 by
-    ///     default.
-    ///   - totalTimeout: The same after so many seconds in all; 300 by default.
-    ///   - after: It sees at least this log index: the `index` of another session, on any node.
+    ///   - idleTimeout: How long an idle transaction keeps its snapshot; 60 seconds by default.
+    ///   - totalTimeout: How long any transaction keeps its snapshot; 300 seconds by default.
+    ///   - after: The lowest log index that it must see, such as another session's `index`.
     public func session(
         timeout: TimeInterval? = nil,
         idleTimeout: TimeInterval? = nil,
@@ -295,8 +287,8 @@ public final class Node: Sendable {
                 totalTimeout: totalTimeout, after: after))
     }
 
-    /// Opens a session whose reads, and the state at which a transaction begins, have a level of consistency.
-    // Of its own, as that of `query`.
+    /// Opens a session whose reads and transaction snapshots have the given consistency level.
+    // A separate overload: see `query`.
     public func session(
         consistency: Consistency,
         timeout: TimeInterval? = nil,
@@ -318,9 +310,9 @@ public final class Node: Sendable {
         }
     }
 
-    /// Runs many statements in one text, such as what `.dump` of the `sqlite3` shell writes. Without a BEGIN and
-    /// COMMIT of its own it is one transaction, all or nothing. One of more than 16 MB or 100,000 statements goes
-    /// in chunks, each all or nothing. An error names the line. `timeout` is for each write, 60 by default.
+    /// Runs an SQL script, such as `.dump` output. Without its own BEGIN and COMMIT it is one
+    /// transaction, but above 16 MB or 100,000 statements it is split into atomic chunks. Errors
+    /// name the line. `timeout` is per write; 60 seconds by default.
     @discardableResult
     public func executeScript(
         _ script: String, timeout: TimeInterval? = nil
@@ -331,7 +323,7 @@ public final class Node: Sendable {
             })
     }
 
-    /// Runs a script from a file of any size; `SCRIPT_READ` where it cannot be read.
+    /// Runs a script file of any size. Fails with `SCRIPT_READ` if the file is unreadable.
     @discardableResult
     public func executeScriptFile(
         _ path: String, timeout: TimeInterval? = nil
@@ -342,17 +334,15 @@ public final class Node: Sendable {
             })
     }
 
-    /// Writes the database of this node into a file that everything opens that knows SQLite, while everything
-    /// goes on. It is of one state, with all that was written and read here before. Under its name it is there
-    /// complete and checked, or not at all.
+    /// Writes a consistent backup of this node's database while the node keeps serving. It includes
+    /// everything written or read here before. The file appears only once complete and verified.
     ///
     /// - Parameters:
-    ///   - overwrite: Whether a file that has the name already is replaced; otherwise it is an error
-    ///     (`CONFIG_BACKUP_EXISTS`).
-    ///   - vacuum: Whether free pages are left out, for which it is written once more.
-    ///   - compress: Whether it is compressed with gzip; `load`, `boot` and `executeScriptFile` take it as it is.
-    ///   - after: It has at least all up to this log index, such as that of a write on another node.
-    ///   - progress: Is told now and then how far it is.
+    ///   - overwrite: Replaces an existing file instead of failing with `CONFIG_BACKUP_EXISTS`.
+    ///   - vacuum: Omits free pages, at the cost of a second pass.
+    ///   - compress: Uses gzip, which `load`, `boot` and `executeScriptFile` accept.
+    ///   - after: The lowest log index that the backup must include.
+    ///   - progress: Called periodically.
     @discardableResult
     public func backup(
         _ path: String,
@@ -367,12 +357,13 @@ public final class Node: Sendable {
         let options = BackupOptions(
             format: format.native, overwrite: overwrite, vacuum: vacuum, compress: compress,
             after: after)
-        return try await follow(native.beginBackup(path: path, options: options), progress) { _ in }
+        let backup = native.beginBackup(path: path, options: options)
+        return try await runBackup(backup, progress) { _ in }
     }
 
-    /// Hands such a backup to `write`, in chunks: `node.backup(to: { try file.write(contentsOf: $0) })`.
-    /// The first comes when all are checked, in the data directory; only the return of this call says that
-    /// all have come.
+    /// Passes a backup to `write` in chunks: `node.backup(to: { try file.write(contentsOf: $0) })`.
+    /// The backup is first built and verified in the data directory. The output is complete only if
+    /// this call returns.
     @discardableResult
     public func backup(
         to write: (Data) async throws -> Void,
@@ -386,30 +377,31 @@ public final class Node: Sendable {
         let options = BackupOptions(
             format: format.native, overwrite: false, vacuum: vacuum, compress: compress,
             after: after)
-        return try await follow(native.beginBackup(path: nil, options: options), progress, write)
+        return try await runBackup(native.beginBackup(path: nil, options: options), progress, write)
     }
 
-    /// Replaces the whole content of the database, on all nodes, by that of an SQLite file: a backup, or a
-    /// database that was never replicated. Everybody reads and writes the old content until then; what the file
-    /// has that cannot be replicated is refused before anything changes.
+    /// Replaces the database on all nodes with the content of any SQLite file. Reads and writes use
+    /// the old content until the switch. A file that cannot be replicated is rejected beforehand.
     @discardableResult
     public func load(_ path: String) async throws -> BackupSummary {
         BackupSummary(
-            try await endable { [native] in try await native.load(path: path, cancellation: $0) })
+            try await cancellable { [native] in
+                try await native.load(path: path, cancellation: $0)
+            })
     }
 
-    /// Loads such a file from what `read` gives until that is nil or empty:
-    /// `node.load(from: { try file.read(upToCount: 1 << 20) })`. All of it goes into the data directory first:
-    /// where `read` throws, nothing changes.
+    /// Loads an SQLite file from `read`, which returns nil or empty data at the end:
+    /// `node.load(from: { try file.read(upToCount: 1 << 20) })`. The file is first copied to the
+    /// data directory, so an error from `read` changes nothing.
     @discardableResult
     public func load(
         from read: () async throws -> Data?,
         isolation: isolated (any Actor)? = #isolation
     ) async throws -> BackupSummary {
-        try await fill(native.beginLoad(), read)
+        try await runUpload(native.beginLoad(), read)
     }
 
-    /// What this node knows about itself and its cluster; never waits.
+    /// Returns the state of this node and its cluster, without waiting.
     public func status() throws -> Status {
         do {
             return Status(try native.status())
@@ -418,9 +410,8 @@ public final class Node: Sendable {
         }
     }
 
-    /// Follows who leads, who joins and leaves, who does not answer, and what is wrong:
-    /// `for await event in try node.events()`. It begins with who leads, if somebody does, and with
-    /// what is wrong now, and ends when the node is closed.
+    /// Streams leader changes, membership changes and failures until the node closes, starting with
+    /// the current leader and failures: `for await event in try node.events()`.
     public func events() throws -> EventStream {
         do {
             return EventStream(native: try native.events())
@@ -438,26 +429,26 @@ public final class Node: Sendable {
         }
     }
 
-    /// The members of the cluster, each asked whether it answers.
+    /// Lists the cluster's members and checks whether each is reachable.
     public func members() async throws -> [Member] {
         let members = try await detachable { [native] in try await native.members() }
         return members.map { Member($0) }
     }
 
-    /// Waits until some node leads, and returns its id.
+    /// Waits for a leader and returns its ID.
     @discardableResult
     public func waitForLeader(timeout: TimeInterval? = nil) async throws -> String {
         try await detachable { [native] in try await native.waitForLeader(timeout: timeout) }
     }
 
-    /// Hands leadership to another voter, and returns when it leads.
+    /// Transfers leadership to another voter and waits until it is the leader.
     public func transferLeadership(to nodeId: String, timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in
             try await native.transferLeadership(nodeId: nodeId, timeout: timeout)
         }
     }
 
-    /// Gives a learner a vote, once it has caught up.
+    /// Promotes a learner to voter once it has caught up.
     public func promote(_ nodeId: String, timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in
             try await native.promote(nodeId: nodeId, timeout: timeout)
@@ -473,9 +464,9 @@ public final class Node: Sendable {
         }
     }
 
-    /// Removes a member from the cluster. It keeps its data and says `NOT_A_MEMBER` from then on: close
-    /// it. Opened with `join` it joins again. `force` removes it also where too few of the voters that are
-    /// left answer: writes then wait until a majority is there.
+    /// Removes a member. It keeps its data and reports `NOT_A_MEMBER` until it is reopened with
+    /// `join`. `force` removes it even if too few reachable voters remain; writes then wait for a
+    /// majority.
     public func removeMember(
         _ nodeId: String, force: Bool = false, timeout: TimeInterval? = nil
     ) async throws {
@@ -491,10 +482,10 @@ public final class Node: Sendable {
         }
     }
 
-    /// Has the cluster keep so many voters by itself (3, 5, 7 or 9), or with nil no longer: a setting of the
-    /// cluster, the same on all nodes. Members beyond that number are learners; one of them votes in place of
-    /// a voter that was away for `replaceAfter` (30 seconds by default), until that has been back for as long.
-    /// A member that is away, and does not vote, is removed after `removeAfter`; never by default.
+    /// Sets the number of `voters` that the cluster maintains (3, 5, 7 or 9); `nil` disables this.
+    /// Other members are learners. A learner replaces a voter that is down for `replaceAfter` (30
+    /// seconds by default), until that voter has been back for as long. A learner that is down for
+    /// `removeAfter` is removed; by default, never.
     public func keepVoters(
         _ voters: UInt32?, replaceAfter: TimeInterval? = nil, removeAfter: TimeInterval? = nil,
         timeout: TimeInterval? = nil
@@ -506,9 +497,8 @@ public final class Node: Sendable {
         }
     }
 
-    /// Takes back, on all nodes, the commands at the log index of `Status.halted`, which no node could
-    /// apply. `force` leaves out what the other members say that they have applied. Returns when this
-    /// node has gone on beyond it.
+    /// Voids, on all nodes, the commands at the log index in `Status.halted`, and returns once this
+    /// node is past it. `force` ignores what the other members report as applied.
     public func voidCommand(
         _ index: UInt64, force: Bool = false, timeout: TimeInterval? = nil
     ) async throws {
@@ -517,12 +507,12 @@ public final class Node: Sendable {
         }
     }
 
-    /// Tries the command before which this node has halted once more, on this node alone.
+    /// Retries the command at which this node halted. Affects only this node.
     public func retryApply(timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in try await native.retryApply(timeout: timeout) }
     }
 
-    /// Lets `CURRENT_TIMESTAMP` go back to the leader's clock, which it was ahead of.
+    /// Resets `CURRENT_TIMESTAMP` to the leader's clock if it has run ahead.
     public func resetClock(timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in try await native.resetClock(timeout: timeout) }
     }
@@ -532,13 +522,12 @@ public final class Node: Sendable {
         ContentHash(try await detachable { [native] in try await native.contentHash() })
     }
 
-    /// Stops the node and releases its directory. Again is harmless. Another handle on the same
-    /// directory, from another `open`, goes on working.
+    /// Stops the node and releases its directory. Idempotent. Other handles on the same directory
+    /// keep working.
     ///
-    /// - Throws: `timeout` (`QUEUE_NOT_WRITTEN`) where the node is closed, but not all writes that were
-    ///   enqueued could be written in time.
+    /// - Throws: `timeout` (`QUEUE_NOT_WRITTEN`) if the node closed with unfinished queued writes.
     public func shutdown() async throws {
-        // Also in a task that is cancelled: whoever cleans up wants it closed.
+        // A new task, so that this runs even after cancellation.
         try await Task { [native] in
             do {
                 try await native.shutdown()

@@ -1,18 +1,15 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// Starts a call of the native library and waits for its outcome, or until the current task is
-/// cancelled: then it throws `CancellationError` at once, and the call goes on by itself to its end
-/// (UniFFI does not carry a cancellation to Rust, and a write must not be cut in half).
-///
-/// `cancel` is called when the task is cancelled. What a call gives that nobody waits for any longer
-/// goes to `abandoned`.
+/// Awaits a native call. If the task is cancelled, this calls `cancel` and throws
+/// `CancellationError` immediately. The native call continues, because UniFFI does not propagate
+/// cancellation and a write must not be interrupted. Its result then goes to `abandoned`.
 func detachable<T: Sendable>(
     onCancel cancel: @escaping @Sendable () -> Void = {},
     abandoned: @escaping @Sendable (T) async -> Void = { _ in },
     _ call: @escaping @Sendable () async throws -> T
 ) async throws -> T {
-    let waiting = Waiting<T>()
+    let waiting = OnceContinuation<T>()
     return try await withTaskCancellationHandler {
         try await withCheckedThrowingContinuation { continuation in
             guard waiting.begin(continuation) else {
@@ -34,15 +31,14 @@ func detachable<T: Sendable>(
             }
         }
     } onCancel: {
-        // First, or the call might end with an error of its own.
+        // Before `cancel`, which could make the call fail with a different error.
         _ = waiting.end(.failure(CancellationError()))
         cancel()
     }
 }
 
-/// As `detachable`, but the call ends with the current task: it is given what tells it, and then
-/// gives nil.
-func endable<T: Sendable>(
+/// Like `detachable`, but cancelling the task also cancels `call`, which then returns nil.
+func cancellable<T: Sendable>(
     abandoned: @escaping @Sendable (T) async -> Void = { _ in },
     _ call: @escaping @Sendable (Cancellation) async throws -> T?
 ) async throws -> T {
@@ -57,27 +53,27 @@ func endable<T: Sendable>(
 }
 
 /// A continuation that is resumed once, by the outcome or by the cancellation, whichever is first.
-private final class Waiting<T: Sendable>: @unchecked Sendable {
+private final class OnceContinuation<T: Sendable>: @unchecked Sendable {
     private enum State {
-        case notBegun
+        case notStarted
         case waiting(CheckedContinuation<T, any Error>)
         case ended
     }
 
     // Guards `state`; never held while a continuation is resumed.
     private let lock = NSLock()
-    private var state = State.notBegun
+    private var state = State.notStarted
 
-    /// False if it has ended already.
+    /// Returns false if the wait has already ended.
     func begin(_ continuation: CheckedContinuation<T, any Error>) -> Bool {
         lock.withLock {
-            guard case .notBegun = state else { return false }
+            guard case .notStarted = state else { return false }
             state = .waiting(continuation)
             return true
         }
     }
 
-    /// Whether this was the first end.
+    /// Returns whether this call ended the wait.
     func end(_ outcome: Result<T, any Error>) -> Bool {
         let before = lock.withLock {
             let before = state
@@ -85,7 +81,7 @@ private final class Waiting<T: Sendable>: @unchecked Sendable {
             return before
         }
         switch before {
-        case .notBegun: return true
+        case .notStarted: return true
         case .ended: return false
         case .waiting(let continuation):
             continuation.resume(with: outcome)

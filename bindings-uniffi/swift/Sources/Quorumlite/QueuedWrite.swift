@@ -1,10 +1,10 @@
 internal import QuorumliteFFI
 
-/// A write that `Node.enqueue` has taken. It is carried out whether this is kept or not.
+/// A write queued by `Node.enqueue`. It runs even if this handle is discarded.
 public struct QueuedWrite: Sendable {
     let native: NativeQueuedWrite
 
-    /// Waits until it is written, and gives what it did; throws why it was not written.
+    /// Waits for the write, and returns its result or throws its error.
     @discardableResult
     public func wait() async throws -> ExecuteResult {
         ExecuteResult(try await detachable { [native] in try await native.result() })

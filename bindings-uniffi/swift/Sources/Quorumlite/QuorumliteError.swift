@@ -1,13 +1,13 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// What a node says no to. The case says what to do about it; all of them carry the same details.
+/// An error from a node. The case indicates how to handle it; all cases carry the same details.
 public enum QuorumliteError: Error, Sendable, Hashable {
-    /// The statement is wrong, or failed while it ran: fix the statement.
+    /// The statement is invalid or failed at run time: fix the statement.
     case sql(Details)
     /// A constraint refused the write: nothing was written.
     case constraint(Details)
-    /// Somebody else wrote meanwhile: run the transaction again.
+    /// A concurrent write conflicted: retry the transaction.
     case conflict(Details)
     /// There is no leader or no quorum now, or this node has stopped: retry later.
     case unavailable(Details)
@@ -15,46 +15,46 @@ public enum QuorumliteError: Error, Sendable, Hashable {
     case timeout(Details)
     /// A limit was reached: back off, or send less at once.
     case busy(Details)
-    /// An option, a parameter or the way of calling is wrong.
+    /// An option or parameter is invalid, or the API was misused.
     case config(Details)
     /// Data on disk is damaged: restore this node from the others.
     case corruption(Details)
     /// The node was closed.
     case closed(Details)
-    /// The statement cannot be replicated, or the peer may not take part.
+    /// The statement cannot be replicated, or the peer is not authorized.
     case forbidden(Details)
     /// A bug in Quorumlite.
     case `internal`(Details)
 
-    /// What is known about an error.
+    /// The details common to all error kinds.
     public struct Details: Sendable, Hashable {
-        /// What happened; stable, such as `SQLITE_CONSTRAINT_UNIQUE`. See docs/errors.md.
+        /// A stable code from docs/errors.md, such as `SQLITE_CONSTRAINT_UNIQUE`.
         public let code: String
-        /// What happened and how to fix it, for people; may change.
+        /// What happened and how to fix it. The wording may change.
         public let message: String
         /// Whether the same call may succeed later without any change.
         public let retryable: Bool
-        /// The id of the node that leads, where that is known.
+        /// The leader's node ID, if known.
         public let leader: String?
-        /// SQLite's extended result code, where SQLite failed.
+        /// SQLite's extended result code, for SQLite errors.
         public let sqliteCode: Int32?
     }
 }
 
 extension QuorumliteError {
-    /// What is known about it.
+    /// The error's details.
     public var details: Details { parts.1 }
     /// The name of the kind, the same in every language: `Sql`, `Constraint`, ...
     public var kind: String { parts.0 }
-    /// What happened; stable. See docs/errors.md.
+    /// A stable code from docs/errors.md, such as `SQLITE_CONSTRAINT_UNIQUE`.
     public var code: String { details.code }
-    /// What happened and how to fix it, for people; may change.
+    /// What happened and how to fix it. The wording may change.
     public var message: String { details.message }
     /// Whether the same call may succeed later without any change.
     public var retryable: Bool { details.retryable }
-    /// The id of the node that leads, where that is known.
+    /// The leader's node ID, if known.
     public var leader: String? { details.leader }
-    /// SQLite's extended result code, where SQLite failed.
+    /// SQLite's extended result code, for SQLite errors.
     public var sqliteCode: Int32? { details.sqliteCode }
 
     private var parts: (String, Details) {
@@ -97,7 +97,7 @@ extension QuorumliteError {
             }
     }
 
-    /// Every error of the generated code, which has errors of its own for bugs.
+    /// Converts any error from the generated code, including UniFFI's internal errors.
     init(any error: any Error) {
         if let native = error as? NativeError {
             self.init(native)

@@ -1,27 +1,27 @@
 internal import QuorumliteFFI
 
-/// The rows of `Node.queryStream`: `for try await row in node.queryStream("SELECT * FROM t") { ... }`.
+/// The rows of `Node.queryStream`: `for try await row in node.queryStream(sql) { ... }`.
 ///
-/// Each iteration reads anew: it begins with its first row, and ends after its last one, by an error,
-/// when its task is cancelled, or when its iterator is let go of, as `break` and `return` do.
+/// Each iteration runs the query again. The read stops after the last row, on an error or
+/// cancellation, or when the iterator is released, as by `break` or `return`.
 public struct RowStream: AsyncSequence, Sendable {
     public typealias Element = Row
 
     let start: @Sendable (Cancellation) async throws -> NativeStream?
 
-    public func makeAsyncIterator() -> Iterator { Iterator(state: .notBegun(self)) }
+    public func makeAsyncIterator() -> Iterator { Iterator(state: .notStarted(self)) }
 
     /// Copies of an iterator share one read: each of its rows comes once, from one of them.
     public struct Iterator: AsyncIteratorProtocol {
         enum State {
-            case notBegun(RowStream)
-            // Ends the read when the last iterator lets go of it.
+            case notStarted(RowStream)
+            // The read stops when the last iterator releases this.
             case reading(NativeStream)
             case ended
         }
 
         var state: State
-        // Of the batch that came last.
+        // The remaining rows of the current batch.
         private var rest: Rows.Iterator?
 
         init(state: State) { self.state = state }
@@ -50,7 +50,7 @@ public struct RowStream: AsyncSequence, Sendable {
             switch state {
             case .ended: return nil
             case .reading(let begun): stream = begun
-            case .notBegun(let rows):
+            case .notStarted(let rows):
                 stream = try await rows.begin()
                 state = .reading(stream)
             }
@@ -66,6 +66,6 @@ public struct RowStream: AsyncSequence, Sendable {
     }
 
     private func begin() async throws -> NativeStream {
-        try await endable(abandoned: { $0.end() }, start)
+        try await cancellable(abandoned: { $0.end() }, start)
     }
 }

@@ -1,16 +1,16 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// The rows that a query or a RETURNING clause gave: a collection of `Row`.
+/// The rows of a query or RETURNING clause: a collection of `Row`.
 public struct Rows: Sendable, Hashable {
     /// The names of the columns, in order; a name may occur twice.
     public let columns: [String]
     /// The bare values, row by row.
     public let values: [[Value]]
-    /// The type of each column as CREATE TABLE has it; nil for an expression, and where it is not known.
+    /// Each column's type from CREATE TABLE; `nil` for expressions or if unknown.
     public internal(set) var declaredTypes: [String?] = []
 
-    /// By names and values: the answer to a write that was repeated has no declared types.
+    /// Ignores declared types, which the result of a deduplicated write lacks.
     public static func == (a: Rows, b: Rows) -> Bool {
         a.columns == b.columns && a.values == b.values
     }
@@ -25,27 +25,26 @@ extension Rows: RandomAccessCollection {
     public var startIndex: Int { 0 }
     public var endIndex: Int { values.count }
 
-    /// As in an array, the index must be one of a row.
+    /// Traps if the index is out of range, like an array.
     public subscript(position: Int) -> Row { Row(columns: columns, values: values[position]) }
 }
 
-/// One row: `row[0]` by position, `row["name"]` by name, and `try row.get("name")` as a type of
-/// Swift. Where no column has a name exactly, it means the first that differs in the case of its
-/// ASCII letters only, as SQLite itself compares names.
+/// One row: `row`0`` by position, `row["name"]` by name, or `try row.get("name")` as a Swift type.
+/// A name without an exact match selects the first match that ignores ASCII case, as in SQLite.
 public struct Row: Sendable, Hashable {
     /// The names of the columns, in order.
     public let columns: [String]
     /// The values, in the order of the columns.
     public let values: [Value]
 
-    /// As in an array, the index must be one of a column.
+    /// Traps if the index is out of range, like an array.
     public subscript(column: Int) -> Value { values[column] }
 
     /// The value of the first column of that name; nil if there is none. A NULL is `Value.null`.
     public subscript(column: String) -> Value? { position(of: column).map { values[$0] } }
 
-    /// The value of the first column of that name, as a type of Swift: `let id: Int = try
-    /// row.get("id")`, or `try row.get("name", as: String?.self)` where it may be NULL.
+    /// The value of the first column of that name, as a Swift type:
+    /// `let id: Int = try row.get("id")`, or `try row.get("name", as: String?.self)` to allow NULL.
     ///
     /// - Throws: `ColumnError`.
     public func get<T: ValueReadable>(_ column: String, as type: T.Type = T.self) throws -> T {
@@ -55,7 +54,7 @@ public struct Row: Sendable, Hashable {
         return try read(position)
     }
 
-    /// The value of a column, counted from 0, as a type of Swift.
+    /// The value at a zero-based column index, as a Swift type.
     ///
     /// - Throws: `ColumnError`.
     public func get<T: ValueReadable>(_ column: Int, as type: T.Type = T.self) throws -> T {
@@ -65,7 +64,7 @@ public struct Row: Sendable, Hashable {
         return try read(column)
     }
 
-    // Not with ==, to which different names that look alike are equal.
+    // Compares bytes, because `==` treats canonically equivalent names as equal.
     private func position(of column: String) -> Int? {
         columns.firstIndex { $0.utf8.elementsEqual(column.utf8) }
             ?? columns.firstIndex {
@@ -73,7 +72,7 @@ public struct Row: Sendable, Hashable {
             }
     }
 
-    /// An ASCII letter in lower case; any other byte as it is.
+    /// Lowercases ASCII letters only.
     private func lowercased(_ byte: UInt8) -> UInt8 {
         (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(byte) ? byte | 0x20 : byte
     }
@@ -88,7 +87,7 @@ public struct Row: Sendable, Hashable {
     }
 }
 
-/// What `Row.get` throws.
+/// An error from `Row.get`.
 public enum ColumnError: Error, Sendable, Hashable {
     case noSuchColumn(String, columns: [String])
     /// The value has another type (`found` as SQLite names it), or does not fit.
@@ -108,11 +107,11 @@ extension ColumnError: LocalizedError, CustomStringConvertible {
     }
 }
 
-/// What one write did.
+/// The result of a write.
 public struct ExecuteResult: Sendable, Hashable {
     /// Rows that the statement itself inserted, updated or deleted.
     public let rowsAffected: Int
-    /// The rowid of the last row that this statement inserted; 0 where it inserted none.
+    /// The rowid of the last row that the statement inserted, or 0.
     public let lastInsertRowid: Int64
     /// The log index at which the write was applied.
     public let index: UInt64

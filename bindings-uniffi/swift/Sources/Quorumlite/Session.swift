@@ -1,15 +1,13 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// A connection as SQLite has them; made by `Node.session`.
+/// A SQLite-style connection, created by `Node.session`.
 ///
-/// Statements come as text, BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE among them; outside of a
-/// transaction each is carried out at once. An open transaction blocks nobody, and its COMMIT may fail with
-/// `conflict`: then run it again from BEGIN on.
+/// It autocommits by default and accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE. An open
+/// transaction blocks no one. If COMMIT throws `conflict`, retry from BEGIN.
 ///
-/// `last_insert_rowid()`, `changes()` and `total_changes()` are those of this session, in SQL too. One
-/// statement runs at a time; one of an open transaction whose task is cancelled rolls that back. A session
-/// that is let go of rolls back.
+/// `last_insert_rowid()`, `changes()` and `total_changes()` are per session. Statements run one at
+/// a time. Cancelling one, or releasing the session, rolls back the open transaction.
 public final class Session: Sendable {
     private let native: NativeSession
 
@@ -17,80 +15,80 @@ public final class Session: Sendable {
         self.native = native
     }
 
-    /// Carries out one statement, whatever it is; what it reads is in `rows`. An error of a statement leaves
-    /// the transaction open, unless `inTransaction` says otherwise.
+    /// Runs any statement; query results are in `rows`. A failed statement usually leaves the
+    /// transaction open: check `inTransaction`.
     ///
-    /// - Throws: `QuorumliteError`, `CancellationError`; so do all others.
+    /// - Throws: `QuorumliteError` or `CancellationError`, like the other methods.
     @discardableResult
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {
         let statement = Statement(sql, params)
         return TransactionResult(
-            native: try await endable { [native] in
+            native: try await cancellable { [native] in
                 try await native.execute(statement: statement.native, cancellation: $0)
             })
     }
 
-    /// Writes with several statements, all or none of them, with a result for each.
+    /// Runs several statements atomically and returns a result for each.
     @discardableResult
     public func executeBatch(_ statements: [Statement]) async throws -> [TransactionResult] {
-        let results = try await endable { [native] in
+        let results = try await cancellable { [native] in
             try await native.executeBatch(
                 statements: statements.map(\.native), cancellation: $0)
         }
         return results.map { TransactionResult(native: $0) }
     }
 
-    /// What a statement takes and gives, without running it.
+    /// Returns a statement's parameters and columns without running it.
     public func describe(_ sql: String) async throws -> StatementInfo {
         StatementInfo(
-            try await endable { [native] in
+            try await cancellable { [native] in
                 try await native.describe(sql: sql, cancellation: $0)
             })
     }
 
     /// Whether a transaction is open: after a BEGIN, until it ends.
     public var inTransaction: Bool { native.inTransaction() }
-    /// The rowid of the last row that this session inserted; 0 before that. Within a transaction, to read it
-    /// is to rely on it: if it is another one when the transaction commits, that is a conflict.
+    /// The rowid that this session last inserted, or 0. Reading it before COMMIT causes a conflict
+    /// if the rowid differs at commit.
     public var lastInsertRowid: Int64 { native.lastInsertRowid() }
     /// The rows that the last INSERT, UPDATE or DELETE of this session changed.
     public var changes: Int { Int(clamping: native.changes()) }
-    /// The rows that all of them changed.
+    /// The total number of rows that this session changed.
     public var totalChanges: Int { Int(clamping: native.totalChanges()) }
-    /// A log index that covers all that was written and read through the node. A session on any node that
-    /// was opened `after` it sees at least that.
+    /// A log index that covers every write and read through this node. Pass it as `after` to a
+    /// session on any node to see at least that state.
     public var index: UInt64 { native.index() }
 
-    /// Rolls back what is open. Again is harmless.
+    /// Rolls back any open transaction. Idempotent.
     public func close() async throws {
         try await detachable { [native] in try await native.end() }
     }
 }
 
-/// What a statement takes and gives; made by `Session.describe`.
+/// Statement metadata, returned by `Session.describe`.
 public struct StatementInfo: Sendable, Hashable {
-    /// One for each parameter: its name with its prefix, if it has one.
+    /// Each parameter's name with its prefix, if it is named.
     public let parameters: [String?]
-    /// Those of the rows that it gives; none where it gives no rows.
+    /// The result columns; empty if the statement returns no rows.
     public let columns: [ColumnInfo]
-    /// Whether it leaves the database as it is.
+    /// Whether the statement leaves the database unchanged.
     public let readOnly: Bool
-    /// What comes after the first statement of the text, and was not looked at.
+    /// The unparsed text after the first statement.
     public let tail: String
 }
 
-/// A column of the rows that a statement gives; an expression has only a name.
+/// A result column. An expression has only a name.
 public struct ColumnInfo: Sendable, Hashable {
     public let name: String
-    /// The type as CREATE TABLE has it.
+    /// The type declared in CREATE TABLE.
     public let declaredType: String?
-    /// Its name in the table that it comes from.
+    /// The column's name in its source table.
     public let origin: String?
     public let table: String?
     public let database: String?
 }
 
-/// What `Node.executeScript` did.
+/// The result of a script.
 public struct ScriptSummary: Sendable, Hashable {
     /// The statements that were run.
     public let statements: Int
@@ -98,7 +96,7 @@ public struct ScriptSummary: Sendable, Hashable {
     public let rowsAffected: Int
     /// The log index of the last write.
     public let index: UInt64
-    /// In how many writes it went: one for each transaction, unless that was too large.
+    /// The number of writes: one per transaction, unless it had to be split.
     public let commands: Int
 }
 

@@ -22,7 +22,7 @@ extension Params: ExpressibleByArrayLiteral, ExpressibleByDictionaryLiteral {
         self = .positional(values.map { $0?.quorumliteValue ?? .null })
     }
 
-    /// Of a name that is given twice the last counts.
+    /// For duplicate names, the last value wins.
     public init(dictionaryLiteral values: (String, (any ValueConvertible)?)...) {
         let values = values.map { ($0, $1?.quorumliteValue ?? .null) }
         self = .named(Dictionary(values) { _, last in last })

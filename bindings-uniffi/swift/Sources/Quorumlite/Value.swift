@@ -1,11 +1,9 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// A value as SQLite stores it. Nothing else is guessed: dates, decimals and the like are whatever
-/// the application makes of these.
+/// A value as SQLite stores it. The application converts other types, such as dates and decimals.
 ///
-/// Two values are equal if their types and contents are: TEXT by its code points, where Swift's
-/// strings are equal already if they look alike.
+/// Values are equal if their types and contents are. Unlike `String`, TEXT compares code points.
 public enum Value: Sendable {
     case null
     /// A 64-bit signed integer.
@@ -26,7 +24,7 @@ extension Value {
     /// The integer, if it is one.
     public var int64: Int64? { if case .integer(let v) = self { v } else { nil } }
 
-    /// The float, if it is a REAL. An INTEGER is none.
+    /// The float, if it is a REAL. An INTEGER is not converted.
     public var double: Double? { if case .real(let v) = self { v } else { nil } }
 
     /// The text, if it is TEXT.

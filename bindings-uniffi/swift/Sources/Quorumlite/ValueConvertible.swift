@@ -1,17 +1,17 @@
 import Foundation
 
-/// A type of Swift that can be bound to a parameter.
+/// A Swift type that can be bound to a parameter.
 ///
-/// `UInt` and `UInt64` are left out on purpose: SQLite's integers are signed. Say `Int64(exactly:)`,
+/// `UInt` and `UInt64` do not conform, because SQLite's integers are signed. Use `Int64(exactly:)`,
 /// or store text.
 public protocol ValueConvertible: Sendable {
     /// The value that is stored.
     var quorumliteValue: Value { get }
 }
 
-/// A type of Swift that the value of a column can be read as; see `Row.get`.
+/// A Swift type that a column can be read as; see `Row.get`.
 public protocol ValueReadable {
-    /// Nil where the stored value is of another type or does not fit.
+    /// Returns nil if the stored value has another type or does not fit.
     init?(quorumliteValue value: Value)
 }
 
@@ -20,7 +20,7 @@ extension Value: ValueConvertible, ValueReadable {
     public init(quorumliteValue value: Value) { self = value }
 }
 
-/// Integers that always fit in 64 bits with a sign.
+/// Integers that always fit in an `Int64`.
 public protocol SignedStorable: FixedWidthInteger, ValueConvertible, ValueReadable {}
 
 extension SignedStorable {

@@ -4,7 +4,7 @@ import XCTest
 @testable import Quorumlite
 
 final class CancelTests: NodeTestCase {
-    /// Fails unless `task` ends with a `CancellationError`, long before what it called would.
+    /// Cancels `task` and asserts that it promptly throws `CancellationError`.
     private func assertCancelled<T>(
         _ task: Task<T, any Error>, file: StaticString = #filePath, line: UInt = #line
     ) async {
@@ -18,7 +18,7 @@ final class CancelTests: NodeTestCase {
         }
     }
 
-    func testACancelledReadReturnsAtOnce() async throws {
+    func testACancelledReadReturnsPromptly() async throws {
         let node = try await standalone()
         let reads = (0..<4).map { _ in
             Task { try await node.query(endless, timeout: 20) }
@@ -32,10 +32,10 @@ final class CancelTests: NodeTestCase {
         XCTAssertEqual(rows.values, [[1]])
     }
 
-    func testReadsThatAreCancelledEnd() async throws {
+    func testCancelledReadsStop() async throws {
         let node = try await standalone()
         for level in Consistency.allCases {
-            // More than may run at once: they hold all permits, and more wait in line.
+            // More reads than permits, so some are queued.
             let reads = (0..<200).map { _ in
                 Task { try await node.query(endless, consistency: level, timeout: 60) }
             }
@@ -54,11 +54,11 @@ final class CancelTests: NodeTestCase {
         await assertCancelled(read)
         let began = Date()
         try await node.shutdown()
-        // For a read that does not end it would wait five seconds.
+        // Closing would wait five seconds for a read that is still running.
         XCTAssertLessThan(Date().timeIntervalSince(began), 5)
     }
 
-    func testCancelledDoesNotMeanNotWrittenButNeverHalf() async throws {
+    func testCancelledWritesAreAtomic() async throws {
         let node = try await standalone()
         try await node.execute("CREATE TABLE t(id INTEGER, part INTEGER)")
         var cancelled = 0
@@ -78,13 +78,13 @@ final class CancelTests: NodeTestCase {
             }
         }
         XCTAssertGreaterThan(cancelled, 0)
-        // What was sent is applied in order, so this is behind all of it.
+        // Writes are applied in order, so this one follows all that were sent.
         try await node.execute("CREATE TABLE u(a)")
         let halves = try await node.query("SELECT id FROM t GROUP BY id HAVING count(*) != 2")
         XCTAssertTrue(halves.isEmpty)
     }
 
-    func testCancelledBeforeTheCallNothingIsSent() async throws {
+    func testACallCancelledInAdvanceWritesNothing() async throws {
         let node = try await standalone()
         try await node.execute("CREATE TABLE t(a)")
         // Raft may not have reported the last entry yet.
@@ -111,12 +111,12 @@ final class CancelTests: NodeTestCase {
             }
             await assertCancelled(opening)
         }
-        // Waits for the slot of the directory, which the cancelled ones have given back.
+        // Waits until the cancelled opens have released the directory.
         let (began, other) = (Date(), Config(directory: dir, timeout: 30))
         do {
             try await open(other).shutdown()
         } catch let error as QuorumliteError {
-            // Whether a directory that never joined opens on its own is the core's to say.
+            // The core decides whether a directory that never joined can open standalone.
             XCTAssertEqual(error.kind, "Config", error.message)
         }
         XCTAssertLessThan(Date().timeIntervalSince(began), 60)

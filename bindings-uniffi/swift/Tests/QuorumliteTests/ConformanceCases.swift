@@ -13,7 +13,7 @@ struct Case {
     /// All cases, in the order of the files' names, from what Tests/cases.py has written.
     static func load() throws -> [Case] {
         guard let path = ProcessInfo.processInfo.environment["QUORUMLITE_CASES"] else {
-            throw FormatError("QUORUMLITE_CASES names no file: use make swift-test")
+            throw FormatError("QUORUMLITE_CASES is not set: use make swift-test")
         }
         let json = try JSONSerialization.jsonObject(
             with: Data(contentsOf: URL(fileURLWithPath: path)))
@@ -55,16 +55,16 @@ struct FormatError: Error, CustomStringConvertible {
     var description: String { message }
 }
 
-/// A table of which every key is known.
+/// A table that rejects unknown keys.
 private struct Table {
     let values: [String: Any]
 
-    init(_ raw: Any, _ allowed: [String], _ place: String) throws {
+    init(_ raw: Any, _ allowed: [String], _ location: String) throws {
         guard let values = raw as? [String: Any] else {
-            throw FormatError("\(place): not a table")
+            throw FormatError("\(location): not a table")
         }
         let unknown = Set(values.keys).subtracting(allowed)
-        guard unknown.isEmpty else { throw FormatError("\(place): unknown keys \(unknown)") }
+        guard unknown.isEmpty else { throw FormatError("\(location): unknown keys \(unknown)") }
         self.values = values
     }
 
@@ -82,7 +82,7 @@ private struct Table {
     func list(_ key: String) throws -> [Any] { try get(key) }
 }
 
-/// What the callback of a transaction does, one after the other.
+/// One step of a transaction's body.
 enum Action {
     case execute(String)
     case savepoint([Action])
@@ -98,15 +98,15 @@ enum Action {
     }
 }
 
-/// One call of a verb, with what must come of it.
+/// One call and its expected outcome.
 struct Step {
     let verb: String
     let calls: [Statement]
     let outcomes: [Outcome]
     let error: (kind: String, code: String)?
-    /// Whether the session has an open transaction then.
+    /// Whether the session must be in a transaction afterwards.
     let inTransaction: Bool?
-    /// Those of a transaction.
+    /// The body of a transaction step.
     var actions: [Action] = []
 
     var text: String { "\(verb): \(calls.map(\.sql).joined(separator: "; "))" }
@@ -178,7 +178,7 @@ struct Step {
     }
 }
 
-/// What one statement must give; what is nil is not compared.
+/// A statement's expected result; `nil` fields are not compared.
 struct Outcome {
     var columns: [String]?
     var rows: [[Value]]?
@@ -198,7 +198,7 @@ struct Outcome {
         lastInsertRowid = try table.find("last_insert_rowid").map { (v: Int) in Int64(v) }
     }
 
-    /// What differs, or nil.
+    /// Describes the mismatch, if any.
     func difference(_ rows: Rows, _ affected: Int?, _ rowid: Int64?) -> String? {
         // By code points, as values are.
         if let columns, columns.map(Value.text) != rows.columns.map(Value.text) {
@@ -225,7 +225,7 @@ struct Outcome {
 }
 
 extension Value {
-    /// Equal also in the bits of a REAL.
+    /// Like `==`, but compares REALs bit for bit.
     fileprivate func isSame(as other: Value) -> Bool {
         if case .real(let a) = self, case .real(let b) = other {
             return a.bitPattern == b.bitPattern

@@ -3,21 +3,21 @@ import XCTest
 
 @testable import Quorumlite
 
-/// Every case of conformance/cases, standalone on a disk and in memory, and through each node of a cluster of three.
+/// Runs conformance/cases on disk, in memory, and through each node of a three-node cluster.
 final class ConformanceTests: NodeTestCase {
     func testStandalone() async throws {
-        try await checkAlone { try self.directory() + "/n" }
+        try await checkStandalone { try self.directory() + "/n" }
     }
 
     func testInMemory() async throws {
-        try await checkAlone { ":memory:" }
+        try await checkStandalone { ":memory:" }
     }
 
-    private func checkAlone(at place: () throws -> String) async throws {
+    private func checkStandalone(at location: () throws -> String) async throws {
         var done = 0
         for c in try cases() {
             // Each case has a fresh node to itself.
-            let config = Config(directory: try place(), timeout: 30)
+            let config = Config(directory: try location(), timeout: 30)
             try await withNode(config) { node in
                 let session = try node.session()
                 for step in try c.steps("s_") {
@@ -84,7 +84,7 @@ final class ConformanceTests: NodeTestCase {
         return nil
     }
 
-    /// Runs one step on a node, or in the session of its case; says what differs, or nil.
+    /// Runs one step on the node or session. Returns the mismatch, or `nil`.
     private func run(
         _ step: Step, on node: Node, in session: Session, consistency: Consistency = .session
     ) async throws -> String? {
@@ -115,7 +115,7 @@ final class ConformanceTests: NodeTestCase {
                 results = [(Rows(columns: [], values: []), affected, nil)]
             case "transaction":
                 let rows = try await node.transaction { tx in
-                    try await self.carryOut(step.actions, in: tx)
+                    try await self.runActions(step.actions, in: tx)
                 }
                 results = [(rows, nil, nil)]
             default:
@@ -136,8 +136,8 @@ final class ConformanceTests: NodeTestCase {
             .first
     }
 
-    /// Runs what a transaction does; gives the rows of its last statement.
-    private func carryOut(_ actions: [Action], in tx: Transaction) async throws -> Rows {
+    /// Runs a transaction's body and returns the rows of its last statement.
+    private func runActions(_ actions: [Action], in tx: Transaction) async throws -> Rows {
         var rows = Rows(columns: [], values: [])
         for action in actions {
             switch action {
@@ -145,9 +145,9 @@ final class ConformanceTests: NodeTestCase {
                 rows = try await tx.execute(sql).rows
             case .savepoint(let inner):
                 do {
-                    try await tx.inSavepoint { try await self.carryOut(inner, in: $0) }
+                    try await tx.inSavepoint { try await self.runActions(inner, in: $0) }
                 } catch is QuorumliteError {
-                    // It took back what was written in it.
+                    // The savepoint was rolled back.
                 }
             }
         }

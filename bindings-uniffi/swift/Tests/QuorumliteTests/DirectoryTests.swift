@@ -3,7 +3,7 @@ import XCTest
 @testable import Quorumlite
 
 final class DirectoryTests: NodeTestCase {
-    func testTheCopyThatKnowsMostBecomesANewCluster() async throws {
+    func testRecoveryCreatesANewCluster() async throws {
         let dir = try directory()
         let addresses = try freeAddresses(3)
         var nodes: [Node] = []

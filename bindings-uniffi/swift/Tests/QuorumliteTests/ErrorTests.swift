@@ -4,7 +4,7 @@ import XCTest
 @testable import Quorumlite
 
 final class ErrorTests: NodeTestCase {
-    func testAnErrorSaysWhatToDo() async throws {
+    func testErrorDetails() async throws {
         let node = try await standalone()
         do {
             _ = try await node.query("SELEKT 1")
@@ -21,7 +21,7 @@ final class ErrorTests: NodeTestCase {
         }
     }
 
-    func testEachKindThatAHealthyNodeCanGive() async throws {
+    func testErrorKindsOfAHealthyNode() async throws {
         let node = try await standalone()
         try await node.execute("CREATE TABLE t(a UNIQUE NOT NULL)")
         try await node.execute("INSERT INTO t VALUES (1)")
@@ -57,7 +57,7 @@ final class ErrorTests: NodeTestCase {
         case QuorumliteError.unavailable, QuorumliteError.timeout: break
         default: XCTFail("\(error)")
         }
-        // Local reads go on.
+        // Local reads still work.
         let rows = try await nodes[1].query("SELECT * FROM t", consistency: .none)
         XCTAssertTrue(rows.isEmpty)
         try await assertFails("Unavailable", "STALE") {

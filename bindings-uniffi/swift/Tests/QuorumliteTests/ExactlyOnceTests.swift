@@ -13,7 +13,7 @@ final class ExactlyOnceTests: NodeTestCase {
         return node
     }
 
-    func testAKeyThatComesAgainGivesWhatItGaveFirst() async throws {
+    func testARepeatedKeyReturnsTheFirstResult() async throws {
         let node = try await table()
         let first = try await node.execute(insert, ["a"], key: "k")
         let again = try await node.execute(insert, ["a"], key: "k")
@@ -45,7 +45,7 @@ final class ExactlyOnceTests: NodeTestCase {
         XCTAssertEqual(rows.count, 1)
     }
 
-    func testQueuedWritesHaveResultsOfTheirOwn() async throws {
+    func testQueuedWritesHaveSeparateResults() async throws {
         let node = try await table()
         var writes: [QueuedWrite] = []
         for i in 0..<1000 {

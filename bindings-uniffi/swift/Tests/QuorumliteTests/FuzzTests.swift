@@ -3,8 +3,7 @@ import XCTest
 
 @testable import Quorumlite
 
-/// Random values for every parameter of every call: whatever happens is a `QuorumliteError`, and the
-/// process and the node live on.
+/// Random arguments may cause a `QuorumliteError`, but never crash the process or the node.
 final class FuzzTests: NodeTestCase {
     private var random = Random(state: 0)
 
@@ -51,7 +50,7 @@ final class FuzzTests: NodeTestCase {
         case 8: try await node.removeMember(text(), timeout: seconds())
         default:
             var config = Config(directory: dir + or("/other", "/\0"), timeout: 0.2)
-            // Never beyond loopback, never a port of somebody else's.
+            // Use only loopback, and no port of another process.
             for _ in 0..<below(3) {
                 switch below(11) {
                 case 0: config.nodeId = text()
@@ -75,8 +74,8 @@ final class FuzzTests: NodeTestCase {
 
     private func pick<T>(_ list: [T]) -> T { list[below(list.count)] }
 
-    private func or<T>(_ sound: T, _ any: @autoclosure () -> T) -> T {
-        below(10) < 6 ? sound : any()
+    private func or<T>(_ valid: T, _ any: @autoclosure () -> T) -> T {
+        below(10) < 6 ? valid : any()
     }
 
     private func sql() -> String {

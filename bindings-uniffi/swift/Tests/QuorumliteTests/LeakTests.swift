@@ -7,45 +7,45 @@
     /// Memory and file descriptors do not leak. Longer: QUORUMLITE_LEAK_OPENS=10000
     /// QUORUMLITE_LEAK_CALLS=100000.
     final class LeakTests: NodeTestCase {
-        // What is kept in memory of a log of the usual 64 MiB would grow for some 200,000 writes.
+        // With the default 64 MiB log, memory use would grow for about 200,000 writes.
         private static let smallLog: UInt64 = 2 << 20
 
-        private struct Figures: Codable {
+        private struct ResourceUsage: Codable {
             let rssKiB: Int
             /// Without the pages of mapped files, such as the database's.
-            let ownKiB: Int
+            let anonKiB: Int
             let threads: Int
             let descriptors: Int
         }
 
-        private func measure() throws -> Figures {
+        private func measure() throws -> ResourceUsage {
             let status = try String(contentsOfFile: "/proc/self/status", encoding: .utf8)
-            func figure(_ name: String) -> Int {
+            func field(_ name: String) -> Int {
                 let line = status.split(separator: "\n").first { $0.hasPrefix(name + ":") }
                 return Int(line?.filter(\.isNumber) ?? "") ?? -1
             }
             let descriptors = try FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd")
-            return Figures(
-                rssKiB: figure("VmRSS"), ownKiB: figure("RssAnon"), threads: figure("Threads"),
+            return ResourceUsage(
+                rssKiB: field("VmRSS"), anonKiB: field("RssAnon"), threads: field("Threads"),
                 descriptors: descriptors.count)
         }
 
-        /// Runs `step` so often; measures after each third. Caches and pools fill in the first. A leak
-        /// of one descriptor, or of a few KiB, in each step would be far beyond.
+        /// Runs `step` `count` times and measures after each third; the first is warm-up. Leaking
+        /// one descriptor or a few KiB per step would far exceed the limits.
         private func checkLeaks(
             _ name: String, count: Int, allowKiB: Int, step: (Int) async throws -> Void
         ) async throws {
             let began = Date()
-            var figures: [Figures] = []
+            var samples: [ResourceUsage] = []
             for third in 0..<3 {
                 for i in count * third / 3..<count * (third + 1) / 3 {
                     try await step(i)
                 }
-                figures.append(try measure())
+                samples.append(try measure())
             }
-            let (seconds, start, end) = (Date().timeIntervalSince(began), figures[0], figures[2])
+            let (seconds, start, end) = (Date().timeIntervalSince(began), samples[0], samples[2])
             print("\(name): \(count) in \(String(format: "%.1f", seconds)) s")
-            for each in figures { print("  \(each)") }
+            for each in samples { print("  \(each)") }
             XCTAssertLessThan(end.rssKiB - start.rssKiB, allowKiB, name)
             XCTAssertLessThan(end.descriptors - start.descriptors, 20, name)
             XCTAssertLessThan(end.threads - start.threads, 40, name)

@@ -3,7 +3,7 @@ import XCTest
 
 @testable import Quorumlite
 
-/// Locks and migrations, as Swift shows them; what they guarantee is tested in the core.
+/// The Swift API of locks and migrations. The core tests their guarantees.
 final class LockTests: NodeTestCase {
     func testALockIsHeldForItsClosureAndGuardsWrites() async throws {
         let node = try await standalone()
@@ -37,8 +37,8 @@ final class LockTests: NodeTestCase {
         XCTAssertEqual(seen.map { $0.map { $0?.token ?? 0 } }, [0, lock.token, 0, nil])
     }
 
-    func testMigrationsAreTextsClosuresOrFiles() async throws {
-        struct Mine: Error {}
+    func testMigrationsFromSQLCallbacksAndFiles() async throws {
+        struct TestError: Error {}
         let node = try await standalone()
         let both = [
             Migration(1, "t", sql: "CREATE TABLE t(v)"),
@@ -49,12 +49,12 @@ final class LockTests: NodeTestCase {
         XCTAssertEqual([dryRun.pending, dryRun.applied, done.applied], [[1, 2], [], [1, 2]])
         let fails = Migration(3, "fails") {
             try await $0.execute("DROP TABLE t")
-            throw Mine()
+            throw TestError()
         }
         do {
             try await node.migrate(both + [fails])
             XCTFail("it did not fail")
-        } catch is Mine {}
+        } catch is TestError {}
         let rows = try await node.query("SELECT * FROM t")
         let holder = try await node.lockHolder("quorumlite_migrations")
         XCTAssertTrue(rows.count == 1 && holder == nil)

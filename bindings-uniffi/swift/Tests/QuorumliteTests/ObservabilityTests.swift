@@ -19,7 +19,7 @@ final class ObservabilityTests: NodeTestCase {
         XCTAssertNil(last)
     }
 
-    func testWhatIsLoggedComesToACallback() async throws {
+    func testLogRecordsReachTheCallback() async throws {
         let (records, callback) = AsyncStream.makeStream(of: LogRecord.self)
         try startLogging(.warning) { callback.yield($0) }
         let addresses = try freeAddresses(2)

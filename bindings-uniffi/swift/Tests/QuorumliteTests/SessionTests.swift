@@ -3,7 +3,7 @@ import XCTest
 
 @testable import Quorumlite
 
-/// Text in, as a connection of SQLite takes it; and scripts of many statements.
+/// Sessions, scripts, backups and savepoints.
 final class SessionTests: NodeTestCase {
     private func withTable() async throws -> Node {
         let node = try await standalone()
@@ -15,7 +15,7 @@ final class SessionTests: NodeTestCase {
         try await node.query("SELECT v FROM t ORDER BY id").values
     }
 
-    func testItTakesTransactionControlAsText() async throws {
+    func testASessionAcceptsTransactionStatements() async throws {
         let node = try await withTable()
         let session = try node.session()
         try await session.execute("BEGIN")
@@ -35,7 +35,7 @@ final class SessionTests: NodeTestCase {
 
         try await session.execute("BEGIN")
         try await session.executeBatch([Statement("INSERT INTO t(v) VALUES (?)", [2])])
-        // What is open is rolled back.
+        // Closing rolls back the open transaction.
         try await session.close()
         try await session.close()
         let left = try await values(node)
@@ -43,7 +43,7 @@ final class SessionTests: NodeTestCase {
         try await assertFails("Closed") { try await session.execute("SELECT 1") }
     }
 
-    func testItSeesWhatAnotherOneHasWritten() async throws {
+    func testASessionSeesWritesFromAnother() async throws {
         let node = try await withTable()
         let session = try node.session(timeout: 9, idleTimeout: 9, totalTimeout: 9)
         try await session.execute("INSERT INTO t(v) VALUES (1)")
@@ -88,7 +88,7 @@ final class SessionTests: NodeTestCase {
         }
     }
 
-    func testAutomaticBackupsBringBackAChosenMoment() async throws {
+    func testPointInTimeRecovery() async throws {
         let (url, key) = (try directory() + "/store", "a key that nobody guesses")
         let backups = Backups(url: url, key: key, continuous: 0.02)
         XCTAssertFalse("\(backups) \(String(reflecting: backups))".contains(key))
@@ -116,7 +116,7 @@ final class SessionTests: NodeTestCase {
         }
     }
 
-    func testABackupIsAFileOfItsOwnAndADumpIsAScript() async throws {
+    func testBackupsAndDumpsCanBeRestored() async throws {
         let node = try await withTable()
         try await node.execute("INSERT INTO t(v) VALUES ('a')")
         let path = try directory() + "/copy.db"
@@ -141,38 +141,38 @@ final class SessionTests: NodeTestCase {
         XCTAssertEqual(loaded.count, 1)
     }
 
-    func testABackupGoesToAStreamAndComesBackFromOne() async throws {
-        struct Mine: Error {}
+    func testBackupAndLoadThroughStreams() async throws {
+        struct TestError: Error {}
         let node = try await withTable()
         let index = try await node.execute("INSERT INTO t(v) VALUES (randomblob(1500000))").index
         let writes = Task {
             for _ in 0..<2 { try await node.execute("INSERT INTO t(v) VALUES (1)") }
         }
-        var (chunks, told) = ([Data](), [BackupProgress]())
+        var (chunks, updates) = ([Data](), [BackupProgress]())
         let made = try await node.backup(
-            to: { chunks.append($0) }, after: index + 2, progress: { told.append($0) })
+            to: { chunks.append($0) }, after: index + 2, progress: { updates.append($0) })
         try await writes.value
         XCTAssertEqual(made.index, index + 2)
         XCTAssertEqual(made.bytes, chunks.map(\.count).reduce(0, +))
-        XCTAssertEqual(told.last, .init(stage: "check", done: made.bytes, total: made.bytes))
+        XCTAssertEqual(updates.last, .init(stage: "check", done: made.bytes, total: made.bytes))
 
         try await node.execute("DELETE FROM t")
         var rest = chunks[...]
         let broken = try await failure {
             try await node.load(from: {
-                guard let chunk = rest.popFirst() else { throw Mine() }
+                guard let chunk = rest.popFirst() else { throw TestError() }
                 return chunk
             })
         }
-        XCTAssertTrue(broken is Mine, "\(broken)")
+        XCTAssertTrue(broken is TestError, "\(broken)")
         let unchanged = try await values(node)
         XCTAssertEqual(unchanged.count, 0)
         rest = chunks[...]
         try await node.load(from: { rest.popFirst() })
         let loaded = try await values(node)
         XCTAssertEqual(loaded.count, 3)
-        let full = try await failure { try await node.backup(to: { _ in throw Mine() }) }
-        XCTAssertTrue(full is Mine, "\(full)")
+        let full = try await failure { try await node.backup(to: { _ in throw TestError() }) }
+        XCTAssertTrue(full is TestError, "\(full)")
 
         let waiting = Task { try await node.backup(to: { _ in }, after: .max) }
         waiting.cancel()
@@ -180,8 +180,8 @@ final class SessionTests: NodeTestCase {
         XCTAssertTrue(cancelled is CancellationError, "\(cancelled)")
     }
 
-    func testASavepointIsKeptOrTakenBackWhereItsBlockFails() async throws {
-        struct Mine: Error {}
+    func testASavepointIsReleasedOrRolledBack() async throws {
+        struct TestError: Error {}
         let node = try await withTable()
         try await node.transaction { tx in
             let kept = try await tx.inSavepoint { tx in
@@ -192,10 +192,10 @@ final class SessionTests: NodeTestCase {
                 try await tx.inSavepoint { tx in
                     try await tx.execute("INSERT INTO t(v) VALUES (2)")
                     try await tx.inSavepoint { try await $0.execute("INSERT INTO t(v) VALUES (3)") }
-                    throw Mine()
+                    throw TestError()
                 }
             }
-            XCTAssertTrue(error is Mine, "\(error)")
+            XCTAssertTrue(error is TestError, "\(error)")
 
             let (begun, begin) = AsyncStream.makeStream(of: Void.self)
             let task = Task {

@@ -6,14 +6,14 @@ import XCTest
 /// Rows 1 to `?`.
 private let numbers =
     "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT x FROM c"
-private let rowsWithoutEnd =
+private let endlessRows =
     "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c"
-/// Far more reads than there may be at once on one node.
+/// Far above a node's limit on concurrent reads.
 private let many = 300
 
 final class StreamTests: NodeTestCase {
-    /// A read needs a permit, of which there are few: they are free if this does not wait.
-    private func assertFree(
+    /// Checks that read permits are free: otherwise these reads would wait.
+    private func assertPermitsFree(
         _ node: Node, file: StaticString = #filePath, line: UInt = #line
     ) async throws {
         let began = Date()
@@ -41,7 +41,7 @@ final class StreamTests: NodeTestCase {
                 WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT ?)
                 SELECT x, zeroblob(300) FROM c
                 """
-            // The peak begins here.
+            // Reset the peak memory counter.
             let before = try kib("VmRSS")
             let peak = try FileHandle(
                 forWritingTo: URL(fileURLWithPath: "/proc/self/clear_refs"))
@@ -54,12 +54,12 @@ final class StreamTests: NodeTestCase {
             }
             XCTAssertEqual(count, 1_000_000)
             XCTAssertEqual(sum, 500_000_500_000)
-            // They have 300 MB.
+            // The rows total 300 MB.
             XCTAssertLessThan(try kib("VmHWM") - before, 50_000)
         }
     #endif
 
-    func testAStreamGivesWhatAQueryGives() async throws {
+    func testAStreamReturnsTheSameRowsAsAQuery() async throws {
         let node = try await standalone()
         try await node.execute("CREATE TABLE t(a, b)")
         try await node.execute(
@@ -71,7 +71,7 @@ final class StreamTests: NodeTestCase {
         XCTAssertEqual(rows, Array(queried))
         let none = try await all(node.queryStream("SELECT a FROM t WHERE a = 5"))
         XCTAssertEqual(none, [])
-        // Around the end of a batch.
+        // Sizes around batch boundaries.
         for n in [0, 1, 255, 256, 257, 512, 1000, 1001, 5000] {
             let given = try await all(node.queryStream(numbers, [n]))
             XCTAssertEqual(given, (0..<n).map { [Value.integer(Int64($0 + 1))] })
@@ -83,7 +83,7 @@ final class StreamTests: NodeTestCase {
         }
     }
 
-    func testEachIterationReadsAnew() async throws {
+    func testEachIterationRerunsTheQuery() async throws {
         let node = try await standalone()
         try await node.execute("CREATE TABLE t(a)")
         let stream = node.queryStream("SELECT a FROM t")
@@ -97,7 +97,7 @@ final class StreamTests: NodeTestCase {
         }
         XCTAssertEqual(before, [])
         XCTAssertEqual(after, Array(repeating: [[1]], count: 10))
-        // The end stays the end.
+        // A finished iterator keeps returning nil.
         var iterator = stream.makeAsyncIterator()
         let first = try await iterator.next()
         XCTAssertEqual(first?.values, [1])
@@ -107,7 +107,7 @@ final class StreamTests: NodeTestCase {
         }
     }
 
-    func testAStreamShowsOneStateWhileWritesGoOn() async throws {
+    func testAStreamReadsOneSnapshotDuringWrites() async throws {
         let node = try await standalone()
         try await node.execute("CREATE TABLE t(a)")
         try await node.execute("INSERT INTO t \(numbers)", [20_000])
@@ -126,19 +126,19 @@ final class StreamTests: NodeTestCase {
     }
 
     func testAStreamEndsWithItsIteration() async throws {
-        struct Odd: Error {}
+        struct TestError: Error {}
         let node = try await standalone()
-        let stream = node.queryStream(rowsWithoutEnd, timeout: 60)
+        let stream = node.queryStream(endlessRows, timeout: 60)
         for _ in 0..<many {
             for try await _ in stream { break }
         }
-        try await assertFree(node)
+        try await assertPermitsFree(node)
         for _ in 0..<many {
             do {
-                for try await _ in stream { throw Odd() }
-            } catch is Odd {}
+                for try await _ in stream { throw TestError() }
+            } catch is TestError {}
         }
-        try await assertFree(node)
+        try await assertPermitsFree(node)
         for i in 0..<many {
             // Between rows, and while rows are waited for.
             let reading = Task { for try await row in stream where row[0] == 0 { break } }
@@ -149,8 +149,8 @@ final class StreamTests: NodeTestCase {
                 return XCTFail("\(outcome)")
             }
         }
-        try await assertFree(node)
-        // While it waits for rows that do not come.
+        try await assertPermitsFree(node)
+        // Cancel while waiting for the first row.
         let waiting = (0..<many).map { _ in
             Task { for try await _ in node.queryStream(endless, timeout: 60) {} }
         }
@@ -161,12 +161,12 @@ final class StreamTests: NodeTestCase {
                 return XCTFail("it is not cancelled")
             }
         }
-        try await assertFree(node)
+        try await assertPermitsFree(node)
     }
 
     func testClosingTheNodeEndsItsStreams() async throws {
         let node = try await standalone()
-        let stream = node.queryStream(rowsWithoutEnd)
+        let stream = node.queryStream(endlessRows)
         let reading = Task { for try await row in stream where row[0] == 0 { break } }
         let waiting = Task {
             for try await _ in node.queryStream(endless, timeout: 60) {}
@@ -183,7 +183,7 @@ final class StreamTests: NodeTestCase {
         }
         let end = try await iterator.next()
         XCTAssertNil(end)
-        // For a read that does not end it would wait five seconds.
+        // Closing would wait five seconds for a read that is still running.
         XCTAssertLessThan(Date().timeIntervalSince(began), 5)
         try await assertFails("Closed", "CLOSED") { for try await _ in stream {} }
     }
@@ -198,7 +198,7 @@ final class StreamTests: NodeTestCase {
         XCTAssertEqual(count, 100_000)
     }
 
-    func testTheErrorsOfAStream() async throws {
+    func testStreamErrors() async throws {
         let node = try await standalone()
         try await node.execute("CREATE TABLE t(a)")
         func read(_ stream: RowStream) async throws {
@@ -219,7 +219,7 @@ final class StreamTests: NodeTestCase {
         try await assertFails("Busy", "BUSY_STREAM_IDLE") {
             try await read(node.queryStream(large, idleTimeout: 0.05))
         }
-        try await assertFree(node)
+        try await assertPermitsFree(node)
     }
 
     func testIsolatedCodeUsesStreams() async throws {

@@ -9,7 +9,7 @@ import XCTest
     import Darwin
 #endif
 
-/// A test case whose directories and nodes go with each test.
+/// A test case that closes its nodes and deletes its directories after each test.
 class NodeTestCase: XCTestCase {
     private var directories: [URL] = []
     private var nodes: [Node] = []
@@ -61,8 +61,7 @@ class NodeTestCase: XCTestCase {
     }
 }
 
-/// Addresses on loopback that nobody uses. Their ports are below those that systems give to outgoing
-/// connections, one of which might take one before the node does.
+/// Unused loopback addresses, below the ephemeral ports that outgoing connections take.
 func freeAddresses(_ count: Int) throws -> [String] {
     var ports: Set<UInt16> = []
     while ports.count < count {
@@ -111,7 +110,7 @@ func assertFails<T>(
 ) async throws {
     let error = try await failure(of: call, file: file, line: line)
     guard let error = error as? QuorumliteError else {
-        XCTFail("\(error) is no QuorumliteError", file: file, line: line)
+        XCTFail("\(error) is not a QuorumliteError", file: file, line: line)
         return
     }
     XCTAssertEqual(error.kind, kind, error.message, file: file, line: line)

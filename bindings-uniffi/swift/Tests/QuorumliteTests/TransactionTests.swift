@@ -11,7 +11,7 @@ private func add(_ tx: Transaction) async throws -> Int {
 }
 
 final class TransactionTests: NodeTestCase {
-    private func count(_ node: Node) async throws {
+    private func createCounter(_ node: Node) async throws {
         try await node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
         try await node.execute("INSERT INTO t VALUES (1, 0)")
     }
@@ -20,9 +20,9 @@ final class TransactionTests: NodeTestCase {
         try await node.query("SELECT v FROM t WHERE id = 1")[0].get(0)
     }
 
-    func testOneThatOnlyReadsHasStreamsOfItsState() async throws {
+    func testAReadOnlyTransactionStreamsItsSnapshot() async throws {
         let node = try await standalone()
-        try await count(node)
+        try await createCounter(node)
         var seen: [Value] = []
         try await node.transaction(readOnly: true) { tx in
             _ = try await tx.query("SELECT v FROM t")
@@ -34,18 +34,18 @@ final class TransactionTests: NodeTestCase {
         XCTAssertEqual(seen, [0])
     }
 
-    func testRowsCarryTheDeclaredTypesOfTheirColumns() async throws {
+    func testRowsHaveDeclaredTypes() async throws {
         let node = try await standalone()
-        try await count(node)
+        try await createCounter(node)
         let rows = try await node.query("SELECT id, id + 1 FROM t")
         XCTAssertEqual(rows.declaredTypes, ["INTEGER", nil])
         let deleted = try await node.execute("DELETE FROM t RETURNING v, id")
         XCTAssertEqual(deleted.rows.declaredTypes, [nil, "INTEGER"])
     }
 
-    func testItReadsItsOwnWritesAndNobodyElseDoesBeforeItCommits() async throws {
+    func testUncommittedWritesAreIsolated() async throws {
         let node = try await standalone()
-        try await count(node)
+        try await createCounter(node)
         var kept: Transaction?
         let given = try await node.transaction { tx in
             kept = tx
@@ -68,9 +68,9 @@ final class TransactionTests: NodeTestCase {
         XCTAssertEqual(rows.count, 3)
     }
 
-    func testEightCallersAddToOneCounterAndNoneIsLost() async throws {
+    func testConcurrentIncrementsAreNotLost() async throws {
         let nodes = try await cluster()
-        try await count(nodes[0])
+        try await createCounter(nodes[0])
         for node in nodes {
             _ = try await node.query("SELECT 1", consistency: .linearizable)
         }
@@ -93,9 +93,9 @@ final class TransactionTests: NodeTestCase {
         XCTAssertEqual(seen.sorted(), Array(0..<40))
     }
 
-    func testAConflictMakesItRunAgainAsOftenAsRetriesSays() async throws {
+    func testConflictsAreRetriedUpToTheLimit() async throws {
         let node = try await standalone()
-        try await count(node)
+        try await createCounter(node)
         var runs = 0
         let seen = try await node.transaction { tx in
             let n = try await add(tx)
@@ -114,25 +114,25 @@ final class TransactionTests: NodeTestCase {
         XCTAssertEqual(left, 20)
     }
 
-    func testAnErrorRollsBackAndIsThrownOn() async throws {
-        struct Mine: Error {}
+    func testAnErrorRollsBackAndIsRethrown() async throws {
+        struct TestError: Error {}
         let node = try await standalone()
-        try await count(node)
+        try await createCounter(node)
         let error = try await failure {
             try await node.transaction { tx in
                 try await add(tx)
-                throw Mine()
+                throw TestError()
             }
         }
-        XCTAssertTrue(error is Mine, "\(error)")
+        XCTAssertTrue(error is TestError, "\(error)")
         let left = try await value(node)
         XCTAssertEqual(left, 0)
     }
 
     func testACancelledTaskRollsBack() async throws {
         let node = try await standalone()
-        try await count(node)
-        // More than may be under way at once: each has to give its permit back, not lose it.
+        try await createCounter(node)
+        // More transactions than permits: each must release its permit when cancelled.
         for i in 0...16 * max(4, ProcessInfo.processInfo.activeProcessorCount) {
             let (begun, begin) = AsyncStream.makeStream(of: Void.self)
             let task = Task {
@@ -157,9 +157,9 @@ final class TransactionTests: NodeTestCase {
         XCTAssertEqual(left, 0)
     }
 
-    func testOptionsDoWhatTheySay() async throws {
+    func testTransactionOptions() async throws {
         let node = try await standalone()
-        try await count(node)
+        try await createCounter(node)
         try await node.transaction(readOnly: true, consistency: .linearizable, timeout: 5) { tx in
             let before = try await tx.query("SELECT v FROM t")
             try await node.execute("UPDATE t SET v = 1")

@@ -14,7 +14,7 @@ final class ValueTests: NodeTestCase {
         .blob(Data(repeating: 7, count: 1_000_000)),
     ]
 
-    func testEveryValueComesBackAsItWas() async throws {
+    func testValuesRoundTrip() async throws {
         let node = try await standalone()
         try await node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
         for (id, value) in Self.extremes.enumerated() {
@@ -40,7 +40,7 @@ final class ValueTests: NodeTestCase {
         }
     }
 
-    func testAColumnIsFoundInAnyCase() async throws {
+    func testColumnLookupIgnoresCase() async throws {
         let node = try await standalone()
         let row = try await node.query(#"SELECT 1 AS "Name", 2 AS name, 3 AS "É""#)[0]
         XCTAssertEqual(["Name", "name", "NAME", "É"].map { row[$0] }, [1, 2, 1, 3])
@@ -48,7 +48,7 @@ final class ValueTests: NodeTestCase {
         XCTAssertEqual(try row.get("nAME"), 1)
     }
 
-    func testTypesOfSwift() async throws {
+    func testSwiftTypes() async throws {
         let node = try await standalone()
         let nothing: String? = nil
         let something: Int? = 5
@@ -108,7 +108,7 @@ final class ValueTests: NodeTestCase {
         XCTAssertEqual(
             literals, [.null, .integer(1), .real(1), .integer(1), .text("a"), .text("2")])
         XCTAssertNotEqual(Value.integer(1), .real(1))
-        // The same to the eye, and to String; not the same to SQLite.
+        // Canonically equivalent: equal as Strings, but different in SQLite.
         XCTAssertEqual("é", "e\u{301}")
         XCTAssertNotEqual(Value.text("é"), .text("e\u{301}"))
         XCTAssertEqual(Set<Value>(["é", "e\u{301}", "é", 1, 1.0]).count, 4)

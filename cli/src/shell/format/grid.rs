@@ -11,12 +11,12 @@ use super::{Mode, Style};
 /// Longer values wrap.
 const MAX_WIDTH: usize = 60;
 /// Bytes of rows buffered to choose the column widths. Later rows are streamed.
-const HELD: usize = 16 << 20;
+const MAX_BUFFERED_BYTES: usize = 16 << 20;
 
 /// The left, middle and right border characters.
 type Border = [&'static str; 3];
 
-/// A line between rows: its corners, and what it is made of.
+/// A horizontal rule: its corners and its fill character.
 type Rule = (Border, &'static str);
 
 /// The characters that a mode draws with.
@@ -78,9 +78,9 @@ pub struct Grid {
     widths: Vec<usize>,
     /// Like [`Style::widths`], for each column.
     wanted: Vec<i16>,
-    held: Vec<Cells>,
-    held_bytes: usize,
-    /// The header is written, and with it the widths are settled.
+    buffered: Vec<Cells>,
+    buffered_bytes: usize,
+    /// The header is written, so the widths are final.
     begun: bool,
     /// Some row takes several lines.
     is_tall: bool,
@@ -111,8 +111,8 @@ impl Grid {
             is_centred: !is_column,
             widths: wanted.iter().map(|width| width.unsigned_abs().into()).collect(),
             wanted,
-            held: Vec::new(),
-            held_bytes: 0,
+            buffered: Vec::new(),
+            buffered_bytes: 0,
             begun: false,
             is_tall: false,
             written: 0,
@@ -137,13 +137,13 @@ impl Grid {
             return self.write_row(&cells, out);
         }
         self.widen(&cells);
-        self.held_bytes += cells.iter().flatten().map(|line| line.len() + 24).sum::<usize>();
-        self.held.push(cells);
-        if self.held_bytes > HELD { self.begin(out) } else { Ok(()) }
+        self.buffered_bytes += cells.iter().flatten().map(|line| line.len() + 24).sum::<usize>();
+        self.buffered.push(cells);
+        if self.buffered_bytes > MAX_BUFFERED_BYTES { self.begin(out) } else { Ok(()) }
     }
 
     pub fn end(mut self, out: &mut dyn Write) -> io::Result<()> {
-        if !self.begun && !self.held.is_empty() {
+        if !self.begun && !self.buffered.is_empty() {
             self.begin(out)?;
         }
         match &self.glyphs.bottom {
@@ -152,7 +152,7 @@ impl Grid {
         }
     }
 
-    /// Writes the header, and the rows that were held.
+    /// Writes the header and the buffered rows.
     fn begin(&mut self, out: &mut dyn Write) -> io::Result<()> {
         self.begun = true;
         if let Some(rule) = &self.glyphs.top {
@@ -162,7 +162,7 @@ impl Grid {
             self.write_cells(&self.header, self.is_centred, out)?;
             self.write_rule(&self.glyphs.middle, out)?;
         }
-        for cells in std::mem::take(&mut self.held) {
+        for cells in std::mem::take(&mut self.buffered) {
             self.write_row(&cells, out)?;
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Output formats, matching the `sqlite3` shell (<https://sqlite.org/cli.html>).
 //!
-//! [`value`] writes single values, [`lines`] the modes that write row by row, [`grid`] those that need to know how wide
-//! the columns are, [`plan`] what EXPLAIN says in all of them.
+//! [`value`] formats single values, [`lines`] has the row-by-row modes, [`grid`] the aligned modes,
+//! and [`plan`] prints query plans.
 
 mod grid;
 mod lines;
@@ -51,7 +51,7 @@ const MODES: [(&str, Mode); 12] = [
 ];
 
 impl Mode {
-    /// Its name.
+    /// The mode's name.
     pub fn as_str(self) -> &'static str {
         MODES.iter().find(|(_, mode)| *mode == self).map_or("", |(name, _)| name)
     }
@@ -96,7 +96,7 @@ pub struct Style {
 }
 
 impl Style {
-    /// With the separators that belong to `mode`.
+    /// A style with the default separators of `mode`.
     pub fn new(mode: Mode) -> Style {
         let mut style = Style {
             mode,
@@ -112,7 +112,7 @@ impl Style {
         style
     }
 
-    /// Sets the mode, and the separators where it has its own.
+    /// Sets the mode and any separators that it defines.
     pub fn change(&mut self, mode: Mode) {
         self.mode = mode;
         let (column, row) = match mode {
@@ -127,13 +127,13 @@ impl Style {
         self.row_separator = row.to_string();
     }
 
-    /// Whether names of columns are shown, in modes that leave the choice.
+    /// Whether to show column names in modes where they are optional.
     pub fn shows_headers(&self) -> bool {
         self.headers.unwrap_or(self.mode == Mode::Column)
     }
 }
 
-/// Writes the rows of one result, some at a time.
+/// Prints one result in batches.
 pub struct Printer<'a> {
     style: &'a Style,
     columns: &'a [String],
@@ -147,7 +147,7 @@ enum Shape {
 }
 
 impl<'a> Printer<'a> {
-    /// For the rows that `sql` gives.
+    /// A printer for the result of `sql`.
     pub fn new(style: &'a Style, sql: &str, columns: &'a [String]) -> Printer<'a> {
         let explains =
             style.explains && sql.get(..7).is_some_and(|word| word.eq_ignore_ascii_case("EXPLAIN"));
@@ -175,7 +175,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Writes what comes after the last row.
+    /// Finishes the output after the last row.
     pub fn end(self, out: &mut dyn Write) -> io::Result<()> {
         match self.shape {
             Shape::Lines(lines) => lines.end(self.style, out),

@@ -1,4 +1,4 @@
-//! Single values as text: plain, as literals of SQL, as JSON, as a field of CSV.
+//! Formats single values as plain text, SQL literals, JSON or CSV fields.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -57,7 +57,7 @@ pub fn json(value: &Value) -> String {
     }
 }
 
-/// As a field of CSV: in quotes where some program might need them.
+/// Formats as a CSV field, quoting conservatively.
 pub fn csv<'a>(text: &'a str, separator: &str) -> Cow<'a, str> {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\'');
     if !text.is_empty() && text.bytes().all(is_plain) && !text.contains(separator) {
@@ -85,8 +85,8 @@ fn finite(number: f64) -> String {
     }
 }
 
-/// The shortest text that stands for this very number, laid out as SQLite does: always with a point, and with an
-/// exponent where it would be long.
+/// The shortest text that round-trips, in SQLite's format: always with a decimal point, and with an
+/// exponent if it would be long.
 fn real(number: f64) -> String {
     const LONGEST: i32 = 17;
     let text = format!("{number:e}");
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_laid_out_as_sqlite_does() {
+    fn number_formatting_matches_sqlite() {
         for (number, text) in [
             (0.0, "0.0"),
             (-2.5, "-2.5"),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_quoted_where_they_must_be() {
+    fn identifiers_are_quoted_when_needed() {
         for (name, text) in [
             ("a_1", "a_1"),
             ("table", "\"table\""),

@@ -4,8 +4,8 @@
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
-/// Whether this build can be simulated.
-pub const IS_POSSIBLE: bool = cfg!(all(feature = "simulation", debug_assertions));
+/// Whether this build supports simulation.
+pub const IS_SUPPORTED: bool = cfg!(all(feature = "simulation", debug_assertions));
 
 const NONE: u8 = u8::MAX;
 
@@ -13,15 +13,15 @@ static ACTIVE: AtomicU8 = AtomicU8::new(NONE);
 
 macro_rules! bugs {
     ($(#[doc = $what:literal] $name:ident,)*) => {
-        /// Something that a node could do wrong. Each is one `if` where the right thing is done, and a constant `false`
-        /// in any build that cannot be simulated. `docs/testing.md` says how many seeds it takes to find them.
+        /// A deliberate bug. Each is one `if` next to the correct code, and is constant `false` in
+        /// production builds. `docs/testing.md` lists how many seeds it takes to find each.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum InjectedBug {
             $(#[doc = $what] $name,)*
         }
 
         impl InjectedBug {
-            /// Each of them, with what it is.
+            /// All bugs, with their descriptions.
             pub const ALL: &[(InjectedBug, &str)] = &[$((InjectedBug::$name, $what.trim_ascii()),)*];
         }
     };
@@ -30,31 +30,31 @@ macro_rules! bugs {
 bugs! {
     /// The log is not synced.
     SkipLogSync,
-    /// The names of new segments of the log are not synced.
+    /// The log's directory is not synced.
     SkipDirectorySync,
-    /// A sync of the log that fails is taken for done.
+    /// A failed log sync is treated as successful.
     IgnoreFailedSync,
     /// Entries are acknowledged while they are being synced.
     AcknowledgeBeforeSync,
     /// Votes are not stored.
     ForgetVote,
-    /// The leader counts what it has sent as acknowledged, and so answers before the quorum.
+    /// The leader counts sent entries as acknowledged and responds without a quorum.
     AnswerBeforeQuorum,
-    /// A follower takes all that it is sent for committed.
+    /// A follower treats every received entry as committed.
     ApplyBeforeCommit,
     /// There is no pre-vote.
     SkipPreVote,
-    /// A leader that is restarted goes on in its term.
+    /// A restarted leader keeps leading in the same term.
     KeepLeadingAfterRestart,
-    /// Answers are waited for only until the next heartbeat is due.
+    /// Responses time out when the next heartbeat is due.
     ImpatientHeartbeats,
     /// A follower does not notice that its leader is silent.
     SleepThroughSilence,
     /// A linearizable read is answered without the barrier.
     ReadWithoutBarrier,
-    /// The leader names the read index without asking whether it still leads.
+    /// The leader returns a read index without confirming its leadership.
     ReadIndexWithoutQuorum,
-    /// A read that ran beside its barrier counts, though the node was behind.
+    /// A read that ran concurrently with its barrier is accepted on a lagging node.
     KeepEarlyRead,
     /// A read does not wait for what its session has seen.
     ForgetSession,
@@ -62,17 +62,17 @@ bugs! {
     SkipDeduplication,
     /// The deduplication table is not read again after a restart or a snapshot.
     DeduplicateInMemoryOnly,
-    /// A write says that all before it were answered.
+    /// A write claims that all earlier writes were answered.
     AcknowledgeOpenWrites,
     /// Idempotency keys are not kept.
     ForgetKeys,
-    /// A write that timed out is said not to be applied.
+    /// A timed-out write is reported as not applied.
     DenyUnknownEffect,
     /// After a restart the last entry is applied once more.
     ApplyTwiceAfterRestart,
-    /// A batch that fails keeps what it had done until then.
+    /// A failed batch is not rolled back.
     KeepHalfBatch,
-    /// What a transaction saw speculatively is not compared.
+    /// A transaction's speculative results are not validated.
     SkipDigest,
     /// Long reads of a transaction are left out of its commit, though their tables were written.
     SkipReadSetCheck,
@@ -88,19 +88,19 @@ bugs! {
     LeakEntries,
     /// A snapshot is received into the live file.
     TransferIntoLiveFile,
-    /// A database that is too busy for a snapshot ends Raft.
+    /// Raft stops if the database is too busy for a snapshot.
     BusyKillsStateMachine,
-    /// Each of the peers begins a cluster.
+    /// Every initial peer bootstraps a cluster.
     DoubleBootstrap,
-    /// The first of the peers begins a cluster without having met all others.
+    /// The first peer bootstraps before it has reached all others.
     BootstrapWithoutPeers,
     /// A node that has lost its disk takes part before it is admitted.
     EmptyNodeVotes,
-    /// While it catches up, such a node takes itself for the voter whose name it has.
+    /// While catching up, such a node campaigns as the former voter with its ID.
     RejoinedNodeCampaigns,
-    /// A `prepare` that comes late removes the member that has joined since.
+    /// A delayed `prepare` removes a member that has since joined.
     LatePrepare,
-    /// A member is not believed where it is.
+    /// A member's new address is ignored.
     IgnoreNewAddress,
 }
 
@@ -112,6 +112,6 @@ impl InjectedBug {
 
     #[inline(always)]
     pub fn is_active(self) -> bool {
-        (IS_POSSIBLE || cfg!(feature = "testing")) && ACTIVE.load(Ordering::Relaxed) == self as u8
+        (IS_SUPPORTED || cfg!(feature = "testing")) && ACTIVE.load(Ordering::Relaxed) == self as u8
     }
 }

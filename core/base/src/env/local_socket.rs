@@ -18,7 +18,7 @@ use crate::host::private;
 /// A connection.
 pub type Stream = UnixStream;
 
-/// The longest path that every system takes as the address of a socket.
+/// The longest socket path that all platforms accept.
 const MAX_PATH_BYTES: usize = 100;
 
 /// A socket file that only its owner can use. Dropping the listener removes the file.

@@ -63,7 +63,7 @@ impl Runtime {
 #[cfg(windows)]
 impl Runtime {
     fn new(tokio: tokio::runtime::Runtime) -> io::Result<Runtime> {
-        crate::host::system::stay_loaded();
+        crate::host::system::pin_library();
         Ok(Runtime { tokio })
     }
 

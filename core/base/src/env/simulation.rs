@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use super::injected_bug::{IS_POSSIBLE, InjectedBug};
+pub use super::injected_bug::{IS_SUPPORTED, InjectedBug};
 
 static SIMULATOR: OnceLock<&'static dyn Simulator> = OnceLock::new();
 
@@ -22,10 +22,10 @@ pub type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> +
 
 /// The environment of all nodes in this process. The calling thread identifies the node.
 pub trait Simulator: Sync {
-    /// In place of TCP's `connect`.
+    /// Replaces TCP's `connect`.
     fn connect(&self, address: SocketAddr) -> Connecting;
 
-    /// In place of TCP's `bind` and `listen`.
+    /// Replaces TCP's `bind` and `listen`.
     ///
     /// # Errors
     /// The address is in use.
@@ -78,9 +78,9 @@ pub enum Observed {
     },
     /// The node appends a log entry.
     Appended {
-        /// That entry.
+        /// The new entry.
         entry: Entry,
-        /// The term of the one before it.
+        /// The previous entry's term.
         previous_term: Option<u64>,
     },
     /// The node truncates its log.
@@ -90,9 +90,9 @@ pub enum Observed {
     },
     /// The node advances its commit index.
     Committed {
-        /// Up to this log index.
+        /// The new commit index.
         index: u64,
-        /// The term of the entry there.
+        /// The term of the entry at that index.
         term: u64,
     },
     /// The node passes an entry to SQLite.
@@ -116,7 +116,7 @@ pub fn install(simulator: &'static dyn Simulator) {
 
 #[inline(always)]
 pub fn simulator() -> Option<&'static dyn Simulator> {
-    if IS_POSSIBLE { SIMULATOR.get().copied() } else { None }
+    if IS_SUPPORTED { SIMULATOR.get().copied() } else { None }
 }
 
 /// Reports an event to the simulator, if one is installed.

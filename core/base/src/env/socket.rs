@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_address_is_free_though_a_copy_of_its_listener_is_open() {
+    async fn stop_frees_the_address_before_close() {
         let first = listen("127.0.0.1:0").await.unwrap();
         let address = first.local_addr().unwrap();
         assert_eq!(listen_at(address).err().map(|e| e.kind()), Some(io::ErrorKind::AddrInUse));

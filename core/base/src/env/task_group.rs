@@ -46,7 +46,7 @@ struct State {
     is_woken: bool,
     /// Threads that are about to run the tasks, which makes a wake-up unnecessary.
     helpers: usize,
-    /// Whether there is a [`Driver`], and what wakes it.
+    /// Whether a [`Driver`] exists, and its waker.
     has_driver: bool,
     driver: Option<Waker>,
     /// The runtime has ended.
@@ -152,7 +152,7 @@ impl Drop for Helper<'_> {
     }
 }
 
-/// The tasks, while a thread has them.
+/// Holds the tasks while a thread polls them.
 struct Running<'a> {
     shared: &'a Shared,
     tasks: Option<Tasks>,

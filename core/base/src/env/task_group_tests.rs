@@ -28,24 +28,24 @@ async fn spawned_tasks_inherit_the_group_and_an_empty_group_restarts() {
 #[tokio::test]
 async fn a_helper_runs_transitively_woken_tasks() {
     let group = TaskGroup::new();
-    let (news, hears) = oneshot::channel();
-    let (passes, gets) = oneshot::channel();
-    let (tells, mut told) = mpsc::unbounded_channel();
-    group.spawn(async move { passes.send(hears.await).unwrap() });
+    let (first_tx, first_rx) = oneshot::channel();
+    let (second_tx, second_rx) = oneshot::channel();
+    let (report, mut reports) = mpsc::unbounded_channel();
+    group.spawn(async move { second_tx.send(first_rx.await).unwrap() });
     group.spawn(async move {
-        tells.send(None).unwrap();
-        gets.await.unwrap().unwrap();
-        tells.send(Some(thread::current().id())).unwrap();
-        // Timers work there.
+        report.send(None).unwrap();
+        second_rx.await.unwrap().unwrap();
+        report.send(Some(thread::current().id())).unwrap();
+        // Timers work on the helper's thread.
         tokio::time::sleep(Duration::from_millis(1)).await;
-        tells.send(Some(thread::current().id())).unwrap();
+        report.send(Some(thread::current().id())).unwrap();
     });
-    assert_eq!(told.recv().await, Some(None));
-    let helper = thread::spawn(move || group.help(|| news.send(()).unwrap()));
+    assert_eq!(reports.recv().await, Some(None));
+    let helper = thread::spawn(move || group.help(|| first_tx.send(()).unwrap()));
     let id = helper.thread().id();
     helper.join().unwrap();
-    assert_eq!(told.try_recv(), Ok(Some(id)));
-    assert_eq!(told.recv().await, Some(Some(thread::current().id())));
+    assert_eq!(reports.try_recv(), Ok(Some(id)));
+    assert_eq!(reports.recv().await, Some(Some(thread::current().id())));
 }
 
 #[tokio::test]
@@ -75,20 +75,20 @@ async fn no_wake_up_is_lost_between_helpers_and_the_runtime() {
     let group = TaskGroup::new();
     let ask = |helps: bool| {
         let group = group.clone();
-        let (questions, mut asked) = mpsc::unbounded_channel::<oneshot::Sender<()>>();
+        let (requests, mut incoming) = mpsc::unbounded_channel::<oneshot::Sender<()>>();
         group.spawn(async move {
-            while let Some(answer) = asked.recv().await {
+            while let Some(answer) = incoming.recv().await {
                 answer.send(()).unwrap();
             }
         });
         tokio::task::spawn_blocking(move || {
             for _ in 0..5000 {
                 let (answer, answered) = oneshot::channel();
-                let tell = || questions.send(answer).unwrap();
+                let notify = || requests.send(answer).unwrap();
                 if helps {
-                    group.help(tell)
+                    group.help(notify)
                 } else {
-                    tell()
+                    notify()
                 }
                 answered.blocking_recv().unwrap();
             }

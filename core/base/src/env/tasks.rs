@@ -35,7 +35,7 @@ impl Spawner {
         Spawner(Handle::current())
     }
 
-    /// Starts `task` there.
+    /// Spawns `task` on that runtime.
     #[inline]
     pub fn spawn<T: Send + 'static>(
         &self,

@@ -75,7 +75,7 @@ pub fn spawn_with_stack<T: Send + 'static>(
 }
 
 /// Calls `start` with signals blocked, so that threads started by a library inherit our mask.
-pub fn starting<T>(start: impl FnOnce() -> T) -> T {
+pub fn with_signals_blocked<T>(start: impl FnOnce() -> T) -> T {
     let _blocked = SignalsBlocked::new();
     start()
 }
@@ -86,8 +86,8 @@ pub fn spawn_error(e: io::Error) -> Error {
         ErrorKind::Unavailable,
         "INTERNAL_THREADS",
         format!(
-            "this process cannot create more threads ({e}): raise its limit (ulimit \
-             -u, or that of its container), or end what uses them"
+            "this process cannot create more threads ({e}): raise its limit (ulimit -u, or that \
+             of its container), or use fewer threads"
         ),
     )
     .with_source(e)
@@ -205,8 +205,7 @@ impl SignalsBlocked {
     pub(super) fn new() -> SignalsBlocked {
         let mut blocked = MaybeUninit::<libc::sigset_t>::uninit();
         let mut before = MaybeUninit::<libc::sigset_t>::uninit();
-        // SAFETY: the first set is filled before it is used, the second one where the last call
-        // succeeds, which it does for these arguments.
+        // SAFETY: both sets are initialized before they are read.
         let before = unsafe {
             libc::sigfillset(blocked.as_mut_ptr());
             for signal in FAULT_SIGNALS {
@@ -223,7 +222,7 @@ impl SignalsBlocked {
 #[cfg(unix)]
 impl Drop for SignalsBlocked {
     fn drop(&mut self) {
-        // SAFETY: the set is the one that this thread had.
+        // SAFETY: the set is this thread's previous mask.
         unsafe {
             libc::pthread_sigmask(libc::SIG_SETMASK, &raw const self.before, std::ptr::null_mut());
         }

@@ -16,9 +16,9 @@ const FIRST: i32 = 3;
 /// Opens `/dev/null` on any of descriptors 0 to 2 that is closed. Call this before a library opens
 /// descriptors that we cannot move, such as a runtime's.
 pub fn fill_standard() -> io::Result<()> {
-    // SAFETY: the call takes numbers.
+    // SAFETY: the call takes no pointers.
     let is_open = |number| unsafe { libc::fcntl(number, libc::F_GETFD) } != -1;
-    // There may be no null device, and no need for it.
+    // Open `/dev/null` only if needed, since it may not exist.
     if (0..FIRST).all(is_open) {
         return Ok(());
     }
@@ -60,7 +60,7 @@ pub fn above_standard<T: Into<OwnedFd> + From<OwnedFd> + AsRawFd>(opened: T) -> 
     let mut low: OwnedFd = opened.into();
     let moved = rustix::io::fcntl_dupfd_cloexec(&low, FIRST)?;
     let null = File::options().read(true).write(true).open("/dev/null")?;
-    // Replaced, not closed: the number is never free in between, for somebody else's file.
+    // Replace the descriptor atomically, so that no other file can get its number.
     rustix::io::dup2(&null, &mut low)?;
     let _kept = low.into_raw_fd();
     Ok(T::from(moved))

@@ -69,7 +69,7 @@ pub fn backup_failed(verb: &str, path: &Path, e: IoError) -> Error {
 /// its size). `None` if unknown.
 pub fn free_bytes(file: &std::fs::File, left: u64) -> Option<u64> {
     let (free, all) = crate::host::system::space(file).ok()?;
-    // Some, such as those in memory, have no size.
+    // Some file systems, such as in-memory ones, report no size.
     (all > 0).then(|| free.saturating_sub(left.min(all / 16)))
 }
 
@@ -90,7 +90,7 @@ pub fn is_too_many_files(number: i32) -> bool {
     if cfg!(windows) { number == 4 } else { matches!(number, 23 | 24) }
 }
 
-/// The error of a process that has too many files open; `what` could not be done.
+/// The error for an operation (`what`) that reached the open file limit.
 pub fn too_many_files(what: impl Display) -> Error {
     Error::new(
         ErrorKind::Unavailable,

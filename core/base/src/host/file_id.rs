@@ -56,7 +56,8 @@ impl FileId {
         // SAFETY: all fields of this structure may be 0.
         let mut found: rustix::fs::Statx = unsafe { std::mem::zeroed() };
         let (flags, wanted) = (libc::AT_EMPTY_PATH, rustix::fs::StatxFlags::INO.bits());
-        // SAFETY: as for `fstat`; the name is terminated. Not by the C library's function, which old ones lack.
+        // SAFETY: as for `fstat`; the name is NUL-terminated. This is a raw system call because old
+        // C libraries have no wrapper.
         let code = unsafe {
             libc::syscall(libc::SYS_statx, number, c"".as_ptr(), flags, wanted, &raw mut found)
         };
@@ -71,7 +72,7 @@ impl FileId {
     }
 
     /// The ID of the file at `path`, following symbolic links.
-    pub fn behind(path: &Path) -> io::Result<FileId> {
+    pub fn of_target(path: &Path) -> io::Result<FileId> {
         fs::metadata(path).map(|found| FileId::from(&found))
     }
 

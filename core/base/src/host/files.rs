@@ -22,15 +22,15 @@ pub enum File {
 impl File {
     /// Opens a file to read.
     pub fn open(path: &Path) -> io::Result<File> {
-        match MemoryFolder::around(path) {
+        match MemoryFolder::containing(path) {
             Some(folder) => Ok(File::Memory(folder.open(path)?, AtomicU64::new(0))),
             None => fs::File::open(path).map(File::Disk),
         }
     }
 
-    /// Like [`File::open`], for one that is read after its folder is removed.
+    /// Like [`File::open`], for a file that is read after its directory is removed.
     pub fn open_before_removal(path: &Path) -> io::Result<File> {
-        if MemoryFolder::holds(path) {
+        if MemoryFolder::is_memory_path(path) {
             File::open(path)
         } else {
             system::open_before_removal(path).map(File::Disk)
@@ -39,7 +39,7 @@ impl File {
 
     /// Creates an empty, writable file with owner-only permissions.
     pub fn create(path: &Path) -> io::Result<File> {
-        match MemoryFolder::around(path) {
+        match MemoryFolder::containing(path) {
             Some(folder) => Ok(File::Memory(folder.create(path), AtomicU64::new(0))),
             None => open_above(|| private::create_file().truncate(true).open(path)).map(File::Disk),
         }
@@ -53,7 +53,7 @@ impl File {
         }
     }
 
-    /// Its descriptor, where it has one.
+    /// The underlying file, unless it is in memory.
     pub fn on_disk(&self) -> Option<&fs::File> {
         match self {
             File::Disk(file) => Some(file),
@@ -100,7 +100,7 @@ impl Write for File {
 
 /// Creates an empty owner-only file. Returns false if it already exists.
 pub fn create_new(path: &Path) -> io::Result<bool> {
-    if let Some(folder) = MemoryFolder::around(path) {
+    if let Some(folder) = MemoryFolder::containing(path) {
         let is_new = folder.open(path).is_err();
         folder.make(path);
         return Ok(is_new);
@@ -119,9 +119,9 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The length of a file in bytes. It is not opened for that.
+/// A file's length in bytes, without opening it.
 pub fn len(path: &Path) -> io::Result<u64> {
-    match MemoryFolder::around(path) {
+    match MemoryFolder::containing(path) {
         Some(folder) => Ok(folder.open(path)?.len()),
         None => Ok(fs::metadata(path)?.len()),
     }
@@ -129,7 +129,7 @@ pub fn len(path: &Path) -> io::Result<u64> {
 
 /// Whether a file or directory exists. In memory, empty directories do not exist.
 pub fn exists(path: &Path) -> bool {
-    match MemoryFolder::around(path) {
+    match MemoryFolder::containing(path) {
         Some(folder) => !folder.below(path).is_empty(),
         None => path.exists(),
     }
@@ -137,7 +137,7 @@ pub fn exists(path: &Path) -> bool {
 
 /// Lists a directory that contains only files.
 pub fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
-    match MemoryFolder::around(path) {
+    match MemoryFolder::containing(path) {
         Some(folder) => Ok(folder.below(path)),
         None => fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect(),
     }
@@ -145,25 +145,25 @@ pub fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Syncs a file that is not open.
 pub fn sync(path: &Path) -> io::Result<()> {
-    if MemoryFolder::holds(path) {
+    if MemoryFolder::is_memory_path(path) {
         return Ok(());
     }
     open_above(|| fs::File::options().write(true).open(path))?.sync_all()
 }
 
-/// Makes the names in a folder durable.
+/// Makes a directory's entries durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
-    if MemoryFolder::holds(path) { Ok(()) } else { system::sync_dir(path) }
+    if MemoryFolder::is_memory_path(path) { Ok(()) } else { system::sync_dir(path) }
 }
 
 /// Like [`private::create_dir_all`].
 pub fn create_dir_all(path: &Path) -> io::Result<()> {
-    if MemoryFolder::holds(path) { Ok(()) } else { private::create_dir_all(path) }
+    if MemoryFolder::is_memory_path(path) { Ok(()) } else { private::create_dir_all(path) }
 }
 
 /// Like [`fs::rename`].
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    match MemoryFolder::around(from) {
+    match MemoryFolder::containing(from) {
         Some(folder) => folder.rename(from, to),
         None => system::rename(from, to),
     }
@@ -171,18 +171,18 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Like [`fs::remove_file`].
 pub fn remove_file(path: &Path) -> io::Result<()> {
-    match MemoryFolder::around(path) {
+    match MemoryFolder::containing(path) {
         Some(folder) => folder.remove(path),
         None => system::remove_file(path),
     }
 }
 
-/// Removes a folder with all that is in it, where there is one.
+/// Removes a directory tree, if it exists.
 pub fn remove_dir_all(path: &Path) -> io::Result<()> {
-    let removed = match MemoryFolder::around(path) {
+    let removed = match MemoryFolder::containing(path) {
         Some(folder) => folder.remove(path),
         // The in-memory directory was dropped with its node.
-        None if MemoryFolder::holds(path) => Ok(()),
+        None if MemoryFolder::is_memory_path(path) => Ok(()),
         None => fs::remove_dir_all(path),
     };
     match removed {

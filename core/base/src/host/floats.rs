@@ -42,7 +42,7 @@ type Modes = u32;
 #[cfg(target_arch = "x86_64")]
 fn modes() -> Modes {
     let mut modes = 0;
-    // SAFETY: writes the register to the place, which is valid for its four bytes.
+    // SAFETY: the destination is valid for a four-byte write.
     unsafe {
         std::arch::asm!("stmxcsr [{}]", in(reg) &raw mut modes, options(nostack, preserves_flags));
     }
@@ -51,7 +51,7 @@ fn modes() -> Modes {
 
 #[cfg(target_arch = "x86_64")]
 fn set(modes: Modes) {
-    // SAFETY: only what the register held before, or its standard value, which has no reserved bits.
+    // SAFETY: `modes` is a previous or the default value, so no reserved bit is set.
     unsafe {
         std::arch::asm!("ldmxcsr [{}]", in(reg) &raw const modes, options(nostack, preserves_flags));
     }
@@ -75,7 +75,7 @@ fn modes() -> Modes {
 
 #[cfg(target_arch = "aarch64")]
 fn set(modes: Modes) {
-    // SAFETY: only what the register held before, or its standard value.
+    // SAFETY: `modes` is a previous or the default value.
     unsafe { std::arch::asm!("msr fpcr, {}", in(reg) modes, options(nostack)) };
 }
 
@@ -120,6 +120,6 @@ mod tests {
         });
         let (ours, here, after) = host.join().unwrap();
         assert!(ours > 0.0 && here > 0.0);
-        assert_eq!(after, 0.0, "the application keeps what it has chosen");
+        assert_eq!(after, 0.0, "the application's mode is restored");
     }
 }

@@ -92,14 +92,14 @@ impl Folder {
     }
 
     /// # Errors
-    /// [`replaced`] if the path no longer refers to this directory; [`taken`] if the descriptor does not.
+    /// [`replaced`] if the path no longer refers to this directory; [`descriptor_lost`] if the descriptor does not.
     pub fn check(&self) -> io::Result<()> {
         self.place.check()?;
         check_descriptor(&self.handle, self.place.id, self.path())
     }
 
     /// # Errors
-    /// [`replaced`], where `name` in this directory is not the file `id`.
+    /// [`replaced`] if `name` in this directory is not the file `id`.
     pub fn check_file(&self, name: &str, id: FileId) -> io::Result<()> {
         check(self.id_of(name), id, &self.path().join(name))
     }
@@ -139,7 +139,7 @@ impl Folder {
         Ok(rustix::fs::unlinkat(self.handle(), name, AtFlags::empty())?)
     }
 
-    /// Makes the names in it durable.
+    /// Makes the directory's entries durable.
     pub fn sync(&self) -> io::Result<()> {
         self.handle.sync_all()
     }
@@ -169,9 +169,9 @@ pub fn replaced(path: &Path) -> Error {
         ErrorKind::Unavailable,
         "STORAGE_REPLACED",
         format!(
-            "{} was removed, moved or replaced while the node was open. Nothing more is acknowledged: \
-             close the node, put the data directory back as it was (or take it where it is now), and \
-             open it again. Where data was removed, remove the whole directory and let the node join \
+            "{} was removed, moved or replaced while the node was open. No more writes are \
+             acknowledged: close the node, restore the data directory (or use its new path), and \
+             open it again. If data was removed, remove the whole directory and let the node join \
              its cluster again",
             path.display()
         ),
@@ -180,20 +180,21 @@ pub fn replaced(path: &Path) -> Error {
 }
 
 /// # Errors
-/// [`taken`], where the descriptor of `file` does not lead to the file `id` any more.
+/// [`descriptor_lost`] if `file` no longer refers to the file `id`.
 pub fn check_descriptor(file: &File, id: FileId, path: &Path) -> io::Result<()> {
-    if id.is_of(file) { Ok(()) } else { Err(io::Error::other(taken(path))) }
+    if id.is_of(file) { Ok(()) } else { Err(io::Error::other(descriptor_lost(path))) }
 }
 
 /// The error for a descriptor that other code closed. Writes would be lost or corrupt another file.
-pub fn taken(path: &Path) -> Error {
+pub fn descriptor_lost(path: &Path) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "STORAGE_REPLACED",
         format!(
-            "something in this process has closed the descriptor that the node uses for {}, or redirected it \
-             elsewhere. Nothing more is acknowledged: start the process again, and look for a descriptor that is closed \
-             twice, or for closerange(), close_fds and the like after the node was opened",
+            "something in this process has closed the descriptor that the node uses for {}, or \
+             redirected it elsewhere. No more writes are acknowledged: start the process again, \
+             and look for a descriptor that is closed twice, or for closerange(), close_fds and \
+             the like after the node was opened",
             path.display()
         ),
     )
@@ -267,7 +268,7 @@ mod tests {
         for result in [folder.check_file("a", id), named.check()] {
             result.unwrap();
         }
-        // Another file of this name, also one with the same content.
+        // Replacement is detected even if the content is identical.
         fs::rename(folder.path().join("a"), folder.path().join("b")).unwrap();
         fs::copy(folder.path().join("b"), folder.path().join("a")).unwrap();
         for result in [folder.check_file("a", id), named.check()] {

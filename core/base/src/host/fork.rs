@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_micros(50);
 
 /// Higher descriptors are not tracked, so children inherit them.
 const MAX_DESCRIPTORS: usize = 1 << 17;
-/// One bit a descriptor.
+/// One bit per descriptor.
 static CLOSE_ON_FORK: [AtomicU64; MAX_DESCRIPTORS / 64] =
     [const { AtomicU64::new(0) }; MAX_DESCRIPTORS / 64];
 
@@ -39,7 +39,7 @@ pub struct CloseOnFork<T> {
     _closed: Closed,
 }
 
-/// Ends the [`ForkGuard`] that dropping the [`Mark`] has begun.
+/// Releases the [`ForkGuard`] acquired when the [`Mark`] was dropped.
 #[derive(Debug)]
 struct Closed;
 
@@ -165,7 +165,7 @@ pub struct OpenDirectory(FileId, u32);
 
 impl OpenDirectory {
     /// # Errors
-    /// `CONFIG_FORKED` where this process is a child of one that had the directory open when it forked.
+    /// `CONFIG_FORKED` if the parent process had the directory open when it forked.
     pub fn new(directory: FileId) -> Result<OpenDirectory> {
         check_clean_fork()?;
         let _no_fork = ForkGuard::new();

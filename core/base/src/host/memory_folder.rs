@@ -58,9 +58,9 @@ impl MemoryFolder {
     /// # Errors
     /// `CONFIG_FORKED`: see [`fork::check_clean_fork`].
     pub fn new() -> Result<Arc<MemoryFolder>> {
-        static MADE: AtomicU64 = AtomicU64::new(0);
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         fork::check_clean_fork()?;
-        let number = MADE.fetch_add(1, Ordering::Relaxed);
+        let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
         let path = format!("{ROOT}{number}").into();
         let folder = Arc::new(MemoryFolder { number, path, files: Mutex::default() });
         let _no_fork = ForkGuard::new();
@@ -74,12 +74,12 @@ impl MemoryFolder {
     }
 
     /// Whether `path` is an in-memory path.
-    pub fn holds(path: &Path) -> bool {
+    pub fn is_memory_path(path: &Path) -> bool {
         path.as_os_str().as_encoded_bytes().starts_with(ROOT.as_bytes())
     }
 
     /// The live in-memory directory that contains `path`, if any.
-    pub fn around(path: &Path) -> Option<Arc<MemoryFolder>> {
+    pub fn containing(path: &Path) -> Option<Arc<MemoryFolder>> {
         let number = path
             .to_str()?
             .strip_prefix(ROOT)?
@@ -101,7 +101,7 @@ impl MemoryFolder {
         self.files.lock().get(path).cloned().ok_or_else(not_found)
     }
 
-    /// Like [`MemoryFolder::open`], and makes the file where it is missing.
+    /// Like [`MemoryFolder::open`], but creates a missing file.
     pub fn make(&self, path: &Path) -> Arc<MemoryFile> {
         self.files.lock().entry(path.to_owned()).or_default().clone()
     }
@@ -118,7 +118,7 @@ impl MemoryFolder {
         self.files.lock().keys().filter(|file| file.starts_with(path)).cloned().collect()
     }
 
-    /// Gives a file, or a folder, another name.
+    /// Renames a file or directory.
     ///
     /// # Errors
     /// `NotFound`.
@@ -174,10 +174,10 @@ impl Name {
         }
         let uri = text.strip_prefix("file:")?;
         let (name, options) = uri.split_once('?').unwrap_or((uri, ""));
-        let says = |option: &str| options.split('&').any(|o| o == option);
+        let has_option = |option: &str| options.split('&').any(|o| o == option);
         match () {
-            () if name != ":memory:" && !says("mode=memory") => None,
-            () if says("cache=shared") => Some(Name::Shared(name.to_owned())),
+            () if name != ":memory:" && !has_option("mode=memory") => None,
+            () if has_option("cache=shared") => Some(Name::Shared(name.to_owned())),
             () => Some(Name::Private),
         }
     }
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sqlites_names_are_understood() {
+    fn parses_sqlite_in_memory_names() {
         let of = |name: &str| Name::of(Path::new(name));
         assert_eq!(of(":memory:"), Some(Name::Private));
         assert_eq!(of("file::memory:"), Some(Name::Private));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_are_renamed_and_removed_with_what_is_in_them() {
+    fn rename_and_remove_are_recursive() {
         let folder = MemoryFolder::new().unwrap();
         let at = |name: &str| folder.path().join(name);
         let file = folder.create(&at("made/state/a"));
@@ -224,9 +224,9 @@ mod tests {
     fn in_memory_paths_never_reach_the_disk() {
         let folder = MemoryFolder::new().unwrap();
         let path = folder.path().join("a");
-        assert!(Arc::ptr_eq(&folder, &MemoryFolder::around(&path).unwrap()));
+        assert!(Arc::ptr_eq(&folder, &MemoryFolder::containing(&path).unwrap()));
         assert!(std::fs::create_dir_all(&path).is_err());
         drop(folder);
-        assert!(MemoryFolder::holds(&path) && MemoryFolder::around(&path).is_none());
+        assert!(MemoryFolder::is_memory_path(&path) && MemoryFolder::containing(&path).is_none());
     }
 }

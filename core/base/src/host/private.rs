@@ -10,7 +10,7 @@ pub fn create_dir_all(path: &Path) -> io::Result<()> {
     builder().recursive(true).create(path)
 }
 
-/// Makes the directory `path`.
+/// Creates the directory `path`.
 pub fn create_dir(path: &Path) -> io::Result<()> {
     #[cfg(windows)]
     return crate::host::user::create_dir(path);
@@ -26,7 +26,7 @@ fn builder() -> DirBuilder {
     builder
 }
 
-/// Options that open a file to write, and make it where it is missing.
+/// Options that open a file for writing and create it if it is missing.
 pub fn create_file() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true).create(true);

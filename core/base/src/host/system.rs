@@ -18,7 +18,7 @@ pub fn open_before_removal(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-/// Makes the names in a directory durable.
+/// Makes a directory's entries durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
@@ -52,7 +52,7 @@ pub fn space(file: &File) -> io::Result<(u64, u64)> {
     Ok((bytes(found.f_bavail), bytes(found.f_blocks)))
 }
 
-/// Whether there is a process with this number.
+/// Whether a process with this ID exists.
 pub fn is_alive(process: i32) -> bool {
     let Some(process) = rustix::process::Pid::from_raw(process) else { return false };
     // Another user's process gives a permission error, but exists.

@@ -61,7 +61,7 @@ impl PacedWriteBack {
         cfg!(target_os = "linux") && clock::now() < self.until
     }
 
-    /// Lets the threads that wait for this processor go first.
+    /// Yields the CPU while pacing is active.
     pub fn yield_cpu(&self) {
         if self.is_active() {
             clock::yield_cpu();
@@ -77,7 +77,7 @@ impl PacedWriteBack {
         chunks.try_for_each(|from| send(file, from, SMALL_CHUNK, true))
     }
 
-    /// `bytes` more were written, anywhere in a file. Whether it is time for [`PacedWriteBack::send_all`].
+    /// Counts `bytes` written at any offset. Returns whether [`PacedWriteBack::send_all`] is due.
     pub fn wrote(&mut self, bytes: u64) -> bool {
         let unsent = self.unsent + bytes;
         if unsent / YIELD_BYTES > self.unsent / YIELD_BYTES {
@@ -103,7 +103,7 @@ fn send(file: &std::fs::File, from: u64, bytes: u64, waits: bool) -> io::Result<
     let wait = if waits { libc::SYNC_FILE_RANGE_WAIT_AFTER } else { 0 };
     let (from, bytes, flags) =
         (from.cast_signed(), bytes.cast_signed(), libc::SYNC_FILE_RANGE_WRITE | wait);
-    // SAFETY: the descriptor is open, and no memory is named.
+    // SAFETY: the descriptor is open and the call takes no pointers.
     let call = |flags| unsafe { libc::sync_file_range(file.as_raw_fd(), from, bytes, flags) } == 0;
     if call(flags) {
         return Ok(());
@@ -160,7 +160,7 @@ mod tests {
             ignore_unsupported(io::Error::from_raw_os_error(number), || works).is_ok()
         };
         assert!(is_ok(libc::ENOSYS, false) && is_ok(libc::EPERM, false));
-        assert!(!is_ok(libc::EINVAL, true), "the call is there, so the disk has said that");
+        assert!(!is_ok(libc::EINVAL, true), "the call exists, so this is a disk error");
         assert!(!is_ok(libc::EIO, false) && !is_ok(libc::ENOSPC, false));
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The upper bounds of the buckets, in microseconds. One more bucket has what took longer.
+/// The buckets' upper bounds in microseconds. An extra bucket counts longer durations.
 const BOUNDS: [u64; 15] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 2_500_000, 10_000_000,
@@ -25,7 +25,7 @@ impl Histogram {
         self.sum.fetch_add(took, Ordering::Relaxed);
     }
 
-    /// What was recorded so far.
+    /// A snapshot of the counts.
     pub fn buckets(&self) -> Buckets {
         Buckets {
             counts: std::array::from_fn(|i| self.buckets[i].load(Ordering::Relaxed)),
@@ -48,7 +48,7 @@ impl Buckets {
         bounds.zip(self.counts)
     }
 
-    /// All durations together, in seconds.
+    /// The sum of all durations, in seconds.
     pub fn sum(&self) -> f64 {
         self.sum_us as f64 / 1e6
     }

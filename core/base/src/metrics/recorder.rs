@@ -40,10 +40,10 @@ impl IntoF64 for Probe<'_> {
 impl Exporter {
     /// Reports the node as not serving yet. Returns whether a recorder is installed.
     pub fn begin(&mut self, node_id: &str) -> bool {
-        let heard = Cell::new(false);
+        let has_recorder = Cell::new(false);
         let key = key(SERVING, &vec![("node", node_id.to_owned())]);
-        with_recorder(|recorder| recorder.register_gauge(&key, &METADATA).set(Probe(&heard)));
-        heard.get()
+        with_recorder(|recorder| recorder.register_gauge(&key, &METADATA).set(Probe(&has_recorder)));
+        has_recorder.get()
     }
 
     /// Whether anything has been exported.

@@ -19,7 +19,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number below `end`; 0 where that is 0.
+    /// A number below `end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: usize) -> usize {
         (self.next() % end.max(1) as u64) as usize
     }
@@ -66,16 +66,15 @@ impl Random {
 
 fn number(variable: &str) -> Option<u64> {
     let value = std::env::var(variable).ok()?;
-    Some(value.parse().unwrap_or_else(|_| panic!("{variable}={value:?} is no number")))
+    Some(value.parse().unwrap_or_else(|_| panic!("{variable}={value:?} is not a number")))
 }
 
-/// How many cases a property test has: `PROPTEST_CASES`, where a test that is slow (under valgrind, say)
-/// asks for fewer, or `usual`.
+/// The number of property test cases: `PROPTEST_CASES` if set (as under valgrind), else `usual`.
 pub fn cases(usual: u32) -> u32 {
     number("PROPTEST_CASES").and_then(|n| u32::try_from(n).ok()).unwrap_or(usual)
 }
 
-/// Runs random cases until the time is up. A case that panics is named by its seed.
+/// Runs random cases until the time is up. Prints the seed of a case that panics.
 pub fn run(name: &str, mut case: impl FnMut(&mut Random)) {
     let time = number("QUORUMLITE_FUZZ_SECONDS").map_or(DEFAULT_DURATION, Duration::from_secs);
     let only = number("QUORUMLITE_FUZZ_SEED");

@@ -152,13 +152,13 @@ impl Catalog {
                 chain(last.filter(is_sure), &reached)
             }
         };
-        if chain.is_empty() { Err(self.out_of_reach(goal)) } else { Ok(chain) }
+        if chain.is_empty() { Err(self.not_covered(goal)) } else { Ok(chain) }
     }
 
-    fn out_of_reach(&self, goal: Goal) -> Error {
+    fn not_covered(&self, goal: Goal) -> Error {
         let wanted = match goal {
             Goal::Latest => {
-                "the end of their log, of which a part was taken away: say to_index".to_owned()
+                "the end of their log, part of which was deleted: set to_index".to_owned()
             }
             Goal::Index(index) => format!("index {index}"),
             Goal::Time(time) => timestamp(time).to_string(),
@@ -175,7 +175,7 @@ impl Catalog {
             format!("index {} to {} ({from} to {to})", base.name.to.index, end.index)
         });
         let spans = spans.collect::<Vec<_>>().join(", ");
-        not_restored(format_args!("the backups do not lead to {wanted}. They have {spans}"))
+        not_restored(format_args!("the backups do not reach {wanted}. They cover {spans}"))
     }
 
     /// Each base, and the farthest point that it leads to.

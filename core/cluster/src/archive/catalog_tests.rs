@@ -84,7 +84,7 @@ fn retention_keeps_the_segments_of_retained_bases() {
 }
 
 #[test]
-fn a_cluster_is_chosen_only_among_those_that_followed_each_other() {
+fn only_successive_clusters_are_selected_automatically() {
     let chosen = |cluster, made, goal| {
         let second = object(cluster, 1, Kind::Base { made }, at(8));
         let catalog = Catalog::new(vec![base(1, 5), log(1, 5, 10), second]);

@@ -75,8 +75,8 @@ impl Source {
                 (false, _) => Ok(Source::Backups(archive.into(), catalog)),
                 (true, true) => Ok(Source::Nothing),
                 (true, false) => Err(not_restored(format_args!(
-                    "there is no backup at {url}. Is it the url that the cluster had for its backups? With or_empty an \
-                     empty database is begun then"
+                    "there is no backup at {url}. Check the url, or set or_empty to start with an \
+                     empty database"
                 ))),
             };
         }
@@ -89,7 +89,7 @@ impl Source {
         if !head.starts_with(MAGIC) {
             if restore.goal() != Goal::Latest {
                 return Err(not_restored(
-                    "an SQLite file has one state: leave out to_index and to_time",
+                    "an SQLite file has no history: omit to_index and to_time",
                 ));
             }
             return Ok(Source::File(path.to_owned()));
@@ -249,8 +249,8 @@ impl Replay {
             }
             at = at.after(&entries);
             for some in entries.chunks(TRANSACTION_ENTRIES) {
-                if let Some(why) = self.cancel.why() {
-                    return Err(why);
+                if let Some(reason) = self.cancel.reason() {
+                    return Err(reason);
                 }
                 some.iter().filter(|entry| entry.voided).for_each(|e| writer.void(e.index));
                 writer.apply(some.iter().map(|entry| entry.to_apply()).collect::<Result<_>>()?)?;

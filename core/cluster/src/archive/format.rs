@@ -63,7 +63,7 @@ impl Header<'_> {
     /// `CONFIG_BACKUP_KEY` if it was not written with `secret`.
     pub(super) fn frames(&self, secret: Option<&str>, key: &str) -> Result<Frames> {
         let derived = secret.map(|secret| derive(secret, &self.0[10..42])).transpose()?;
-        let why = match (derived, self.0[9] != 0) {
+        let reason = match (derived, self.0[9] != 0) {
             (None, false) => return Ok(Frames::new(self.0, None)),
             (Some((cipher, check)), true) if check == self.0[42..50] => {
                 return Ok(Frames::new(self.0, Some(cipher)));
@@ -73,7 +73,7 @@ impl Header<'_> {
             // Anyone with write access to the store could have forged it.
             (Some(_), false) => "is not encrypted: leave the key out, if that is expected",
         };
-        Err(Error::config("CONFIG_BACKUP_KEY", format!("{key} {why}")))
+        Err(Error::config("CONFIG_BACKUP_KEY", format!("{key} {reason}")))
     }
 }
 
@@ -165,7 +165,7 @@ impl Encoder {
 pub(super) struct Decoder {
     frames: Frames,
     key: String,
-    /// How much of the header is still to come.
+    /// The header bytes left to skip.
     skip: usize,
     waiting: Vec<u8>,
     has_ended: bool,
@@ -234,12 +234,12 @@ impl Decoder {
     }
 }
 
-pub(super) fn damaged(key: &str, why: &str) -> Error {
+pub(super) fn damaged(key: &str, reason: &str) -> Error {
     Error::new(
         ErrorKind::Corruption,
         "CORRUPTION_BACKUP",
         format!(
-            "{key} is damaged: {why}. Restore to an index before it; or, if it is a full backup, take it out of the store"
+            "{key} is damaged: {reason}. Restore to an index before it; or, if it is a full backup, delete it from the store"
         ),
     )
 }

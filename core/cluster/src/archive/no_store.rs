@@ -13,7 +13,7 @@ pub(super) enum Store {}
 impl Store {
     pub(super) fn open(_: &str, _: &BTreeMap<String, String>) -> Result<Store> {
         Err(invalid_store(
-            "this build has no stores for backups: it needs cargo's feature object-store",
+            "this build does not support backup stores: enable the Cargo feature object-store",
         ))
     }
 

@@ -55,7 +55,7 @@ impl Backups {
         }
     }
 
-    /// Whether the log is sent.
+    /// Whether the log is uploaded.
     pub(crate) fn is_continuous(&self) -> bool {
         self.timestamped && !self.continuous.is_zero()
     }
@@ -71,8 +71,8 @@ impl Backups {
         // On Windows the drive letter follows the third slash.
         let scheme = if cfg!(windows) { "file:///" } else { "file://" };
         let folder = Path::new(self.url.strip_prefix(scheme).unwrap_or(&self.url));
-        let goes_up = folder.components().any(|part| part.as_os_str() == "..");
-        if folder.is_absolute() && !goes_up && folder.starts_with(host::absolute(dir.into())) {
+        let has_parent_dir = folder.components().any(|part| part.as_os_str() == "..");
+        if folder.is_absolute() && !has_parent_dir && folder.starts_with(host::absolute(dir.into())) {
             return Err(invalid_store(
                 "backups in the data directory would be lost with it: choose a folder elsewhere",
             ));
@@ -80,11 +80,11 @@ impl Backups {
         let continuous = Some(self.continuous).filter(|time| !time.is_zero());
         if !continuous.iter().chain([&self.interval]).all(|t| (SHORTEST..=LONGEST).contains(t)) {
             return Err(invalid_store(
-                "interval and continuous of backups are 0.01 seconds to a day; continuous may be 0, for never",
+                "the backup options interval and continuous must be 0.01 seconds to one day; continuous=0 disables log uploads",
             ));
         }
         if self.keep == 0 {
-            return Err(invalid_store("keep is how many backups stay: at least 1"));
+            return Err(invalid_store("keep, the number of backups to retain, must be at least 1"));
         }
         Ok(())
     }
@@ -168,13 +168,13 @@ fn may_have_secret(url: &str) -> bool {
 fn check_location(url: &str, key: Option<&str>) -> Result<()> {
     if url.is_empty() || may_have_secret(url) || is_mistyped(url) {
         return Err(invalid_store(
-            "the url of backups is such as \"s3://bucket/prefix\", or the path of a folder, without ~; credentials belong into \
-             options, or into the environment",
+            "the backup url must look like \"s3://bucket/prefix\", or be a folder path without ~; \
+             put credentials in options or the environment",
         ));
     }
     if key.is_some_and(|key| key.len() < MIN_KEY_BYTES) {
         return Err(invalid_store(format!(
-            "the key of backups is a random text of at least {MIN_KEY_BYTES} bytes, such as `openssl rand -hex 32` prints"
+            "the backup key must be a random string of at least {MIN_KEY_BYTES} bytes, such as `openssl rand -hex 32` prints"
         )));
     }
     Ok(())
@@ -184,8 +184,8 @@ pub(super) fn invalid_store(message: impl Into<String>) -> Error {
     Error::config("CONFIG_STORE", message)
 }
 
-pub(super) fn not_restored(why: impl fmt::Display) -> Error {
-    Error::config("CONFIG_RESTORE", format!("nothing is restored: {why}"))
+pub(super) fn not_restored(reason: impl fmt::Display) -> Error {
+    Error::config("CONFIG_RESTORE", format!("cannot restore: {reason}"))
 }
 
 fn redacted(url: &str) -> &str {

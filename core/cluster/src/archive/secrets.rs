@@ -39,8 +39,8 @@ impl Secrets {
         }
         let words = text.split_whitespace().map(|word| match word.split_once("://") {
             Some((scheme, rest)) => {
-                let place = rest.split('?').next().unwrap_or_default();
-                format!("{scheme}://{}", place.rsplit('@').next().unwrap_or_default())
+                let location = rest.split('?').next().unwrap_or_default();
+                format!("{scheme}://{}", location.rsplit('@').next().unwrap_or_default())
             }
             None => word.to_owned(),
         });
@@ -56,8 +56,8 @@ mod tests {
     fn secrets_are_redacted() {
         let options = [("secret_access_key", "hush-hush"), ("region", "eu-west-1")];
         let secrets = Secrets::of(&options.map(|(k, v)| (k.to_owned(), v.to_owned())).into());
-        let said = "PUT https://me:word@host/a?sig=signed in eu-west-1\nwith hush-hush: \
+        let expected = "PUT https://me:word@host/a?sig=signed in eu-west-1\nwith hush-hush: \
                     <Error><Code>ExpiredToken</Code><Token>fetched</Token></Error>";
-        assert_eq!(secrets.hide(said), "PUT https://host/a in eu-west-1 with ..: ExpiredToken");
+        assert_eq!(secrets.hide(expected), "PUT https://host/a in eu-west-1 with ..: ExpiredToken");
     }
 }

@@ -45,7 +45,7 @@ pub(super) struct Store {
     prefix: Path,
     /// The prefix as a path, for a local store.
     folder: Option<PathBuf>,
-    /// How many bytes a restore asks for at once.
+    /// The size of a restore's reads in bytes.
     read_size: AtomicU64,
     url: String,
     secrets: Secrets,
@@ -64,11 +64,11 @@ impl Store {
     /// `CONFIG_STORE`.
     pub(super) fn open(url: &str, options: &BTreeMap<String, String>) -> Result<Store> {
         let secrets = Secrets::of(options);
-        let unusable = |why: &dyn std::fmt::Display| {
-            invalid_store(format!("{url} cannot be used: {}", secrets.hide(&why.to_string())))
+        let unusable = |reason: &dyn std::fmt::Display| {
+            invalid_store(format!("{url} cannot be used: {}", secrets.hide(&reason.to_string())))
         };
         let unknown =
-            || unusable(&"backups go to s3://, gs://, az://, file:// or the path of a folder");
+            || unusable(&"use s3://, gs://, az://, file:// or the path of a folder");
         let parsed = match is_path(url) {
             true => std::path::absolute(url).ok().and_then(|p| Url::from_file_path(p).ok()),
             false => Url::parse(url).ok(),
@@ -105,17 +105,17 @@ impl Store {
             let is_json = name.to_ascii_lowercase().contains("service_account");
             if !is_json && value.contains(char::is_control) {
                 return Err(unusable(&format_args!(
-                    "its option {name} has a line break or the like"
+                    "its option {name} contains an invalid character"
                 )));
             }
             let is_url =
                 || Url::parse(value).is_ok_and(|url| url.has_host()) && !value.contains(' ');
             if name.contains("region") && !value.chars().all(is_of_host) {
-                return Err(unusable(&format_args!("its option {name} is such as eu-west-1")));
+                return Err(unusable(&format_args!("its option {name} must look like eu-west-1")));
             }
             if name.contains("endpoint") && !name.contains("use_") && !is_url() {
                 return Err(unusable(&format_args!(
-                    "its option {name} is such as https://host:9000"
+                    "its option {name} must look like https://host:9000"
                 )));
             }
         }
@@ -182,8 +182,8 @@ impl Store {
     async fn listed<T>(&self, listing: impl Future<Output = object_store::Result<T>>) -> Result<T> {
         // This is the first request, and settings from the environment are not validated.
         let found = AssertUnwindSafe(listing).catch_unwind().await.map_err(|_| {
-            let why = "look for blanks and line breaks in its credentials, region and endpoint";
-            invalid_store(format!("no request can be made to {}: {why}", self.url))
+            let reason = "check for spaces and line breaks in its credentials, region and endpoint";
+            invalid_store(format!("no request can be made to {}: {reason}", self.url))
         })?;
         found.map_err(|e| self.failed("listed", &e))
     }
@@ -205,7 +205,7 @@ impl Store {
             _ => {
                 let text = format!("the server at {} does not behave like a store", self.url);
                 let error = Error::new(ErrorKind::Unavailable, "STORE_FAILED", text);
-                Err(error.with_advice("check the endpoint and its port, and what is in between"))
+                Err(error.with_advice("check the endpoint and its port, and any proxy"))
             }
         }
     }
@@ -297,7 +297,7 @@ impl Store {
             true => {
                 "check that it can be reached; a slow network needs a longer timeout among its options"
             }
-            false => "check that the bucket or folder is there, has room, and can be reached",
+            false => "check that the bucket or folder exists, has free space and is reachable",
         };
         Error::new(ErrorKind::Unavailable, "STORE_FAILED", text).with_advice(advice)
     }

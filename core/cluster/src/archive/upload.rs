@@ -20,7 +20,7 @@ use super::options::Backups;
 use super::store::Store;
 use crate::proto::{ArchivedEntry, Segment};
 
-/// S3 takes 10,000, and frames add a little.
+/// S3 allows 10,000 parts; leave a margin for framing.
 const MAX_PARTS: usize = 9000;
 /// The timeout for aborting a multipart upload.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);

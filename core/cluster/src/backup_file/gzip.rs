@@ -60,7 +60,7 @@ pub fn with_decompressed<T>(
     let damaged = |e| {
         let file = file.display();
         let message =
-            format!("{file} cannot be loaded: it is compressed, and cut off or damaged: {e}");
+            format!("{file} cannot be loaded: its gzip data is truncated or damaged: {e}");
         Error::config("CONFIG_LOAD", message)
     };
     let failed = |e| backup_failed("write", &plain, e);
@@ -76,8 +76,8 @@ pub fn with_file_name(error: Error, file: &Path, name: &str) -> Error {
 
 /// Returns `None` if the file is not gzip or is unreadable. SQLite reports the latter.
 fn open_gzip(path: &Path) -> Option<impl Read + use<>> {
-    if !MemoryFolder::holds(path) {
-        // To close a file of a node's database would drop the locks that SQLite holds on it.
+    if !MemoryFolder::is_memory_path(path) {
+        // Closing a file of a node's database would drop SQLite's locks on it.
         let real = std::fs::canonicalize(path).ok().filter(|real| real.is_file())?;
         if real.file_stem().is_some_and(|stem| stem == "quorumlite")
             && real.extension().is_some_and(|e| e.as_encoded_bytes().starts_with(b"replica"))
@@ -100,7 +100,7 @@ fn copy(
 ) -> Result<()> {
     let mut done = 0;
     loop {
-        cancel.why().map_or(Ok(()), Err)?;
+        cancel.reason().map_or(Ok(()), Err)?;
         progress(done);
         let chunk = next_chunk(&mut from).map_err(&unreadable)?;
         if chunk.is_empty() {

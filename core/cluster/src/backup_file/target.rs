@@ -49,9 +49,9 @@ impl Target {
         let above = system::canonicalize(above)
             .map_err(|e| invalid_path(path, format!("{} cannot be used: {e}", above.display())))?;
         if let Some(node) = above.ancestors().find(|folder| is_data_directory(folder)) {
-            let why =
-                format!("{} is the data directory of a node: choose another place", node.display());
-            return Err(invalid_path(path, why));
+            let reason =
+                format!("{} is the data directory of a node: choose another path", node.display());
+            return Err(invalid_path(path, reason));
         }
         let path = above.join(name);
         let mut folder = OsString::from(&path);
@@ -89,8 +89,8 @@ impl Target {
         let opened = open_above(|| File::options().write(true).open(file)).map_err(failed)?;
         opened.sync_all().map_err(failed)?;
         let bytes = opened.metadata().map_err(failed)?.len();
-        if let Some(why) = cancel.why() {
-            return Err(why);
+        if let Some(reason) = cancel.reason() {
+            return Err(reason);
         }
         // The destination may have been created meanwhile.
         check(&self.path, self.overwrite)?;
@@ -151,7 +151,7 @@ impl Write for ThrottledFile {
 impl Drop for Target {
     fn drop(&mut self) {
         if let Err(e) = self.clear().and_then(|()| fs::remove_dir(&self.folder)) {
-            tracing::warn!(path = %self.folder.display(), error = %e, "a part of a backup is left");
+            tracing::warn!(path = %self.folder.display(), error = %e, "cannot remove a partial backup");
         }
         // A child that was forked meanwhile may hold a copy of the descriptor.
         let _ = system::unlock(&self.lock);
@@ -234,18 +234,18 @@ fn check(path: &Path, overwrite: bool) -> Result<()> {
         left.push(ending);
         let left = PathBuf::from(left);
         if fs::metadata(&left).is_ok_and(|found| found.len() > 0) {
-            let why = format!(
-                "SQLite would take {} for a part of it: close the database that this belongs to, or remove it",
+            let reason = format!(
+                "SQLite would treat {} as part of it: close the database that owns this file, or remove it",
                 left.display()
             );
-            return Err(invalid_path(path, why));
+            return Err(invalid_path(path, reason));
         }
     }
     let Ok(found) = fs::symlink_metadata(path) else { return Ok(()) };
     if path.is_dir() {
         Err(invalid_path(path, "it is a directory: name a file in it"))
     } else if !found.is_file() && !is_link_to_file(path) {
-        Err(invalid_path(path, "it is no file"))
+        Err(invalid_path(path, "it is not a regular file"))
     } else if !overwrite {
         Err(exists(path))
     } else {
@@ -263,11 +263,11 @@ fn is_link_to_file(path: &Path) -> bool {
 fn exists(path: &Path) -> Error {
     Error::config(
         "CONFIG_BACKUP_EXISTS",
-        format!("there is a file {}: choose another name, or say overwrite", path.display()),
+        format!("{} already exists: choose another name, or set overwrite", path.display()),
     )
 }
 
-fn invalid_path(path: &Path, why: impl std::fmt::Display) -> Error {
-    let message = format!("no backup can be written to {}: {why}", path.display());
+fn invalid_path(path: &Path, reason: impl std::fmt::Display) -> Error {
+    let message = format!("no backup can be written to {}: {reason}", path.display());
     Error::config("CONFIG_BACKUP_PATH", message)
 }

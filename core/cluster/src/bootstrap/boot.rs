@@ -31,10 +31,10 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
     let path = directory.path();
     // A killed process may have left this folder.
     let made = path.join(FOLDER);
-    let goes_on = config.boot.is_some() || config.restore.is_some();
-    if !goes_on && files::exists(&made) && directory.identity()?.is_none() {
+    let will_initialize = config.boot.is_some() || config.restore.is_some();
+    if !will_initialize && files::exists(&made) && directory.identity()?.is_none() {
         let message = format!(
-            "filling {} was interrupted: open it with boot or restore again, or remove it",
+            "initializing {} was interrupted: open it with boot or restore again, or remove it",
             path.display()
         );
         return Err(Error::config("CONFIG_BOOT", message));
@@ -43,7 +43,7 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
     remove(&path.join(STAGING_DIR))?;
     let Some(file) = &config.boot else { return Ok(()) };
     let Some(stored) = vacant(directory)? else {
-        tracing::info!(file = %file.display(), "there is a database already: nothing is loaded");
+        tracing::info!(file = %file.display(), "a database already exists: nothing is loaded");
         return Ok(());
     };
     if let Err(e) = adopt(&made, file) {
@@ -72,7 +72,7 @@ pub(super) fn vacant(directory: &DataDirectory) -> Result<Option<StoredIdentity>
         [&state, &log].into_iter().find(|folder| !stored.booting && files::exists(folder))
     {
         let message = format!(
-            "{} is there already: boot and restore need an empty directory, so remove what is in it",
+            "{} already exists: boot and restore need an empty directory, so remove its contents",
             other.display()
         );
         return Err(Error::config("CONFIG_BOOT", message));
@@ -80,7 +80,7 @@ pub(super) fn vacant(directory: &DataDirectory) -> Result<Option<StoredIdentity>
     Ok(Some(stored))
 }
 
-/// Makes the database in [`FOLDER`] that of a new cluster, whose id is `cluster` or a random one.
+/// Installs the database in [`FOLDER`] for a new cluster with the ID `cluster`, or a random one.
 pub(super) fn begin(
     directory: &DataDirectory,
     config: &Config,
@@ -112,7 +112,7 @@ pub(super) fn begin(
 
     let (database, mut writer) = Database::open(path)?;
     writer.set_owner(directory_id)?;
-    writer.forget_locks()?;
+    writer.release_all_locks()?;
     let applied = writer.applied();
     drop(writer);
     database.barrier()?;

@@ -29,7 +29,7 @@ enum Discovery {
     Cluster,
     /// No peer has a cluster. `first` is true if this node must create it.
     Complete { first: bool },
-    /// Not all of them are ready, and why.
+    /// The reason why some peer is not ready.
     Waiting(String),
 }
 
@@ -58,9 +58,9 @@ impl Bootstrap {
                     return self.wait_for_peers(peers, deadline).await;
                 }
                 Discovery::Complete { first: false } => {
-                    "the first of them has not begun the cluster yet".to_owned()
+                    "the first peer has not created the cluster yet".to_owned()
                 }
-                Discovery::Waiting(why) => why,
+                Discovery::Waiting(reason) => reason,
             };
             self.replica.check_running()?;
             if env::now() + pause >= deadline {
@@ -86,7 +86,7 @@ impl Bootstrap {
             self.replica.check_running()?;
             if env::now() + MIN_BACKOFF >= deadline {
                 return Err(peers_missing(
-                    "this node has begun it, and a majority has not joined yet",
+                    "this node has created it, but a majority has not joined yet",
                 ));
             }
             env::sleep(MIN_BACKOFF).await;
@@ -124,8 +124,8 @@ impl Bootstrap {
                     return Ok(Discovery::Cluster);
                 }
                 Ok(peer) if peer.cluster_id.is_some() => missing.push(format!(
-                    "{:?} at {address} knows a cluster and is no member yet: it is starting, or the cluster that \
-                     it was to join is gone: then its directory holds nothing, and may go",
+                    "{:?} at {address} has a cluster ID but is not a member yet: it is starting, or the \
+                     cluster it was joining is gone (then delete its directory, which holds no data)",
                     peer.node_id
                 )),
                 Ok(peer) if peer.node_id == me && peer.instance == instance => {}
@@ -137,7 +137,7 @@ impl Bootstrap {
                     )),
                 },
                 Err(e) if e.kind() == ErrorKind::Forbidden => {
-                    return Err(e.context(format!("cannot make a cluster with {address}")));
+                    return Err(e.context(format!("cannot bootstrap a cluster with {address}")));
                 }
                 Err(e) => missing.push(e.message().to_owned()),
             }
@@ -169,7 +169,7 @@ impl Bootstrap {
                     .is_some_and(|first| first == me || InjectedBug::DoubleBootstrap.is_active()),
             },
             Some((address, peer)) => Discovery::Waiting(format!(
-                "{:?} at {address} has not met the same nodes; was it opened with the same peers?",
+                "{:?} at {address} has not discovered the same nodes; was it opened with the same peers?",
                 peer.node_id
             )),
         })
@@ -193,8 +193,8 @@ pub(super) async fn refuse_shared_names(peers: &[String]) -> Result<()> {
             return Err(Error::config(
                 "CONFIG_PEERS",
                 format!(
-                    "{peer} stands for several machines ({} addresses): peers needs one name or address for each \
-                     node; names for several are for join",
+                    "{peer} resolves to several machines ({} addresses): peers needs one name or \
+                     address for each node; use shared names only in join",
                     found.len()
                 ),
             ));
@@ -211,12 +211,12 @@ fn only_itself() -> Error {
     )
 }
 
-fn peers_missing(why: &str) -> Error {
+fn peers_missing(reason: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "PEERS_MISSING",
         format!(
-            "a new cluster begins once all nodes in peers have met, and they have not in time: {why}"
+            "timed out waiting for all nodes in peers to bootstrap the cluster: {reason}"
         ),
     )
 }

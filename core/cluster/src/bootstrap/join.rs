@@ -95,7 +95,7 @@ impl Bootstrap {
             let (mut refused_elsewhere, mut is_open) = (None, false);
             while let Some((address, hello)) = handshakes.next().await {
                 // Another cluster may now use a member's old address.
-                let decides = hello.is_ok() || !self.is_only_remembered(&address, wanted);
+                let decides = hello.is_ok() || !self.is_only_in_membership(&address, wanted);
                 let joined = match hello {
                     Ok(peer) => self.join_via(&address, peer, wanted, deadline).await,
                     Err(e) => Err(e),
@@ -191,8 +191,8 @@ impl Bootstrap {
         if let Some(recovered) = recovered {
             let (address, e) = refusals.swap_remove(recovered);
             return Err(e.context(format!(
-                "the member at {address} has left this cluster: was it made the start of a new one \
-                 (recover_lost_quorum)? Then remove this node's data directory and join the new one"
+                "the member at {address} has left this cluster: if recover_lost_quorum started a \
+                 new one there, remove this node's data directory and join the new one"
             )));
         }
         if voters - refusals.len() > voters / 2 {
@@ -207,7 +207,7 @@ impl Bootstrap {
     }
 
     /// Whether `address` comes only from the stored membership and not from `join`.
-    fn is_only_remembered(&self, address: &str, wanted: &JoinOptions) -> bool {
+    fn is_only_in_membership(&self, address: &str, wanted: &JoinOptions) -> bool {
         let named = address.split('@').next().unwrap_or(address);
         let is_configured = wanted.join.iter().any(|seed| seed == named);
         !is_configured

@@ -44,7 +44,7 @@ async fn fill(
 ) -> Result<Option<Restored>> {
     let Some(restore) = &config.restore else { return Ok(None) };
     let Some(stored) = boot::vacant(directory)? else {
-        tracing::info!("there is a database already: nothing is restored");
+        tracing::info!("a database already exists: nothing is restored");
         return Ok(None);
     };
     let made = directory.path().join(FOLDER);

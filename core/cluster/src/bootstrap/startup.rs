@@ -57,15 +57,15 @@ impl Bootstrap {
                 false => self.join(&wanted, deadline).await,
             };
         }
-        let alone = members.iter().all(|m| m.node_id == me);
-        if !alone || self.consensus.database().applied().has_feature_version() {
+        let is_single_node = members.iter().all(|m| m.node_id == me);
+        if !is_single_node || self.consensus.database().applied().has_feature_version() {
             self.upgrade.publish_feature_version();
         }
-        if alone && self.replica.identity.is_bootstrap_node() {
+        if is_single_node && self.replica.identity.is_bootstrap_node() {
             match self.consensus.is_fresh() {
                 // The bootstrap was interrupted.
                 true => self.bootstrap(&wanted, deadline).await?,
-                false => self.restart_alone(&wanted, deadline).await?,
+                false => self.restart_single_node(&wanted, deadline).await?,
             }
             return match &config.peers[..] {
                 [] => Ok(()),
@@ -81,8 +81,8 @@ impl Bootstrap {
         if members.is_empty() {
             return Err(needs_join());
         }
-        if alone {
-            return self.restart_alone(&wanted, deadline).await;
+        if is_single_node {
+            return self.restart_single_node(&wanted, deadline).await;
         }
         if self.replica.address.is_none() {
             let members: Vec<_> = members.into_iter().map(|m| m.node_id).collect();
@@ -135,7 +135,7 @@ impl Bootstrap {
     }
 
     /// Restarts the only member, which needs no votes. Its address may have changed.
-    async fn restart_alone(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
+    async fn restart_single_node(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         self.refuse_other_clusters(wanted, deadline).await?;
         self.consensus.leadership.elect().await?;
         self.wait_ready(deadline).await?;

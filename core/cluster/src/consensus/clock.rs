@@ -99,8 +99,8 @@ impl Clock {
         (ahead > TOLERANCE).then(|| {
             format!(
                 "the time of the last command is {} s ahead of this node's clock: until then \
-                 CURRENT_TIMESTAMP stands still. If this clock is right, a leader's was wrong: \
-                 reset_clock() lets the time go back",
+                 CURRENT_TIMESTAMP does not advance. If this clock is right, a leader's was wrong: \
+                 reset_clock() sets the time back",
                 ahead.as_secs()
             )
         })
@@ -117,7 +117,7 @@ mod tests {
     fn a_fast_clock_is_corrected_by_the_majority() {
         // The others' offsets, whether this clock is used unchanged, and the warning. The last
         // command is two hours old.
-        for (others, kept, said) in [
+        for (others, kept, expected) in [
             (vec![], true, None),
             (vec![1_000_000], true, None),
             (vec![HOUR_US], true, Some("3600 s behind that of the other member")),
@@ -134,9 +134,9 @@ mod tests {
             let recorded = clock.now_us() - 2 * HOUR_US;
             assert_eq!(clock.now_us() - clock.stamp_us(recorded) < HOUR_US / 2, kept, "{others:?}");
             let warning = clock.warning(clock.now_us());
-            match said {
+            match expected {
                 None => assert_eq!(warning, None, "{others:?}"),
-                Some(said) => assert!(warning.is_some_and(|w| w.contains(said)), "{others:?}"),
+                Some(expected) => assert!(warning.is_some_and(|w| w.contains(expected)), "{others:?}"),
             }
             clock.compare(vec![0, 0], 3);
             assert_eq!(clock.warning(clock.now_us()), None, "{others:?}");

@@ -111,7 +111,7 @@ impl CompactionTask {
                 }
                 () = env::sleep_until(next_check) => {
                     if let Err(e) = self.database.check_files() {
-                        self.log.give_up(&io::Error::other(e));
+                        self.log.set_failed(&io::Error::other(e));
                     }
                     if self.failure.get().is_some() {
                         self.stop_raft().await;
@@ -120,7 +120,7 @@ impl CompactionTask {
                     self.applied.mark_unchanged();
                     let due = checkpoints.checkpoint(&self.database).await;
                     self.purge(keep_from.load(Ordering::Relaxed), &mut purges).await;
-                    idle = checkpoints.nothing_left;
+                    idle = checkpoints.is_idle;
                     let due = if idle { env::coalesced_delay(IDLE_INTERVAL) } else { due };
                     next_check = env::now() + due;
                 }
@@ -138,8 +138,8 @@ impl CompactionTask {
         }
     }
 
-    /// Purges the log once it is too large, or lacks a file: first the state machine makes what it has applied
-    /// durable, then everything before that may go, except for what lagging followers may need.
+    /// Purges the log if it is too large or lacks a file. Makes the applied state durable first,
+    /// and keeps the entries that lagging followers may need.
     async fn purge(&self, for_backups: u64, purges: &mut Purges) {
         if self.waits_for_a_member(purges) {
             return;
@@ -159,12 +159,12 @@ impl CompactionTask {
         if self.log.state().purged.map_or(0, |purged| purged.index) >= upto {
             return;
         }
-        // A leader puts a purge off while it sends those entries. Where it then loses the leadership, openraft neither
-        // comes back to that, nor takes the same request again.
+        // A leader defers a purge while sending those entries. If it then loses leadership,
+        // openraft neither resumes the purge nor accepts it again.
         if upto <= *requested && !self.raft.server_metrics().borrow_watched().state.is_leader() {
             upto = *requested + 1;
         }
-        if let Some(image) = self.database.applied_of_image() {
+        if let Some(image) = self.database.image_applied() {
             upto = upto.min(image.index());
         }
         upto = self.retention.limit(upto);

@@ -105,12 +105,12 @@ impl Failure {
     ) {
         // Server metrics change rarely, and their channel closes when Raft stops.
         while server.changed().await.is_ok() {}
-        let why = match &metrics.borrow_watched().running_state {
+        let reason = match &metrics.borrow_watched().running_state {
             Err(fatal) => fatal.to_string(),
             Ok(()) => "it panicked".to_owned(),
         };
         if self.get().is_none() {
-            self.set(stopped(format_args!("Raft has ended: {why}")));
+            self.set(stopped(format_args!("Raft has ended: {reason}")));
         }
     }
 
@@ -128,11 +128,11 @@ async fn is_set(mut cause: watch::Receiver<Option<Error>>) -> bool {
 }
 
 /// The error for a node stopped by an internal fault.
-pub(super) fn stopped(why: impl std::fmt::Display) -> Error {
+pub(super) fn stopped(reason: impl std::fmt::Display) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "NODE_STOPPED",
-        format!("this node has stopped ({why}); close it and open its directory again"),
+        format!("this node has stopped ({reason}); close it and open its directory again"),
     )
     .with_retryable(false)
 }
@@ -150,8 +150,8 @@ pub fn stopped_maybe_applied(cause: &Error) -> Error {
         ErrorKind::Unavailable,
         "STOPPED_MAYBE_APPLIED",
         format!(
-            "this node stopped while the write was in flight, and it may be applied: look whether it \
-             is there once the node is open again, or at another node. It stopped because of {}: {}",
+            "this node stopped while the write was in flight, and it may be applied: check after \
+             reopening this node, or on another node. It stopped because of {}: {}",
             cause.code(),
             cause.message()
         ),

@@ -111,7 +111,7 @@ fn no_message_makes_the_decoder_panic() {
         };
         random.mutate(&mut message);
         let message = Bytes::from(message);
-        // Whatever was sent, it may arrive as any message.
+        // Decode the bytes as any message type.
         if let Ok(rows) = codec::decode(message.clone(), "rows") {
             let _ = codec::rows_from_proto(Some(rows));
         }
@@ -222,7 +222,7 @@ fn a_damaged_snapshot_is_refused() {
         let (first, rest) = messages.split_first().unwrap();
         let (last, chunks) = rest.split_last().unwrap();
         runtime.block_on(async {
-            // A sender gives up at the first refusal; this one does not.
+            // Unlike a real sender, continue after a rejection.
             if let Ok(begin) = codec::decode(first.clone().into(), "a snapshot") {
                 let _ = incoming.begin(begin).await;
             }
@@ -231,7 +231,7 @@ fn a_damaged_snapshot_is_refused() {
                 let _ = incoming.chunk(chunk.clone().into()).await;
             }
             match incoming.end(last.clone().into()).await {
-                // Damage may fall on what no reader looks at.
+                // The damage may affect only unused bytes.
                 Ok(arrived) => assert!(arrived.snapshot.meta.last_log_id.is_some()),
                 Err(e) => assert!(
                     matches!(

@@ -30,7 +30,7 @@ const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(1);
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the target of a transfer may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// A voter that did not answer for so long is not asked to take over.
+/// A voter that has been unresponsive for this long is not a transfer target.
 const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Tracks the current leader, starts elections and transfers leadership.
@@ -53,7 +53,7 @@ impl Leadership {
     pub fn is_leader(&self) -> bool {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        // One that has removed itself may never hear of another leader.
+        // A leader that removed itself may never learn of its successor.
         metrics.state == ServerState::Leader
             && metrics.current_leader.as_ref() == Some(&self.raft.node_id)
     }
@@ -85,13 +85,13 @@ impl Leadership {
             let address = self.addresses.get(&id).unwrap_or_else(|| listed.clone());
             (id, address)
         };
-        let lives = match id == self.raft.node_id {
+        let is_alive = match id == self.raft.node_id {
             true => self.has_majority(),
             false => {
                 self.since_contact().is_some_and(|since_contact| since_contact < LEADER_TIMEOUT)
             }
         };
-        lives.then(|| (id.as_str().to_owned(), address))
+        is_alive.then(|| (id.as_str().to_owned(), address))
     }
 
     /// Whether a majority follows this node, which leads, or has just elected it.
@@ -157,7 +157,7 @@ impl Leadership {
         self.raft.with_raft_state(|state| state.vote_ref().clone()).await.ok()
     }
 
-    /// The term of the last leader that this node has heard of.
+    /// The term of the last known leader.
     pub fn term(&self) -> u64 {
         self.raft.server_metrics().borrow_watched().vote.leader_id.term
     }
@@ -256,7 +256,7 @@ impl Leadership {
         Some((leader, term))
     }
 
-    /// Asks for the leadership at once, without waiting for the election timeout.
+    /// Starts an election without waiting for the election timeout.
     pub(crate) async fn elect(&self) -> Result<()> {
         self.raft.trigger().elect(false).await.map_err(|e| self.raft.stopped(&e))
     }
@@ -272,7 +272,7 @@ impl Leadership {
 #[derive(Debug, Clone)]
 pub(crate) struct Follower {
     pub node_id: String,
-    /// How long ago it answered; none if it has not since this node leads.
+    /// The time since its last response to this leader, if any.
     pub(crate) since_contact: Option<Duration>,
     /// Entries of the log that it lacks; none if this leader does not know.
     pub lag: Option<u64>,
@@ -330,12 +330,12 @@ pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, fast_p
         let (alone, is_this_node) = {
             let now = metrics.borrow_and_update();
             let membership = now.membership_config.membership();
-            // One that is not listed any more may still have to see its removal committed.
+            // An unlisted node may still have to commit its own removal.
             let committed = || now.committed_membership_config.membership().get_node(&now.id);
             let listed = membership.get_node(&now.id).or_else(committed);
-            (leads_alone(&now), listed.is_some_and(|listed| !is_predecessor(listed, directory)))
+            (is_single_node_leader(&now), listed.is_some_and(|listed| !is_predecessor(listed, directory)))
         };
-        fast_path.set_alone(alone);
+        fast_path.set_single_node(alone);
         raft.runtime_config().elect(is_this_node);
         if metrics.changed().await.is_err() {
             return;
@@ -344,7 +344,7 @@ pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, fast_p
 }
 
 /// Whether this node leads, and there is no other member.
-pub(super) fn leads_alone(now: &RaftServerMetrics<TypeConfig>) -> bool {
+pub(super) fn is_single_node_leader(now: &RaftServerMetrics<TypeConfig>) -> bool {
     now.state == ServerState::Leader && is_only_member(&now.id, now.membership_config.membership())
 }
 
@@ -354,7 +354,7 @@ fn is_only_member(id: &NodeId, membership: &Membership) -> bool {
     membership.nodes().map(|(member, _)| member).eq([id])
 }
 
-/// The voter that is most up to date, of those that this leader reaches and has not `asked` before.
+/// The most up-to-date reachable voter that is not in `asked`.
 fn successor(raft: &Raft, client: &Client, asked: &[NodeId]) -> Option<NodeId> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();

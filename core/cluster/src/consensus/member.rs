@@ -14,14 +14,14 @@ pub struct MemberInfo {
     /// The ID of its data directory. Another directory is another member, even under the same name.
     /// `None` in memberships from older versions.
     pub directory: Option<DirectoryId>,
-    /// Members with the same label fail together. Empty: it fails alone.
+    /// Members with the same label fail together. An empty label is its own domain.
     pub failure_domain: String,
     /// The `role` with which it was opened last.
     pub opened_as: Role,
     /// The role last requested, by that option or by a call. Automatic voter management promotes
     /// only members that requested `Voter`.
     pub wanted: Role,
-    /// It was let in as a learner and votes once it has caught up.
+    /// It joined as a learner and is promoted once it has caught up.
     pub joining: bool,
     /// The failed voter that this member temporarily replaces.
     pub substitute_for: Option<String>,

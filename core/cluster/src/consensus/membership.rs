@@ -78,14 +78,14 @@ impl CurrentMembership {
     }
 }
 
-/// One part of a change of the membership. All parts of a change happen at once.
+/// One part of an atomic membership change.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MemberChange {
     /// Updates a member's metadata, or adds the node as a learner.
     Set(String, MemberInfo),
-    /// Gives a learner a vote.
+    /// Promotes a learner.
     Promote(String),
-    /// Takes a voter's vote.
+    /// Demotes a voter.
     Demote(String),
     /// Removes a member. Cannot be combined with other changes.
     Remove(String),
@@ -201,11 +201,11 @@ impl RaftMembership {
         }
     }
 
-    /// Waits until a member of `seen` has the log up to `index` on disk and is close to its end. Returns
-    /// also when it is no member any more, or this node does not lead.
+    /// Waits until a member of `seen` has synced the log up to `index` and has nearly caught up.
+    /// Also returns if it is removed or this node loses leadership.
     ///
-    /// A voter must not find itself empty after a power cut: it would wait to be let in again by a
-    /// leader that may need its vote.
+    /// A voter that is empty after a power cut would wait for readmission by a leader that may need
+    /// its vote.
     pub(crate) async fn wait_until_stored(
         &self,
         seen: &CurrentMembership,
@@ -249,7 +249,7 @@ impl RaftMembership {
         (committed.log_id().as_ref().map(|at| (term_of(at), at.index)), listed)
     }
 
-    /// The term and index of the last membership in this node's log, where this node is in that.
+    /// The term and index of the latest membership in the log, if it includes this node.
     pub(crate) fn listed_here_at(&self) -> Option<(u64, u64)> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -339,7 +339,7 @@ pub(super) async fn complete_changes(raft: Raft, changing: Arc<tokio::sync::Mute
             Ok(()) => {}
             Err(RaftError::Fatal(_)) => return,
             Err(e) => {
-                tracing::debug!(error = %e, "a change of the members is not completed yet");
+                tracing::debug!(error = %e, "a membership change is not complete yet");
                 env::sleep(RETRY_INTERVAL).await;
             }
         }
@@ -356,8 +356,8 @@ async fn complete_change(
         (is_joint(membership), membership.nodes().any(|(_, info)| info.leaving))
     };
     if joint {
-        let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
-        raft.change_membership(nobody, !removal).await?;
+        let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
+        raft.change_membership(no_change, !removal).await?;
     }
     Ok(())
 }

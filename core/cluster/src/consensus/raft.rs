@@ -100,7 +100,7 @@ impl Consensus {
             let log = log_span.in_scope(|| Log::open(&log_dir, options))?;
             let id = startup_check::establish(directory_id, &log, &database, &mut writer)
                 // Do not mark the log as cleanly closed.
-                .inspect_err(|e| log.give_up(&std::io::Error::other(e.clone())))?;
+                .inspect_err(|e| log.set_failed(&std::io::Error::other(e.clone())))?;
             Ok::<_, Error>((log, database, writer, id))
         })
         .await
@@ -293,8 +293,8 @@ impl Consensus {
         self.raft.failure.get()
     }
 
-    /// Whether an entry that another node has applied is one that this leader has committed too, as far as
-    /// the log still tells. `end`: the index of an entry that is committed.
+    /// Whether this leader has committed an entry that another node applied, as far as the retained
+    /// log shows. `end` is a committed index.
     pub(crate) fn has_committed(&self, term: u64, index: u64, end: u64) -> bool {
         index <= end && self.log.term_at(index).is_none_or(|mine| mine == term)
     }
@@ -304,13 +304,13 @@ impl Consensus {
         &self.clock
     }
 
-    /// Ends the log as an error of the disk would.
+    /// Injects a disk error into the log.
     #[cfg(any(test, feature = "testing"))]
     pub fn fail_log(&self) {
-        self.log.give_up(&std::io::Error::other("injected by a test"));
+        self.log.set_failed(&std::io::Error::other("injected by a test"));
     }
 
-    /// Ends Raft as a fault of its own would.
+    /// Injects a fatal Raft error.
     #[cfg(any(test, feature = "testing"))]
     pub async fn end_raft(&self) {
         self.raft.shutdown().await.expect("it ends");

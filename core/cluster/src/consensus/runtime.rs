@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn clocks_that_are_started_together_do_not_tick_together() {
+    async fn ticks_are_jittered() {
         let tick = |_| {
             let now = <Runtime as AsyncRuntime>::Instant::now();
             match Runtime::sleep_until(now + TICK / 4) {

@@ -46,8 +46,8 @@ pub(super) fn start_failed(e: &dyn std::fmt::Display) -> Error {
 /// Initializes openraft's histogram tables. A fork during their lazy initialization would deadlock
 /// the child.
 pub(super) fn init_histogram_tables() {
-    static MADE: OnceLock<()> = OnceLock::new();
-    fork::once(&MADE, || _ = LogScale::get(LogScale::DEFAULT_WIDTH));
+    static INITIALIZED: OnceLock<()> = OnceLock::new();
+    fork::once(&INITIALIZED, || _ = LogScale::get(LogScale::DEFAULT_WIDTH));
 }
 
 fn raft_config() -> Result<Arc<openraft::Config>> {

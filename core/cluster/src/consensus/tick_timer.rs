@@ -14,7 +14,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::InjectedBug;
 use tokio::sync::watch;
 
-use super::leadership::leads_alone;
+use super::leadership::is_single_node_leader;
 use super::read::freshness::Freshness;
 use super::storage::state_machine::Raft;
 use super::timing::HEARTBEAT;
@@ -27,7 +27,7 @@ const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct TickTimer {
     pub(super) raft: Raft,
     pub(super) freshness: Arc<Freshness>,
-    /// When a leader was last heard.
+    /// The time of the last message from a leader.
     pub(super) contact: watch::Receiver<Option<Instant>>,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct TickTimer {
 #[derive(Clone, Copy, PartialEq)]
 enum Mode {
     /// It leads, and there is no other member.
-    Alone,
+    SingleNode,
     Lead,
     Follow,
     /// There is no leader, or the leader is no longer a voter.
@@ -48,7 +48,7 @@ impl Mode {
         let is_followed =
             |leader: &NodeId| leader != &now.id && membership.voter_ids().any(|v| v == *leader);
         match now.state {
-            _ if leads_alone(now) => Mode::Alone,
+            _ if is_single_node_leader(now) => Mode::SingleNode,
             ServerState::Leader => Mode::Lead,
             _ if now.current_leader.as_ref().is_some_and(is_followed) => Mode::Follow,
             _ => Mode::Elect,
@@ -72,10 +72,10 @@ impl TickTimer {
         }
     }
 
-    /// Returns only where Raft has stopped.
+    /// Returns only if Raft has stopped.
     async fn run_mode(&self, mode: Mode) {
         match mode {
-            Mode::Alone => {
+            Mode::SingleNode => {
                 let mut metrics = self.raft.metrics();
                 while metrics.changed().await.is_ok() {
                     self.note_freshness();

@@ -71,7 +71,7 @@ impl Backoff {
         let again = self.pause.as_secs();
         tracing::warn!(error = text, again, "a backup has failed");
         backups.progress.lock().errors[self.work as usize] = Some(text.clone());
-        let message = format!("a backup has failed, and is tried again in {again} s: {text}");
+        let message = format!("a backup has failed and will be retried in {again} s: {text}");
         backups
             .events
             .send(Event::new(EventKind::BackupFailed, message).about(backups.replica.node_id()));

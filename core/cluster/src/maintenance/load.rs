@@ -76,8 +76,8 @@ fn check(node: &str, free: Option<u64>, needed: u64) -> Result<()> {
             ErrorKind::Busy,
             "BUSY_DISK",
             format!(
-                "the disk of node {node} has room for {free} bytes, and loading the file takes {needed} there until it is \
-                 done"
+                "the disk of node {node} has {free} bytes free, but loading the file temporarily \
+                 needs {needed}"
             ),
         )
         .with_retryable(false)),

@@ -48,7 +48,7 @@ impl Observed {
                     let message = format!("{id} leads, in term {term}");
                     Event::new(EventKind::LeaderChanged, message).about(id).in_term(*term)
                 }
-                None => Event::new(EventKind::LeaderChanged, "no node leads any more"),
+                None => Event::new(EventKind::LeaderChanged, "the cluster has lost its leader"),
             });
         }
         self.diff_members(now, &mut events);
@@ -79,8 +79,8 @@ impl Observed {
             let message = format!("replicas have different content: {found}");
             events.push(Event::new(EventKind::Diverged, message));
         }
-        if let (None, Some(why)) = (&self.stopped, &now.stopped) {
-            events.push(Event::new(EventKind::Stopped, why.as_str()));
+        if let (None, Some(reason)) = (&self.stopped, &now.stopped) {
+            events.push(Event::new(EventKind::Stopped, reason.as_str()));
         }
         events
     }
@@ -98,7 +98,7 @@ impl Observed {
         }
         for (id, ..) in &self.members {
             if now.members.iter().all(|(member, ..)| member != id) {
-                let message = format!("{id} is no member any more");
+                let message = format!("{id} is no longer a member");
                 events.push(Event::new(EventKind::MemberRemoved, message).about(id));
             }
         }

@@ -1,5 +1,5 @@
-//! The comparison of replicas in the background: the leader puts a mark into the log, every replica
-//! hashes its content as it is at that mark, and each compares its hash with those of the others.
+//! Background replica checks: the leader marks a log index, and every replica hashes its content at
+//! that index and compares the hash with the others.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -19,7 +19,7 @@ use crate::replica::Replica;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// A replica that has no hash yet is asked again after this pause...
 const PAUSE: Duration = Duration::from_millis(250);
-/// ...so often; it may hash a large database, or have been away when the mark was applied.
+/// ...this many times. It may be hashing a large database, or catching up.
 const ATTEMPTS: u32 = 240;
 
 /// Starts the comparison tasks. A node compares hashes even if it has no `interval` itself.
@@ -40,7 +40,7 @@ async fn request_hashes(check: Weak<ReplicaCheck>, interval: Duration) {
         if check.consensus.leadership.is_leader()
             && let Err(e) = check.consensus.control.check_replicas().await
         {
-            tracing::debug!(error = %e, "no replica check this time");
+            tracing::debug!(error = %e, "a replica check was skipped");
         }
     }
 }
@@ -122,7 +122,7 @@ impl ReplicaCheck {
             {
                 return Some(answer.hash);
             }
-            // Members that are away now are compared at a later mark.
+            // Unreachable members are compared in a later check.
             self.consensus.apply.hashes().get(index)?;
             env::sleep(PAUSE).await;
         }

@@ -57,7 +57,7 @@ struct Upload {
 /// The state of the backup task.
 pub(super) struct Shipper {
     leader: LeaderTerm,
-    /// Where the log in the store ends, if this node can go on from there.
+    /// The end of the archived log, if this node can continue from it.
     tip: Option<Point>,
     /// Whether a base that leads there is in the store.
     has_base: bool,
@@ -127,7 +127,7 @@ impl Shipper {
             let is_last = backups.closing.ended();
             if self.upload.is_none() && env::now() >= self.bases.until && self.is_due().await? {
                 let is_late = env::since(*due.get_or_insert_with(env::now)) >= MAX_BASE_DELAY;
-                if is_last || is_late || !backups.consensus.database().readers().is_held() {
+                if is_last || is_late || !backups.consensus.database().readers().has_long_reads() {
                     due = None;
                     self.begin_base().await?;
                 }
@@ -229,14 +229,14 @@ impl Shipper {
                 Ok((from.after(&entries), entries))
             });
             let (to, entries) = read.await?;
-            // The log of a follower that is sent a copy may have entries that were never committed.
+            // A follower that received a snapshot may have uncommitted entries in its log.
             if !self.leader.is_current() {
                 return Ok(());
             }
             if entries.is_empty() {
                 tracing::warn!(
                     first,
-                    "the log is gone before it was backed up: a full backup follows"
+                    "the log was purged before it was backed up: a full backup follows"
                 );
                 (self.tip, self.base, self.has_base) = (None, None, false);
                 break;
@@ -447,7 +447,7 @@ impl TempCopy {
 impl Drop for TempCopy {
     fn drop(&mut self) {
         if let Err(e) = files::remove_dir_all(&self.0) {
-            tracing::warn!(path = %self.0.display(), error = %e, "a copy for a backup is left");
+            tracing::warn!(path = %self.0.display(), error = %e, "cannot remove a temporary backup copy");
         }
     }
 }

@@ -142,14 +142,14 @@ impl Reporter {
 
     /// Why writes, and reads that need the leader, fail on this node now, and what to do about it.
     fn not_serving(&self) -> Option<String> {
-        let why = self
+        let reason = self
             .replica
             .stopped()
             .or_else(|| self.replica.removed())
             .or_else(|| self.replica.check_not_claimed().err())
             .or_else(|| self.consensus.database().halted().map(|halted| halted.error()));
-        if let Some(why) = why {
-            return Some(why.message().to_owned());
+        if let Some(reason) = reason {
+            return Some(reason.message().to_owned());
         }
         if self.consensus.leadership.leader().is_some() {
             return None;
@@ -159,7 +159,7 @@ impl Reporter {
         let silent: Vec<_> =
             answers.iter().filter(|(_, a)| a.is_none()).map(|(id, _)| &**id).collect();
         if !silent.is_empty() {
-            text.push_str(&format!(". No answer comes from {}", silent.join(", ")));
+            text.push_str(&format!(". No response from {}", silent.join(", ")));
         }
         Some(text)
     }
@@ -194,8 +194,8 @@ impl Reporter {
 
     /// The last peer that was rejected, and why.
     pub fn last_refusal(&self) -> Option<String> {
-        let (peer, why, _) = self.replica.server.as_ref()?.last_refusal()?;
-        Some(format!("{peer}: {why}"))
+        let (peer, reason, _) = self.replica.server.as_ref()?.last_refusal()?;
+        Some(format!("{peer}: {reason}"))
     }
 
     /// Pings all members and returns their state.
@@ -232,7 +232,7 @@ impl Reporter {
         let flushed = blocking::run(move || recorded.end(samples));
         match env::timeout(FLUSH_TIMEOUT, flushed).await {
             Ok(Ok(())) => {}
-            Ok(Err(e)) => tracing::warn!(error = %e, "the recorder of metrics failed"),
+            Ok(Err(e)) => tracing::warn!(error = %e, "the metrics recorder failed"),
             Err(_) => tracing::warn!("the metrics recorder timed out during shutdown"),
         }
     }
@@ -249,7 +249,7 @@ pub(crate) fn start(reporter: &Arc<Reporter>) {
             let stopped = reporter.replica.stopped().is_some();
             // The recorder may block or panic.
             if let Err(e) = blocking::run(move || reporter.record_metrics()).await {
-                tracing::warn!(error = %e, "the recorder of metrics failed");
+                tracing::warn!(error = %e, "the metrics recorder failed");
             }
             if stopped {
                 return;

@@ -81,8 +81,8 @@ impl ApplyRecovery {
         if database.applied_index() >= index {
             let me = self.replica.node_id();
             return Err(refused(format!(
-                "{me}, which leads, has applied the entry at log index {index}: there is nothing to \
-                 take back. A member that cannot apply it should be removed and join again with an \
+                "{me}, which leads, has applied the entry at log index {index}: there is nothing \
+                 to void. A member that cannot apply it should be removed and join again with an \
                  empty directory, or retry_apply()"
             )));
         }
@@ -93,18 +93,18 @@ impl ApplyRecovery {
             return self.void_running(index).await.map_err(refused);
         }
         if !force {
-            self.check_nobody_applied(index).await?;
+            self.check_not_applied(index).await?;
         }
         self.consensus.control.void_command(index).await
     }
 
-    async fn check_nobody_applied(&self, index: u64) -> Result<()> {
+    async fn check_not_applied(&self, index: u64) -> Result<()> {
         let members = self.member_progress().await;
         if let Some(ahead) = members.iter().find(|m| m.applied_index >= index) {
             return Err(refused(format!(
                 "{} has applied the entry at log index {index} and would differ from all others. Let \
                  it lead (transfer_leadership), and let the members that cannot apply the entry join \
-                 again with empty directories; or say force, and {} will stop and must be removed",
+                 again with empty directories; or set force, and {} will stop and must be removed",
                 ahead.node_id, ahead.node_id
             )));
         }
@@ -250,6 +250,6 @@ impl ApplyRecovery {
     }
 }
 
-fn refused(why: String) -> Error {
-    Error::config("CONFIG_VOID", format!("the command is not voided: {why}"))
+fn refused(reason: String) -> Error {
+    Error::config("CONFIG_VOID", format!("the command is not voided: {reason}"))
 }

@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum attempts to void one entry. Each adds an entry that queues behind it.
 const ATTEMPTS: u32 = 3;
 
-/// What has been tried.
+/// The attempts so far to void an entry.
 #[derive(Default)]
 struct Attempts {
     index: u64,
@@ -32,8 +32,8 @@ impl ApplyRecovery {
             return;
         }
         // Check first, because releasing a hold costs an entry.
-        if let Err(why) = self.check_voidable(index).await {
-            tracing::warn!(index, "a command blocks this node and cannot be voided: {why}");
+        if let Err(reason) = self.check_voidable(index).await {
+            tracing::warn!(index, "a command blocks this node and cannot be voided: {reason}");
             return;
         }
         attempts.count += 1;
@@ -41,8 +41,8 @@ impl ApplyRecovery {
             Ok(at) => {
                 tracing::warn!(index, at, "a command that blocked the cluster was voided")
             }
-            Err(why) => {
-                tracing::warn!(index, "a command that blocks the cluster keeps running: {why}")
+            Err(reason) => {
+                tracing::warn!(index, "a command that blocks the cluster keeps running: {reason}")
             }
         }
     }
@@ -65,9 +65,9 @@ pub(crate) fn start(recovery: &Arc<ApplyRecovery>, bound: Option<Duration>) {
                 recovery.try_void_running(index, &mut attempts).await;
             }
             recovery.transfer_if_halted().await;
-            let nothing_waits = database.applied_index() >= *queued_index.borrow_and_update();
+            let is_idle = database.applied_index() >= *queued_index.borrow_and_update();
             drop(recovery);
-            if nothing_waits && queued_index.changed().await.is_err() {
+            if is_idle && queued_index.changed().await.is_err() {
                 return;
             }
             env::sleep(POLL_INTERVAL).await;

@@ -157,7 +157,7 @@ impl MembershipService {
         }
         match self.peers.try_ping(&request.address, &request.node_id, CONNECT_TIMEOUT).await {
             Ok(pong) if pong.instance == request.instance => return Ok(()),
-            // It says which of the two must be upgraded.
+            // The error names the node that must be upgraded.
             Err(e) if e.code() == "FORBIDDEN_VERSION" => return Err(e),
             _ => {}
         }
@@ -165,8 +165,8 @@ impl MembershipService {
             ErrorKind::Unavailable,
             "PEER_UNREACHABLE",
             format!(
-                "the leader, {:?}, does not reach {:?} at {}: is that the address at which others reach it \
-                 (advertise), and does no firewall stand between?",
+                "the leader, {:?}, does not reach {:?} at {}: check its advertise address and any \
+                 firewall",
                 self.replica.node_id(),
                 request.node_id,
                 request.address
@@ -174,7 +174,7 @@ impl MembershipService {
         ))
     }
 
-    /// A node that comes back with its data may have applied only what the cluster has.
+    /// Checks that a returning node has applied only entries that the cluster has.
     fn check_history(&self, request: &proto::JoinRequest, committed: u64) -> Result<()> {
         match request.applied {
             Some(end) if !self.consensus.has_committed(end.term, end.index, committed) => {

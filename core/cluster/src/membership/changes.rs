@@ -206,8 +206,8 @@ fn check_voter_slot(seen: &CurrentMembership) -> Result<()> {
     Err(Error::config(
         "CONFIG_VOTERS",
         format!(
-            "the cluster keeps {} voters by itself, and has them: demote another one first, or let it keep more \
-             (keep_voters)",
+            "the cluster already has its target of {} voters: demote another one first, or raise \
+             the target (keep_voters)",
             seen.voters()
         ),
     ))

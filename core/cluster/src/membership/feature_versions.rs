@@ -70,7 +70,7 @@ impl VersionUpgrade {
                 tracing::info!(
                     feature_version,
                     index,
-                    "the cluster goes to a newer feature version"
+                    "raising the cluster feature version"
                 );
                 return Ok(());
             }
@@ -104,7 +104,7 @@ impl VersionUpgrade {
         (pong.halted_index == 0).then_some(pong.newest_feature_version.max(FIRST_FEATURE_VERSION))
     }
 
-    /// The newest feature versions of those in `peers` that have not joined yet; none for one that does not answer.
+    /// The newest feature version of each initial peer yet to join; `None` if unreachable.
     async fn supported_by_initial_peers(&self, members: &[MemberEntry]) -> Vec<Option<u32>> {
         if members.len() >= self.initial_peers.len() {
             return Vec::new();
@@ -127,7 +127,7 @@ pub(crate) fn no_feature_version_yet() -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "STARTING",
-        "the cluster is just beginning, and has no feature version yet; try again",
+        "the cluster is bootstrapping and has no feature version yet; try again",
     )
 }
 
@@ -149,7 +149,7 @@ pub(crate) fn start(upgrade: &Arc<VersionUpgrade>) {
                 continue;
             }
             if let Err(e) = upgrade.raise_feature_version().await {
-                tracing::debug!(error = %e, "the feature version is left as it is for now");
+                tracing::debug!(error = %e, "the feature version was not raised");
             }
             drop(upgrade);
             env::sleep(POLL_INTERVAL).await;

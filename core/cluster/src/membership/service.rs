@@ -50,7 +50,7 @@ impl MembershipService {
             return Err(Error::config(
                 "CONFIG_LAST_VOTER",
                 "this is the last voter of the cluster and cannot be removed or become a learner: promote \
-                 another member first, or close it and remove its directory to give the cluster up",
+                 another member first, or close it and remove its directory to delete the cluster",
             ));
         }
         let answers =
@@ -67,9 +67,9 @@ impl MembershipService {
         Err(Error::config(
             "CONFIG_QUORUM",
             format!(
-                "without {node_id:?} {} voters are left, and {} of them ({}) do not answer: no majority could \
-                 acknowledge a write. Start those first, or remove them first if they are gone for good; with \
-                 force it is done all the same, and writes wait until a majority is there",
+                "without {node_id:?} {} voters are left, and {} of them ({}) do not answer: no \
+                 majority could acknowledge a write. Start those first, or remove them first if they \
+                 are permanently lost; force overrides this check, and writes then wait for a majority",
                 left.len(),
                 silent.len(),
                 silent.join(", ")
@@ -87,7 +87,7 @@ pub(crate) fn unknown_member(node_id: &str, members: &[MemberEntry]) -> Error {
     let names: Vec<_> = members.iter().map(|m| m.node_id.as_str()).collect();
     Error::config(
         "CONFIG_MEMBER",
-        format!("{node_id:?} is no member of this cluster; its members are {}", names.join(", ")),
+        format!("{node_id:?} is not a member of this cluster; its members are {}", names.join(", ")),
     )
 }
 

@@ -34,7 +34,7 @@ impl MembershipService {
         let mut watch = self.consensus.leadership.watch_leader();
         loop {
             let now = self.consensus.leadership.term();
-            let why = match self.consensus.leadership.leader() {
+            let reason = match self.consensus.leadership.leader() {
                 Some(leader) if leader == node_id => return Ok(()),
                 Some(leader) if now > term => format!("{leader} leads now"),
                 _ if env::now() >= deadline => "no leader was elected in time".to_owned(),
@@ -47,7 +47,7 @@ impl MembershipService {
             return Err(Error::new(
                 ErrorKind::Unavailable,
                 "TRANSFER_FAILED",
-                format!("{node_id} was asked to lead and did not take over: {why}"),
+                format!("{node_id} was asked to lead and did not take over: {reason}"),
             ));
         }
     }
@@ -71,6 +71,6 @@ impl MembershipService {
     }
 }
 
-fn refused(node_id: &str, why: &str) -> Error {
-    Error::config("CONFIG_TRANSFER", format!("{node_id:?} cannot lead now: {why}"))
+fn refused(node_id: &str, reason: &str) -> Error {
+    Error::config("CONFIG_TRANSFER", format!("{node_id:?} cannot lead now: {reason}"))
 }

@@ -18,13 +18,13 @@ pub(super) struct Candidate {
     pub(super) leads: bool,
     /// Whether it may be promoted.
     pub(super) may_vote: bool,
-    /// Empty: it fails alone.
+    /// An empty label is its own domain.
     pub(super) failure_domain: String,
     /// The failed voter that it replaces.
     pub(super) substitute_for: Option<String>,
     /// Whether it answers.
     pub(super) reachable: bool,
-    /// How long that has been so.
+    /// The time since its reachability last changed.
     pub(super) since: Duration,
     /// Whether it is close to the end of the log.
     pub(super) caught_up: bool,
@@ -33,13 +33,13 @@ pub(super) struct Candidate {
 /// What to change.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Choice {
-    /// A learner gets a vote.
+    /// Promotes a learner.
     Promote(String),
-    /// A voter becomes a learner.
+    /// Demotes a voter.
     Demote(String),
     /// Swaps a voter and a learner. `replaces` is the member that the new voter substitutes for.
     Replace { voter: String, by: String, replaces: Option<String> },
-    /// A member that was away for long is removed.
+    /// Removes a member that has long been unreachable.
     Remove(String),
 }
 
@@ -170,7 +170,7 @@ fn spread(members: &[Candidate], voters: &[&Candidate], policy: &VoterPolicy) ->
     best(members, swaps).filter(|choice| imbalance(&after(members, choice)) < now)
 }
 
-/// A voter is not removed: while nobody can vote in its place, it may be needed again.
+/// Never remove a voter: without a replacement it may be needed again.
 fn remove_failed(members: &[Candidate], policy: &VoterPolicy) -> Option<Choice> {
     let away = policy.remove_after?;
     let gone = members.iter().find(|m| !m.votes && m.is_down(away))?;

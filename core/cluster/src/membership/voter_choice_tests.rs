@@ -64,7 +64,7 @@ fn apply(members: &mut Vec<Candidate>, choice: &Choice) {
 }
 
 #[test]
-fn a_healthy_cluster_is_left_alone() {
+fn a_healthy_cluster_is_unchanged() {
     let policy = VoterPolicy::new(3).remove_after(LONG);
     for count in 1..6 {
         assert_eq!(choose(&cluster(count, count.min(3)), &policy), None, "{count}");
@@ -72,7 +72,7 @@ fn a_healthy_cluster_is_left_alone() {
 }
 
 #[test]
-fn a_voter_that_was_away_for_long_is_replaced_by_a_learner_that_has_the_log() {
+fn a_caught_up_learner_replaces_a_failed_voter() {
     let policy = VoterPolicy::new(3);
     let mut members = cluster(5, 3);
     away(&mut members[1], policy.replace_after - Duration::from_secs(1));
@@ -82,7 +82,7 @@ fn a_voter_that_was_away_for_long_is_replaced_by_a_learner_that_has_the_log() {
     members[3].caught_up = false;
     assert_eq!(choose(&members, &policy), replace("n2", "n5", Some("n2")));
     members[4].may_vote = false;
-    assert_eq!(choose(&members, &policy), None, "nobody may take its place");
+    assert_eq!(choose(&members, &policy), None, "no replacement is eligible");
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn a_recovered_voter_is_reinstated_after_a_delay() {
     assert_eq!(choose(&members, &policy), None);
     (members[1].reachable, members[1].caught_up) = (true, true);
     members[1].since = Duration::from_secs(3);
-    assert_eq!(choose(&members, &policy), None, "it may go again");
+    assert_eq!(choose(&members, &policy), None, "it may fail again");
     members[1].since = LONG;
     assert_eq!(choose(&members, &policy), replace("n4", "n2", None));
     // The replacement of a failed substitute stands in for the original voter.
@@ -123,7 +123,7 @@ fn voters_are_spread_over_failure_domains() {
     let mut members = cluster(5, 3);
     in_domains(&mut members, &["a", "a", "b", "b", "c"]);
     assert_eq!(choose(&members, &policy), replace("n2", "n5", None));
-    // The replacement comes from where nobody votes yet.
+    // The replacement comes from a domain without voters.
     in_domains(&mut members, &["a", "b", "c", "a", "c"]);
     away(&mut members[2], LONG);
     assert_eq!(choose(&members, &policy), replace("n3", "n5", Some("n3")));
@@ -144,7 +144,7 @@ fn only_failed_learners_are_removed_and_only_on_request() {
     assert_eq!(choose(&members, &policy), Some(Choice::Remove("n4".to_owned())));
     members.pop();
     away(&mut members[2], LONG);
-    assert_eq!(choose(&members, &policy), None, "nobody can vote in its place");
+    assert_eq!(choose(&members, &policy), None, "it has no replacement");
 }
 
 #[test]
@@ -188,10 +188,10 @@ fn random_cluster(random: &mut Random) -> Vec<Candidate> {
     members
 }
 
-/// Whatever the cluster looks like: the voters that answer are a majority after each change, and as long as
-/// nobody comes or goes the changes come to an end.
+/// In any cluster, reachable voters remain a majority after each change, and the changes terminate
+/// while reachability is stable.
 #[test]
-fn a_majority_always_answers_and_the_changes_end() {
+fn changes_preserve_a_quorum_and_terminate() {
     fuzz::run("choice of voters", |random| {
         let mut members = random_cluster(random);
         let mut policy = VoterPolicy::new([3, 5, 7, 9][random.below(4)]);
@@ -207,7 +207,7 @@ fn a_majority_always_answers_and_the_changes_end() {
             {
                 // It hands over first.
                 let next = members.iter().position(|m| m.votes && m.reachable && !m.leads);
-                let next = next.expect("somebody to lead");
+                let next = next.expect("a new leader");
                 members.iter_mut().for_each(|m| m.leads = false);
                 members[next].leads = true;
             }

@@ -21,7 +21,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// A learner that lacks more entries of the log than this is not given a vote.
 const MAX_PROMOTION_LAG: u64 = 64;
 
-/// Since when each member answers, or does not. A new leader begins to count anew.
+/// When each member's reachability last changed. A new leader starts afresh.
 #[derive(Default)]
 struct Liveness(HashMap<String, (bool, Instant)>);
 

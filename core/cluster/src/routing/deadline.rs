@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 
-/// No request of another node is worked on for longer than this.
+/// The maximum timeout of a request from another node.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 
 pub(crate) fn deadline(timeout_ms: u64) -> Instant {

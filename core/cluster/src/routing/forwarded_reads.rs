@@ -62,7 +62,7 @@ impl ForwardedReads {
         }
     }
 
-    /// How many run.
+    /// The number of running reads.
     #[cfg(test)]
     pub(crate) fn running(&self) -> usize {
         self.reads.lock().running.len()
@@ -77,7 +77,7 @@ impl ForwardedReads {
 impl Drop for Registered {
     fn drop(&mut self) {
         let mut reads = self.all.reads.lock();
-        // It may have been sent again, over a new connection, before this one was given up.
+        // A retry on a new connection may already have replaced this read.
         if reads.running.get(&self.read).is_some_and(|running| running.is(&self.cancel)) {
             reads.running.remove(&self.read);
         }
@@ -102,14 +102,14 @@ mod tests {
         assert!(other.is_cancelled());
         drop(registered);
         assert_eq!(all.running(), 1);
-        // Only so many are remembered, the newest.
+        // Only the newest cancellations are kept.
         (100..100 + 2 * MAX_EARLY_CANCELS as u64).for_each(|read| all.cancel(read));
         assert!(all.reads.lock().early.len() <= MAX_EARLY_CANCELS);
         assert!(all.begin(99 + 2 * MAX_EARLY_CANCELS as u64).0.is_cancelled());
     }
 
     #[test]
-    fn a_read_that_was_sent_again_can_be_ended() {
+    fn a_retried_read_can_be_cancelled() {
         let all = Arc::new(ForwardedReads::default());
         let (first, first_registered) = all.begin(7);
         let (second, _second) = all.begin(7);
@@ -121,6 +121,6 @@ mod tests {
         all.cancel(0);
         assert!(!unnamed.is_cancelled());
         all.close();
-        assert_eq!(unnamed.why().unwrap().code(), "CLOSED");
+        assert_eq!(unnamed.reason().unwrap().code(), "CLOSED");
     }
 }

@@ -7,7 +7,7 @@ use prost::Message;
 use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::{CommandResult, Key, refuse_early, result_dropped};
+use quorumlite_sqlite::{CommandResult, Key, precheck_statements, result_dropped};
 use quorumlite_transport::WireError;
 
 use super::deadline::{deadline, deadline_exceeded, remaining_ms};
@@ -69,7 +69,7 @@ impl Writes {
     /// Checks a write before it is sent.
     async fn validate(&self, statement: &Statement, deadline: Instant) -> Result<()> {
         check_size(statement.size(), 1)?;
-        refuse_early(std::slice::from_ref(statement))?;
+        precheck_statements(std::slice::from_ref(statement))?;
         self.preflight(std::iter::once(statement.sql.as_str()), deadline).await
     }
 
@@ -122,7 +122,7 @@ impl Writes {
                 }
                 // An earlier leader may have proposed it.
                 Err(e) if e.kind() == ErrorKind::Timeout => return Err(deadline_exceeded()),
-                // Its sender has compiled it: this node is slower, and an earlier leader may have proposed it.
+                // The sender compiled it in time, and an earlier leader may have proposed it.
                 Err(e) => refusals.push(Some(maybe_applied(e.message()))),
             }
         }

@@ -260,7 +260,7 @@ impl Router {
         answer: impl Future<Output = T>,
     ) -> Option<Result<T, Elapsed>> {
         let mut answer = std::pin::pin!(answer);
-        // Most calls are over long before: they need not watch anything.
+        // Most calls finish quickly and need not watch the leader.
         let soon = deadline.min(env::now() + SLOW_CALL);
         match env::timeout_at(soon, answer.as_mut()).await {
             Err(_) if soon < deadline => {}
@@ -325,7 +325,7 @@ fn other_node_ended(node: &str, e: Error) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "LEADER_CHANGED",
-        format!("node {node} led, and does not any more: {}", e.message()),
+        format!("node {node} is no longer the leader: {}", e.message()),
     )
     .with_effect(e.effect())
 }
@@ -342,7 +342,7 @@ fn no_answer(node: &str) -> Error {
     Error::new(ErrorKind::Timeout, "TIMEOUT", format!("node {node} did not answer in time"))
 }
 
-pub(super) fn maybe_applied(why: &str) -> Error {
+pub(super) fn maybe_applied(reason: &str) -> Error {
     Error::new(
         ErrorKind::Timeout,
         if InjectedBug::DenyUnknownEffect.is_active() {
@@ -350,7 +350,7 @@ pub(super) fn maybe_applied(why: &str) -> Error {
         } else {
             "TIMEOUT_MAYBE_APPLIED"
         },
-        format!("the deadline passed, and the write may still be applied: {why}"),
+        format!("the deadline passed, and the write may still be applied: {reason}"),
     )
     .with_effect(Effect::Unknown)
 }

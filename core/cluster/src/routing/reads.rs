@@ -60,7 +60,7 @@ impl Reads {
         })
     }
 
-    /// Reads on the node that leads, once that has applied the log index `after`; if this is dropped, the read ends there too.
+    /// Reads on the leader once it has applied `after`. Dropping this cancels the read.
     pub async fn query_leader(
         &self,
         statement: &Arc<Statement>,
@@ -104,8 +104,8 @@ impl Reads {
         self.query_local(statement, deadline, cancel, guard).await
     }
 
-    /// Reads this node's database, off the runtime's threads unless it ends at once. If this is dropped, the read ends.
-    /// `guard` is dropped when it has ended.
+    /// Reads locally, on a blocking thread unless the query is quick. Dropping this cancels the
+    /// read. `guard` is dropped when the read has finished.
     pub async fn query_local(
         &self,
         statement: Arc<Statement>,
@@ -120,14 +120,14 @@ impl Reads {
         if let Some(answer) = readers.try_read_inline(&statement, left, cancel) {
             return Ok(answer);
         }
-        let work = move |readers: &Readers, cancel: &Cancel, place| {
-            readers.read(&statement, deadline, cancel, place)
+        let work = move |readers: &Readers, cancel: &Cancel, permit| {
+            readers.read(&statement, deadline, cancel, permit)
         };
         self.on_reader(deadline, cancel, guard, work).await
     }
 
-    /// Calls `work` with the readers of this node's database, off the runtime's threads. If this is dropped, what it
-    /// reads ends. `guard` is dropped when it has ended.
+    /// Calls `work` with the reader pool on a blocking thread. Dropping this cancels its reads.
+    /// `guard` is dropped when `work` has finished.
     pub async fn on_reader<T: Send + 'static>(
         &self,
         deadline: Instant,
@@ -141,10 +141,10 @@ impl Reads {
             .clone()
             .unless(async move {
                 // Wait for the permit before occupying a thread.
-                let place = readers.admit(ReadKind::Query, deadline).await?;
+                let permit = readers.admit(ReadKind::Query, deadline).await?;
                 let _on_drop = cancel.on_drop();
                 let read = blocking::run(move || {
-                    let result = work(&readers, &cancel, place);
+                    let result = work(&readers, &cancel, permit);
                     drop(guard);
                     result
                 });
@@ -241,7 +241,7 @@ impl Reads {
         }
     }
 
-    /// Refuses a local read on a node whose data is too old: it was out of touch, or is behind.
+    /// Rejects a local read if the data is too stale, from lost contact or apply lag.
     pub fn check_staleness(
         &self,
         consistency: Consistency,
@@ -257,10 +257,10 @@ impl Reads {
                 ErrorKind::Unavailable,
                 "STALE",
                 format!(
-                    "the data of this node is {} old, max_staleness is {} s: it is out of touch with \
-                     the leader, or has not applied yet what it heard of; read at another node, or \
-                     allow more",
-                    age.map_or("of before it was opened, or".to_owned(), |a| format!(
+                    "the age of this node's data is {}, max_staleness is {} s: it has lost \
+                     contact with the leader or is behind in applying the log; read from another \
+                     node, or raise max_staleness",
+                    age.map_or("unknown".to_owned(), |a| format!(
                         "{:.3} s",
                         a.as_secs_f64()
                     )),
@@ -330,6 +330,6 @@ fn read_too_long() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT",
-        "the read did not end before its deadline: ask for less at once, or allow it more time",
+        "the read did not finish before its deadline: read less data, or raise the timeout",
     )
 }

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_acknowledged_beyond_the_first_write_without_an_answer() {
+    fn acknowledgements_stop_at_the_first_pending_write() {
         let request_ids = RequestIds::new().unwrap();
         let [first, second, third] = [(); 3].map(|()| request_ids.begin());
         drop(second);

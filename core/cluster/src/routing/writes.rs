@@ -10,7 +10,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
-use quorumlite_sqlite::{Key, Step, refuse_early, too_complex};
+use quorumlite_sqlite::{Key, Step, precheck_statements, too_complex};
 use tokio::sync::oneshot;
 
 use super::deadline::{deadline, deadline_exceeded, remaining_ms};
@@ -76,7 +76,7 @@ impl Writes {
         let result = self.commit_once(statements, steps, key, reservation, deadline).await;
         result.map_err(|e| match key {
             Some(_) if e.effect() == Effect::Unknown => e.with_advice(
-                "ask again with the same idempotency key, which returns the outcome and never writes twice",
+                "retry with the same idempotency key, which returns the outcome and never writes twice",
             ),
             _ => e,
         })
@@ -94,7 +94,7 @@ impl Writes {
         let bytes = statements.iter().map(Statement::size).sum::<usize>()
             + steps.iter().map(Step::size).sum::<usize>();
         check_size(bytes, statements.len())?;
-        refuse_early(statements)?;
+        precheck_statements(statements)?;
         // Compile locally first, so that a statement that kills a process cannot kill each leader
         // in turn.
         self.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
@@ -141,7 +141,7 @@ impl Writes {
         if !unknown.is_empty() {
             self.compile(unknown, deadline).await?;
         }
-        database.preflight().check_time_for_all(texts)
+        database.preflight().check_total_time(texts)
     }
 
     fn compile(&self, unknown: Vec<(u64, String)>, deadline: Instant) -> Boxed<'_, Result<()>> {

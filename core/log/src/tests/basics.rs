@@ -30,7 +30,7 @@ fn a_new_log_is_empty() {
 }
 
 #[test]
-fn everything_is_there_after_reopening() {
+fn state_survives_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let log = open_dir(dir.path());
     append(&log, records(1, 1..=40));
@@ -237,7 +237,7 @@ fn vote_and_committed_survive_the_purge_of_all_segments() {
 }
 
 #[test]
-fn a_record_larger_than_a_segment_has_its_own() {
+fn an_oversized_record_gets_its_own_segment() {
     let dir = tempfile::tempdir().unwrap();
     let log = open_dir(dir.path());
     let big = |index, len| Record { term: 1, index, payload: vec![index as u8; len].into() };
@@ -311,7 +311,7 @@ fn a_callback_may_drop_the_last_handle() {
     drop(log);
     disk.release_syncs();
     outcome.wait().unwrap();
-    // The writer is the other holder of what is shared; it lets go when its thread ends.
+    // The writer holds the only other reference, until its thread exits.
     while std::sync::Arc::strong_count(&writer) > 1 {
         std::thread::yield_now();
     }

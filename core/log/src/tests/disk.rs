@@ -1,4 +1,4 @@
-//! A disk in memory that loses, tears and fails what was not synced.
+//! An in-memory disk that injects I/O errors and loses or tears unsynced writes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,7 +10,7 @@ use quorumlite_base::sync::{Condvar, Mutex};
 
 use crate::storage::{SegmentFile, Storage};
 
-/// Sectors are written whole or not, or a crash leaves garbage in one.
+/// A crash leaves each sector old, new, torn or garbled.
 const SECTOR: u64 = 512;
 
 #[derive(Clone, Default)]
@@ -30,7 +30,7 @@ struct State {
     unsynced_names: Vec<NameChange>,
     file_syncs: usize,
     writes: usize,
-    /// Operations that still succeed; then the disk is dead.
+    /// The number of operations until the disk fails.
     steps_left: Option<usize>,
     dead: bool,
     hold_syncs: bool,
@@ -87,7 +87,7 @@ impl Random {
 }
 
 impl State {
-    /// Counts an operation; false where the disk dies at it or is dead.
+    /// Counts an operation. Returns false if it must fail.
     fn step(&mut self) -> bool {
         match &mut self.steps_left {
             Some(0) => self.dead = true,
@@ -153,14 +153,14 @@ impl Disk {
         self.0.changed.notify_all();
     }
 
-    /// The process was killed and the disk is well: what was written is there, synced or not.
+    /// Simulates a process restart on a healthy disk: even unsynced writes survive.
     pub(super) fn restart(&self) {
         let mut state = self.0.state.lock();
         state.dead = false;
         state.steps_left = None;
     }
 
-    /// The power fails: of what was not synced each sector and each name is there or not, or torn.
+    /// Simulates a power cut: unsynced sectors and directory changes are kept, lost or torn.
     pub(super) fn power_cut(&self, random: &mut Random) {
         let mut state = self.0.state.lock();
         state.dead = false;
@@ -187,7 +187,7 @@ impl Disk {
         state.files[state.names[name]].current.clone()
     }
 
-    /// A disk that holds durably what this one holds now, with one file replaced.
+    /// A fully durable copy of this disk, with one file replaced.
     pub(super) fn with_contents(&self, name: &str, contents: &[u8]) -> Disk {
         let disk = Disk::default();
         for other in self.names() {
@@ -207,7 +207,7 @@ impl Disk {
 }
 
 impl Contents {
-    /// Leaves in `durable` what a crash leaves.
+    /// Applies a random part of the unsynced writes to `durable`.
     fn lose_unsynced(&mut self, random: &mut Random) {
         self.durable.resize(self.current.len(), 0);
         for (offset, bytes) in std::mem::take(&mut self.unsynced) {
@@ -331,7 +331,7 @@ impl SegmentFile for DiskFile {
             return Err(dead());
         }
         state.file_syncs += 1;
-        // Only what still counts as dirty: pages that a failed sync lost do not come back.
+        // Sync only dirty pages: those lost by a failed sync stay lost.
         let file = &mut state.files[self.id];
         file.durable.resize(file.current.len(), 0);
         for (offset, bytes) in std::mem::take(&mut file.unsynced) {

@@ -75,7 +75,7 @@ fn a_committed_position_is_written_without_a_sync() {
         std::thread::yield_now();
     }
     assert_eq!(disk.file_syncs(), syncs);
-    // Killed now, the process leaves it to the operating system.
+    // The position is in the page cache, so it survives a process kill.
     disk.die();
     drop(log);
     disk.restart();
@@ -87,10 +87,10 @@ fn a_committed_position_wakes_a_writer_that_sleeps() {
     let disk = Disk::default();
     let log = open(&disk);
     append(&log, records(1, 1..=1));
-    let patience = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(60);
     let wait = |what: &str, done: &dyn Fn() -> bool| {
         while !done() {
-            assert!(Instant::now() < patience, "{what}");
+            assert!(Instant::now() < deadline, "{what}");
             std::thread::yield_now();
         }
     };
@@ -135,7 +135,7 @@ fn a_failed_sync_stops_the_log_permanently() {
         outcomes.push(outcome);
         if index == 4 {
             disk.wait_for_held_sync();
-            // The write went well, its sync does not.
+            // The write succeeded; make its sync fail.
             disk.die_after(0);
         }
     }
@@ -147,7 +147,7 @@ fn a_failed_sync_stops_the_log_permanently() {
     assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "STORAGE_FAILED"));
     assert!(!error.retryable());
 
-    // The disk is well again, yet nothing more is written: what was lost would be missing below it.
+    // The disk works again, but further writes would leave a gap in the log.
     disk.restart();
     let (syncs, writes) = (disk.file_syncs(), disk.writes());
     let (done, later) = outcome();
@@ -175,26 +175,26 @@ fn an_overwritten_log_rejects_further_appends() {
     let path = dir.path().join("00000000000000000001.log");
     let old = std::fs::read(&path).unwrap();
     let begun = Instant::now();
-    let mut written_over = false;
+    let mut overwritten = false;
     for index in 2.. {
         // Appends check the file at most ten times a second; one check must have seen the lost data.
         let is_seen = begun.elapsed() > Duration::from_millis(300);
         let (done, outcome) = outcome();
         match log.append(records(1, index..=index), done).and_then(|()| outcome.wait()) {
-            Ok(()) => assert!(begun.elapsed() < Duration::from_secs(60), "nobody has noticed"),
+            Ok(()) => assert!(begun.elapsed() < Duration::from_secs(60), "overwrite missed"),
             Err(e) => {
-                assert!(written_over && e.to_string().contains("replaced"), "{e}");
+                assert!(overwritten && e.to_string().contains("replaced"), "{e}");
                 return;
             }
         }
-        if is_seen && !written_over {
+        if is_seen && !overwritten {
             std::fs::write(&path, &old).unwrap();
-            written_over = true;
+            overwritten = true;
         }
     }
 }
 
-/// The file of segment `sequence` in `dir`, moved away and replaced by a copy.
+/// Moves segment `sequence` away and replaces it with a copy.
 fn replace(dir: &Path, sequence: u64) {
     let path = dir.join(format!("{sequence:020}.log"));
     let aside = dir.join("aside");
@@ -203,11 +203,11 @@ fn replace(dir: &Path, sequence: u64) {
 }
 
 fn refusal(result: io::Result<()>) -> String {
-    result.expect_err("somebody notices").to_string()
+    result.expect_err("the replacement is detected").to_string()
 }
 
 #[test]
-fn no_segment_follows_on_one_that_was_replaced() {
+fn rotation_fails_after_a_segment_is_replaced() {
     for _ in 0..10 {
         let dir = tempfile::tempdir().unwrap();
         let log = Log::open(dir.path(), SMALL).unwrap();
@@ -223,7 +223,7 @@ fn no_segment_follows_on_one_that_was_replaced() {
 }
 
 #[test]
-fn nothing_is_purged_where_a_segment_that_is_needed_was_replaced() {
+fn purge_fails_if_a_live_segment_was_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path(), SMALL).unwrap();
     append(&log, records(1, 1..=100));

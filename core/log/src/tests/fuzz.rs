@@ -63,7 +63,7 @@ fn a_damaged_log_is_refused_or_holds_only_what_was_written() {
         for _ in 0..=random.below(3) {
             let names = disk.names();
             let name = &names[random.below(names.len())];
-            // Most of a segment is zeros; damage shall fall on the rest, too.
+            // Most of a segment is zeros, so bias the damage towards the used part.
             let mut bytes = disk.contents(name);
             let used = crate::format::used_len(&bytes);
             let whole = bytes.len();

@@ -32,7 +32,7 @@ struct Round {
 /// For each call the number of states after it, and whether it succeeded once that is known.
 type Calls = Arc<Mutex<Vec<(usize, Option<bool>)>>>;
 
-/// What the log should hold.
+/// The log's expected content.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct Model {
     records: BTreeMap<u64, Record>,
@@ -75,9 +75,9 @@ fn round() -> impl Strategy<Value = Round> {
         .prop_map(|(steps, dies_after, power_cut)| Round { steps, dies_after, power_cut })
 }
 
-/// One life of the log, until the disk dies: the states it went through, one for each frame, and
-/// each committed position.
-struct Life {
+/// One run of the log until the disk fails: its state after each frame, and each committed
+/// position.
+struct Run {
     log: Log,
     states: Vec<Model>,
     calls: Calls,
@@ -85,7 +85,7 @@ struct Life {
     term: u64,
 }
 
-impl Life {
+impl Run {
     fn done(&self, states: usize) -> Done {
         let calls = self.calls.clone();
         let call = calls.lock().len();
@@ -101,7 +101,7 @@ impl Life {
         })
     }
 
-    /// False once the log takes no more.
+    /// Performs `step`. Returns false once the log has failed.
     fn take(&mut self, step: &Step, random: &mut Random) -> bool {
         let mut model = self.states.last().cloned().unwrap_or_default();
         let mut states = Vec::new();
@@ -171,22 +171,22 @@ fn run(rounds: &[Round], seed: u64) {
     let disk = Disk::default();
     let mut found = (Model::default(), None);
     for (number, round) in rounds.iter().enumerate() {
-        let mut life = Life {
+        let mut current = Run {
             log: open(&disk),
             states: vec![found.0.clone()],
             calls: Arc::default(),
             committed: vec![found.1.clone()],
             term: 10 * (number as u64 + 1),
         };
-        assert_eq!((Model::of(&life.log), life.log.committed()), found);
+        assert_eq!((Model::of(&current.log), current.log.committed()), found);
         disk.die_after(round.dies_after);
         for step in &round.steps {
-            if !life.take(step, &mut random) {
+            if !current.take(step, &mut random) {
                 break;
             }
         }
         disk.die_after(0);
-        let Life { log, states, calls, committed, .. } = life;
+        let Run { log, states, calls, committed, .. } = current;
         drop(log);
         let calls = calls.lock();
         assert!(calls.iter().all(|(_, result)| result.is_some()), "every callback was called");

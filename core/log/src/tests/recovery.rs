@@ -55,7 +55,7 @@ fn a_tail_torn_at_any_byte_is_cut() {
             torn[cut..reach].fill_with(|| if garbage { random.next() as u8 } else { 0 });
             let disk = disk.with_contents(FIRST, &torn);
             let log = open(&disk);
-            // A frame whose last bytes are zeros anyway is whole without them.
+            // Zeroing trailing bytes that were already zero leaves a frame intact.
             let whole_frames = (start..end)
                 .step_by(frame)
                 .take_while(|at| torn[*at..*at + frame] == whole[*at..*at + frame]);
@@ -80,8 +80,8 @@ fn a_later_frame_of_the_same_batch_is_no_proof_of_damage() {
     let disk = disk.with_contents(FIRST, &torn);
     let log = open(&disk);
     assert_eq!(all(&log), records(1, 1..=3));
-    // The frame after the gap lies where it was and has the right salt: it must not come back when
-    // the gap is filled with a frame of the same length.
+    // The frame after the gap has a valid offset and salt. It must not reappear when a frame of the
+    // same length fills the gap.
     append(&log, records(2, 4..=4));
     kill(&disk, log);
     let log = open(&disk);
@@ -166,7 +166,7 @@ fn purged_files_do_not_come_back() {
 }
 
 #[test]
-fn a_newer_format_is_not_taken_for_damage() {
+fn a_newer_format_is_not_corruption() {
     let disk = Disk::default();
     open(&disk).close().unwrap();
     let mut newer = disk.contents(FIRST);
@@ -178,13 +178,13 @@ fn a_newer_format_is_not_taken_for_damage() {
 }
 
 #[test]
-fn a_payload_that_quotes_the_log_is_not_taken_for_frames() {
+fn frames_inside_a_payload_are_ignored() {
     let (disk, _, end) = two_batches();
     let log = open(&disk);
     let quoted = Bytes::from(disk.contents(FIRST)[..end].to_vec());
     append(&log, vec![Record { term: 1, index: 6, payload: quoted.clone() }]);
     kill(&disk, log);
-    // The quoting record is torn: its body holds whole frames with this segment's salt.
+    // Tear the record, whose payload contains complete frames with this segment's salt.
     let name = disk.names().into_iter().next_back().unwrap();
     let mut torn = disk.contents(&name);
     let at = torn.windows(quoted.len()).rposition(|window| window == quoted).unwrap();
@@ -214,7 +214,7 @@ fn a_frame_is_valid_only_at_its_own_offset() {
 }
 
 #[test]
-fn a_kill_at_any_operation_leaves_a_log_that_can_be_trusted() {
+fn recovers_from_a_kill_at_any_operation() {
     for operation in 0..70 {
         for seed in 0..4 {
             let disk = Disk::default();
@@ -230,7 +230,7 @@ fn a_kill_at_any_operation_leaves_a_log_that_can_be_trusted() {
             disk.die();
             drop(log);
             disk.restart();
-            // What the next process acknowledges must not rest on what the first left unsynced.
+            // Acknowledged records must not depend on the previous process's unsynced data.
             let log = open(&disk);
             let next = log.state().last.map_or(1, |last| last.index + 1);
             append(&log, records(2, next..=next));
@@ -244,7 +244,7 @@ fn a_kill_at_any_operation_leaves_a_log_that_can_be_trusted() {
 }
 
 #[test]
-fn a_record_damaged_while_open_is_not_handed_out() {
+fn read_detects_a_corrupt_record() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path(), LogOptions { cache_bytes: 0, ..SMALL }).unwrap();
     append(&log, records(1, 1..=3));
@@ -258,7 +258,7 @@ fn a_record_damaged_while_open_is_not_handed_out() {
 }
 
 #[test]
-fn files_of_others_are_left_alone() {
+fn recovery_keeps_unrelated_files() {
     let dir = tempfile::tempdir().unwrap();
     drop(Log::open(dir.path(), SMALL).unwrap());
     for name in ["notes.txt", "1.log", "x.log", "00000000000000000009.new"] {
@@ -266,5 +266,5 @@ fn files_of_others_are_left_alone() {
     }
     drop(Log::open(dir.path(), SMALL).unwrap());
     assert!(dir.path().join("notes.txt").exists() && dir.path().join("1.log").exists());
-    assert!(!dir.path().join("00000000000000000009.new").exists(), "a draft of our own is removed");
+    assert!(!dir.path().join("00000000000000000009.new").exists(), "our temporary file is removed");
 }

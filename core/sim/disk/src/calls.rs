@@ -41,15 +41,15 @@ enum Target {
 /// How a disk fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// The sync with this number fails, once, and loses what it should have made durable.
+    /// The sync with this number fails once and loses its data.
     Sync(usize),
     /// The call with this number fails with EIO, and all after it.
     Io(usize),
-    /// From the call with this number on there is no space for anything new.
+    /// From the call with this number on, calls that need space fail with ENOSPC.
     Space(usize),
 }
 
-/// Records what is done below one directory.
+/// Records the file operations under one directory.
 pub struct Recorder {
     root: PathBuf,
     state: Mutex<State>,
@@ -77,7 +77,7 @@ struct State {
 pub struct Watch(Arc<Recorder>);
 
 impl Watch {
-    /// Watches `root`, of which all is durable now.
+    /// Watches `root`, treating its current content as durable.
     pub fn new(root: &Path) -> Watch {
         Watch::failing(root, None)
     }
@@ -124,7 +124,7 @@ impl Watch {
         lock(&self.0.state).injected
     }
 
-    /// From here on the disk fails, with calls and syncs counted from here.
+    /// Enables `fault` and resets the call and sync counters.
     pub fn arm(&self, fault: Fault) {
         let mut state = lock(&self.0.state);
         (state.calls, state.syncs, state.fault) = (0, 0, Some(fault));
@@ -140,7 +140,7 @@ impl Watch {
         lock(&self.0.state).failed.clone()
     }
 
-    /// The disk at the beginning, and what was done since.
+    /// The initial disk and all operations since.
     pub fn recorded(&self) -> (Disk, Vec<Op>) {
         let state = lock(&self.0.state);
         (state.begin.clone(), state.ops.clone())
@@ -180,13 +180,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 enum Kind {
     Sync,
-    /// Takes space.
+    /// Needs disk space.
     Grow,
     Other,
 }
 
 impl State {
-    /// The error with which a call that concerns `target` fails, if it does.
+    /// The error to inject into a call on `target`, if any.
     fn injected(&mut self, kind: Kind, target: &Target) -> Option<c_int> {
         self.calls += 1;
         if matches!(kind, Kind::Sync) {
@@ -296,7 +296,7 @@ unsafe fn open_file(dir: c_int, path: *const c_char, flags: c_int, mode: mode_t)
         libc::fstat64(fd, &mut stat) == 0 && stat.st_mode & libc::S_IFMT == libc::S_IFDIR
     };
     let target = if is_dir {
-        // Closed by the C library itself, where it walks the directory.
+        // The C library closes a directory stream internally, bypassing our `close`.
         if dir != libc::AT_FDCWD || flags & libc::O_DIRECTORY != 0 {
             return fd;
         }
@@ -362,7 +362,7 @@ unsafe fn write_file(fd: c_int, data: *const c_void, len: size_t, at: Option<u64
 }
 
 fn sync_file(fd: c_int, real: c_long) -> c_int {
-    // SAFETY: a descriptor is all that it takes.
+    // SAFETY: the call takes no pointers.
     let Some(open) = watched(fd) else { return unsafe { libc::syscall(real, fd) } as c_int };
     if let Some(wait) = BEFORE_SYNC.get() {
         wait();
@@ -380,7 +380,7 @@ fn sync_file(fd: c_int, real: c_long) -> c_int {
 }
 
 fn truncate_file(fd: c_int, len: off64_t) -> c_int {
-    // SAFETY: a descriptor and a length are all that it takes.
+    // SAFETY: the call takes no pointers.
     let real = || unsafe { libc::syscall(libc::SYS_ftruncate, fd, len) } as c_int;
     let Some(Open { recorder, target: Target::File(id) }) = watched(fd) else { return real() };
     let mut state = lock(&recorder.state);
@@ -398,7 +398,7 @@ fn truncate_file(fd: c_int, len: off64_t) -> c_int {
     done
 }
 
-/// Runs a call that changes names, and records it where it succeeds.
+/// Runs a call that changes directory entries, and records it on success.
 fn change_name(
     found: Option<(Arc<Recorder>, PathBuf)>,
     kind: Kind,

@@ -5,13 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Sectors are written whole or not, or a power cut leaves garbage in one.
+/// A power cut leaves each sector old, new, torn or garbled.
 const SECTOR: u64 = 512;
 
-/// A file, whatever its name is.
+/// Identifies a file across renames.
 pub type FileId = usize;
 
-/// One thing that was done to the disk. Paths are relative to the root that is watched.
+/// One disk operation. Paths are relative to the watched root.
 #[derive(Debug, Clone)]
 pub enum Op {
     /// A new file.
@@ -20,17 +20,17 @@ pub enum Op {
     MakeDir(PathBuf),
     /// Bytes at an offset.
     Write(FileId, u64, Arc<[u8]>),
-    /// A file is cut or lengthened.
+    /// A file is truncated or extended.
     SetLen(FileId, u64),
     /// A file is made durable.
     Sync(FileId),
-    /// A sync that failed: what it should have made durable counts as clean all the same.
+    /// A failed sync: its pages are marked clean although they were not written.
     FailedSync(FileId),
     /// From, to.
     Rename(PathBuf, PathBuf),
     /// A file or directory is removed.
     Remove(PathBuf),
-    /// The names in a folder are made durable.
+    /// A directory's entries are made durable.
     SyncDir(PathBuf),
     /// Like [`Op::FailedSync`]: no later sync makes these names durable.
     FailedSyncDir(PathBuf),
@@ -43,7 +43,7 @@ pub enum Op {
 pub enum Mark {
     /// The write with this number was submitted.
     Submitted(i64),
-    /// It is acknowledged.
+    /// The write with this number was acknowledged.
     Acknowledged(i64),
     /// From here on, acknowledged writes are on this many replicas.
     Copies(u8),
@@ -111,7 +111,7 @@ struct File {
 #[derive(Debug, Clone)]
 enum NameChange {
     Add(PathBuf, Entry),
-    /// The entry moves with it, whether its first name was durable or not.
+    /// Carries the entry, since its old name may not be durable.
     Rename(PathBuf, PathBuf, Entry),
     Remove(PathBuf),
 }
@@ -153,7 +153,7 @@ impl Disk {
         (disk, ids)
     }
 
-    /// Forgets the names that a failed sync has lost, and gives the files that have one.
+    /// Drops the directory entries lost by a failed sync. Returns the files that remain linked.
     pub(crate) fn reopen(&mut self) -> BTreeMap<PathBuf, FileId> {
         let mut names = self.names.clone();
         self.unsynced_names.iter().for_each(|change| change.apply(&mut names));
@@ -166,12 +166,12 @@ impl Disk {
         files.collect()
     }
 
-    /// An id that no file has had.
+    /// An unused file ID.
     pub(crate) fn next_id(&self) -> FileId {
         self.files.last_key_value().map_or(0, |(id, _)| id + 1)
     }
 
-    /// Does what was recorded.
+    /// Applies a recorded operation.
     pub fn perform(&mut self, op: &Op) {
         let moved = match op {
             Op::Rename(from, _) => self.current.get(from).copied(),
@@ -255,7 +255,7 @@ impl Disk {
                     fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
                     let mut bytes = self.files[id].after_power_cut(loss, random);
                     if loss != Loss::None && path.ends_with("applying") {
-                        of_an_earlier_boot(&mut bytes);
+                        change_boot_id(&mut bytes);
                     }
                     fs::write(path, bytes).expect("a file");
                 }
@@ -263,7 +263,7 @@ impl Disk {
         }
     }
 
-    /// Whether the files below `root` are what was recorded, and which one is not.
+    /// The first path under `root` that differs from the recording, if any.
     pub fn difference(&self, root: &Path) -> Option<PathBuf> {
         let (actual, _) = Disk::of(root);
         let names = &self.current;
@@ -284,7 +284,7 @@ impl Disk {
     }
 }
 
-/// A name in a directory that is lost is lost as well.
+/// Whether all parent directories of `path` exist.
 fn is_reached(names: &BTreeMap<PathBuf, Entry>, path: &Path) -> bool {
     let mut above = path.ancestors().skip(1).filter(|dir| !dir.as_os_str().is_empty());
     above.all(|dir| names.get(dir) == Some(&Entry::Dir))
@@ -329,7 +329,7 @@ impl File {
 }
 
 fn write_sector(bytes: &mut Vec<u8>, at: usize, sector: &[u8], random: &mut Random) {
-    // Writing what is there already does no harm, whenever it ends: recovery relies on that.
+    // Rewriting identical bytes cannot corrupt a sector. Recovery relies on that.
     if bytes.get(at..at + sector.len()) == Some(sector) {
         return;
     }
@@ -357,7 +357,7 @@ fn apply(bytes: &mut Vec<u8>, change: &Change) {
 
 /// Changes the boot ID in the apply marker, as a reboot would. The node must not mistake a power
 /// cut for a command that crashed the process.
-fn of_an_earlier_boot(mark: &mut [u8]) {
+fn change_boot_id(mark: &mut [u8]) {
     const BOOT: std::ops::Range<usize> = 24..32;
     const CHECKED: usize = 56;
     let Some((checked, rest)) = mark.split_at_mut_checked(CHECKED) else { return };
@@ -368,7 +368,7 @@ fn of_an_earlier_boot(mark: &mut [u8]) {
     }
 }
 
-/// What is in a folder goes with it.
+/// Moves the entries under a renamed directory.
 pub fn move_below<T>(names: &mut BTreeMap<PathBuf, T>, from: &Path, to: &Path) {
     let all = std::mem::take(names).into_iter();
     names.extend(all.map(|(path, entry)| (moved(&path, from, to), entry)));
@@ -382,7 +382,7 @@ fn moved(path: &Path, from: &Path, to: &Path) -> PathBuf {
 }
 
 impl NameChange {
-    /// The folder in which it was made has another name now.
+    /// Updates the paths after a parent directory was renamed.
     fn follow(&mut self, from: &Path, to: &Path) {
         let paths = match self {
             NameChange::Add(path, _) | NameChange::Remove(path) => vec![path],

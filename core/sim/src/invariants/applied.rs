@@ -6,13 +6,13 @@ use quorumlite::simulation::Entry;
 use super::committed::Committed;
 use crate::kernel::{self, Process};
 use crate::trace::require;
-use crate::world::who;
+use crate::world::current_node;
 
 #[derive(Default)]
 pub struct Applied {
     /// The highest log index that a leader has committed.
     allowed: u64,
-    /// The last one that each process has applied.
+    /// The last index that each process has applied.
     last: Vec<(Process, u64)>,
 }
 
@@ -26,11 +26,11 @@ impl Applied {
         require!(
             index <= self.allowed && committed.has(entry),
             "{} applies entry {index} of term {term}, which no leader has committed",
-            who()
+            current_node()
         );
         match self.last.iter_mut().find(|(process, _)| *process == kernel::this_process()) {
             Some((_, last)) => {
-                require!(*last < index, "{} applies entry {index} after {last}", who());
+                require!(*last < index, "{} applies entry {index} after {last}", current_node());
                 *last = index;
             }
             None => self.last.push((kernel::this_process(), index)),

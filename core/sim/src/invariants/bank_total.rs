@@ -1,9 +1,9 @@
-//! Money that is moved between accounts adds up to the same in every state that anybody sees, at any level of consistency:
-//! writes are atomic, and a read sees one state (Gray and Reuter, "Transaction Processing", 1993, section 1.2;
+//! Transfers preserve the total balance, at every consistency level: writes are atomic, and a read
+//! sees one state (Gray and Reuter, "Transaction Processing", 1993, section 1.2;
 //! `docs/consistency.md`, "Reads").
 
 use crate::trace::require;
-use crate::world::who;
+use crate::world::current_node;
 
 pub const ACCOUNTS: usize = 4;
 /// The initial balance of each account.
@@ -15,6 +15,6 @@ pub fn check(balances: &[i64]) {
             && balances.iter().all(|balance| *balance >= 0)
             && balances.iter().sum::<i64>() == BALANCE * ACCOUNTS as i64,
         "{} sees the balances {balances:?}",
-        who()
+        current_node()
     );
 }

@@ -13,20 +13,21 @@ use crate::world::{name, world};
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(130);
 const MIB: u64 = 1 << 20;
 
-/// The log goes in whole segments, a quarter of its bound each, which large entries may leave half empty.
+/// Purges remove whole segments (a quarter of the limit each), which may be half empty.
 const LOG: u64 = MAX_LOG_BYTES * 5 / 2;
-/// The log; a database of 1 MiB at most, and as much of a snapshot that broke off; SQLite's log, which is emptied from 4 MiB on.
+/// The log, a database of up to 1 MiB, an interrupted snapshot of the same size, and SQLite's WAL,
+/// which is checkpointed at 4 MiB.
 const DIRECTORY: u64 = LOG + (1 + 1 + 4) * MIB + MIB / 2;
-/// Without what SQLite takes: the end of the log and the buffer of its writer...
+/// The log's cache and write buffer. Excludes SQLite's allocations.
 const HEAP: u64 = 3 * MIB;
-/// ...and for each machine the buffers of six connections.
+/// The buffers of six connections.
 const HEAP_PER_MACHINE: u64 = MIB;
 
 pub fn check() {
-    let most_heap = HEAP + HEAP_PER_MACHINE * world().plan.machines.max(3) as u64;
+    let max_heap = HEAP + HEAP_PER_MACHINE * world().plan.machines.max(3) as u64;
     for machine in world().all() {
         let is_within =
-            |(log, directory, heap)| log <= LOG && directory <= DIRECTORY && heap <= most_heap;
+            |(log, directory, heap)| log <= LOG && directory <= DIRECTORY && heap <= max_heap;
         let holds = world().wait_until(CLEANUP_TIMEOUT, || sizes(machine).is_some_and(is_within));
         let (log, directory, heap) = sizes(machine).unwrap_or_default();
         let found = format!(
@@ -34,9 +35,9 @@ pub fn check() {
             name(machine)
         );
         if !holds {
-            broken!("{found}; the bounds are {LOG}, {DIRECTORY} and {most_heap}")
+            broken!("{found}; the bounds are {LOG}, {DIRECTORY} and {max_heap}")
         }
-        // The heap is left out: it holds paths, whose lengths the seed does not choose.
+        // Omit the heap size: it depends on path lengths, which the seed does not determine.
         note!("{} has a log of {log} and files of {directory} bytes", name(machine));
     }
 }

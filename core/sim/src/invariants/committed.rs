@@ -1,5 +1,5 @@
-//! Nothing that is committed is lost or changed: it is in the log of every later leader, and nobody commits something else in
-//! its place ("Leader Completeness" and "State Machine Safety": Ongaro's thesis, figure 3.2).
+//! A committed entry is never lost or replaced, and is in the log of every later leader ("Leader
+//! Completeness" and "State Machine Safety": Ongaro's thesis, figure 3.2).
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::trace::require;
 pub struct Committed(BTreeMap<u64, u64>);
 
 impl Committed {
-    /// A node takes this entry for committed, and so all before it.
+    /// Records that a node considers this entry and all earlier ones committed.
     pub fn see(&mut self, index: u64, term: u64, entries: &Entries) {
         let (mut index, mut term) = (index, term);
         loop {

@@ -9,17 +9,17 @@ use super::liveness;
 use crate::trace::{broken, note, require};
 use crate::world::{name, world};
 
-/// While they run, the nodes compare the hashes of their content themselves, at log indexes that the leader marks.
+/// Checks the result of the nodes' own periodic comparison of content hashes.
 pub fn see_status(status: &Status) {
     if let Some(divergence) = &status.divergence {
-        broken!("{} says: {divergence}", status.node_id)
+        broken!("{} reports: {divergence}", status.node_id)
     }
 }
 
 /// Once the cluster is idle, the simulator compares the replicas independently.
 pub fn check_all() {
     let mut hashes = BTreeMap::new();
-    let have_met = world().wait_until(liveness::BOUND, || {
+    let converged = world().wait_until(liveness::BOUND, || {
         let mut indexes = Vec::new();
         for machine in world().all() {
             let hash = |_, node: quorumlite::Node| async move { node.content_hash().await.ok() };
@@ -37,5 +37,5 @@ pub fn check_all() {
         }
         indexes.iter().all(|index| *index == indexes[0])
     });
-    require!(have_met, "the nodes do not come to the same index");
+    require!(converged, "the nodes do not reach the same index");
 }

@@ -18,7 +18,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// By the table in `docs/consistency.md`, and nothing else.
+    /// Classifies a result strictly by the table in `docs/consistency.md`.
     pub fn of<T>(result: &Result<T, Error>) -> Outcome {
         let Err(error) = result else { return Outcome::Applied };
         match (error.kind(), error.code()) {
@@ -44,7 +44,7 @@ pub fn check_repeat<T: PartialEq + Debug>(what: impl Display, earlier: Option<T>
 pub struct Ledger(Vec<Outcome>);
 
 impl Ledger {
-    /// The number of a new write. Should its caller be killed, nothing is ever known of it.
+    /// Numbers a new write. Its outcome stays unknown if its caller is killed.
     pub fn begin(&mut self) -> i64 {
         self.0.push(Outcome::Unknown);
         self.0.len() as i64 - 1
@@ -94,13 +94,13 @@ mod tests {
         let ledger = Ledger(vec![Outcome::Applied, Outcome::NotApplied, Outcome::Unknown]);
         assert_eq!(ledger.compare(&[0]), Ok(()));
         assert_eq!(ledger.compare(&[2, 0]), Ok(()));
-        for (found, said) in [
+        for (found, expected_text) in [
             (&[2][..], "is lost"),
             (&[0, 1], "failed, and is there"),
             (&[0, 2, 2], "twice"),
             (&[0, 3], "nobody wrote"),
         ] {
-            assert!(ledger.compare(found).unwrap_err().contains(said), "{found:?}");
+            assert!(ledger.compare(found).unwrap_err().contains(expected_text), "{found:?}");
         }
     }
 }

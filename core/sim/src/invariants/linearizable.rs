@@ -5,19 +5,19 @@ use stateright::semantics::{ConsistencyTester, LinearizabilityTester, Sequential
 
 use crate::trace::require;
 
-/// The most calls on one register.
+/// The maximum number of calls per register.
 pub const CALLS: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Call {
     Read,
     Write(i64),
-    /// From the first value to the second, where it has the first.
+    /// Compare-and-swap: the expected and the new value.
     Swap(i64, i64),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer {
+pub enum Response {
     Value(Option<i64>),
     Changed(bool),
 }
@@ -27,15 +27,15 @@ struct Register(Option<i64>);
 
 impl SequentialSpec for Register {
     type Op = Call;
-    type Ret = Answer;
+    type Ret = Response;
 
-    fn invoke(&mut self, call: &Call) -> Answer {
+    fn invoke(&mut self, call: &Call) -> Response {
         match *call {
-            Call::Read => Answer::Value(self.0),
-            Call::Swap(from, _) if self.0 != Some(from) => Answer::Changed(false),
+            Call::Read => Response::Value(self.0),
+            Call::Swap(from, _) if self.0 != Some(from) => Response::Changed(false),
             Call::Write(to) | Call::Swap(_, to) => {
                 self.0 = Some(to);
-                Answer::Changed(true)
+                Response::Changed(true)
             }
         }
     }
@@ -44,10 +44,10 @@ impl SequentialSpec for Register {
 #[derive(Debug, Clone, Copy)]
 enum Event {
     Called(Call),
-    Answered(Answer),
+    Answered(Response),
 }
 
-/// The calls on one register and their answers, in the order in which they truly came, each with the number of its call.
+/// One register's invocations and responses in real-time order, each with its call number.
 #[derive(Debug, Default)]
 pub struct History {
     events: Vec<(usize, Event)>,
@@ -66,7 +66,7 @@ impl History {
         self.calls
     }
 
-    pub fn answer(&mut self, call: usize, answer: Answer) {
+    pub fn answer(&mut self, call: usize, answer: Response) {
         self.events.push((call, Event::Answered(answer)));
     }
 
@@ -76,7 +76,7 @@ impl History {
     }
 
     pub fn check(&self, register: usize) {
-        require!(self.is_linearizable(), "register {register} went through {:?}", self.events);
+        require!(self.is_linearizable(), "register {register} has the history {:?}", self.events);
     }
 
     fn is_linearizable(&self) -> bool {
@@ -101,17 +101,17 @@ mod tests {
         let mut history = History::default();
         let write = history.call(Call::Write(1));
         if is_answered {
-            history.answer(write, Answer::Changed(true));
+            history.answer(write, Response::Changed(true));
         }
         for value in reads {
             let read = history.call(Call::Read);
-            history.answer(read, Answer::Value(*value));
+            history.answer(read, Response::Value(*value));
         }
         history
     }
 
     #[test]
-    fn a_read_sees_what_was_answered_or_read_before_it() {
+    fn stale_reads_are_not_linearizable() {
         assert!(history(true, &[Some(1)]).is_linearizable());
         assert!(!history(true, &[None]).is_linearizable());
         assert!(history(false, &[None, Some(1)]).is_linearizable());

@@ -10,15 +10,15 @@ use crate::trace::{broken, require};
 use crate::workloads;
 use crate::world::{name, world};
 
-/// It covers the pauses of TCP, an `open` that times out and is tried again, and a long statement after a restart.
+/// Covers TCP backoff, a retry after `open` times out, and a long statement after a restart.
 pub const BOUND: Duration = Duration::from_secs(45);
 
-/// Each node takes a write, and answers a linearizable read.
+/// Checks that each node serves a write and a linearizable read.
 pub fn check() {
     check_on(&world().all().collect::<Vec<_>>());
 }
 
-/// Like [`check`], for these.
+/// Like [`check`], for `machines` only.
 pub fn check_on(machines: &[usize]) {
     let deadline = kernel::now() + BOUND;
     for machine in machines {
@@ -26,11 +26,11 @@ pub fn check_on(machines: &[usize]) {
     }
 }
 
-/// No call waits for ever.
+/// Checks that no call hangs.
 pub fn check_calls_end() {
     let is_idle = |machine| world().machine(machine).running.as_ref().is_some_and(|r| r.is_idle);
     let have_ended = world().wait_until(BOUND, || world().all().all(is_idle));
-    require!(have_ended, "not all calls end: {}", statuses());
+    require!(have_ended, "some calls hang: {}", statuses());
 }
 
 /// Retries `work` on `machine` until it returns a value, which must happen within `bound`.

@@ -26,7 +26,7 @@ use quorumlite::simulation::Observed;
 
 use crate::world::name;
 
-/// What has been seen of all nodes.
+/// The observations from all nodes.
 #[derive(Default)]
 pub struct Invariants {
     cluster: one_cluster::OneCluster,

@@ -10,7 +10,7 @@ use crate::world::{name, world};
 pub struct Votes {
     /// By term.
     leaders: BTreeMap<u64, String>,
-    /// The last one of each machine.
+    /// Each machine's latest vote.
     last: BTreeMap<usize, Vote>,
 }
 

@@ -10,7 +10,7 @@ use crate::world::name;
 /// Elections allowed without new packets: after earlier pre-votes or a transfer, or as the only voter.
 const MAX_ISOLATED_ELECTIONS: u32 = 2;
 
-/// For each machine: its process, how many packets it had received, and how often it has stood since.
+/// Per machine: its process, its received packet count, and its elections since that changed.
 #[derive(Default)]
 pub struct Candidacies(BTreeMap<usize, ((Process, u64), u32)>);
 
@@ -21,7 +21,7 @@ impl Candidacies {
         *times = if std::mem::replace(then, now) == now { *times + 1 } else { 1 };
         require!(
             *times <= MAX_ISOLATED_ELECTIONS,
-            "{} has stood for election {times} times without hearing from anybody",
+            "{} started {times} elections without receiving a packet",
             name(machine)
         );
     }

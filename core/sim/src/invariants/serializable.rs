@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use super::exactly_once::Outcome;
 use crate::trace::broken;
 
-/// By their keys.
+/// The lists by key.
 pub type Lists = BTreeMap<i64, Vec<i64>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct Transaction {
     pub steps: Vec<Step>,
 }
 
-/// `lists`: as they are after all of `history`.
+/// Checks `history` against the final `lists`.
 pub fn check(history: &[Transaction], lists: &Lists) {
     if let Err(what) = anomaly(history, lists) {
         broken!("{what}")
@@ -40,7 +40,8 @@ pub fn check(history: &[Transaction], lists: &Lists) {
 pub(super) fn anomaly(history: &[Transaction], lists: &Lists) -> Result<(), String> {
     let writers = writers(history, lists)?;
     let is_committed = committed(history, &writers)?;
-    // Each moment is a node too, after the transactions: so real time takes one edge a moment, not one a pair.
+    // Timestamps are graph nodes too, numbered after the transactions. Real-time order then needs
+    // one edge per timestamp instead of one per pair.
     let moments = history.iter().map(|t| t.ended.unwrap_or(t.began) + 1).max().unwrap_or(0);
     let mut graph = Graph(vec![Vec::new(); history.len() + moments]);
     (history.len() + 1..graph.0.len()).for_each(|moment| graph.add(moment - 1, moment));
@@ -69,9 +70,9 @@ pub(super) fn anomaly(history: &[Transaction], lists: &Lists) -> Result<(), Stri
             }
             let writers = writers.get(key).map_or(&[][..], Vec::as_slice);
             let own = own.get(key).map_or(&[][..], Vec::as_slice);
-            let sees_of_its_own =
+            let own_visible =
                 writers[..seen.len()].iter().filter(|writer| **writer == id).count();
-            if !seen.ends_with(own) || sees_of_its_own != own.len() {
+            if !seen.ends_with(own) || own_visible != own.len() {
                 return Err(format!(
                     "transaction {id} had appended {own:?} to list {key}, and read {seen:?}"
                 ));
@@ -115,7 +116,7 @@ fn writers(history: &[Transaction], lists: &Lists) -> Result<BTreeMap<i64, Vec<u
     Ok(writers)
 }
 
-/// Which transactions have taken effect: each with all of its appends or with none, and as its caller was told.
+/// Which transactions committed. Each must be atomic and match its reported outcome.
 fn committed(
     history: &[Transaction],
     writers: &BTreeMap<i64, Vec<usize>>,
@@ -142,7 +143,7 @@ fn appends(transaction: &Transaction) -> impl Iterator<Item = (i64, i64)> {
     })
 }
 
-/// For each node, those that must come before it.
+/// Each node's predecessors.
 struct Graph(Vec<Vec<usize>>);
 
 impl Graph {

@@ -36,44 +36,44 @@ fn judge(history: &[Transaction], x: &[i64], y: &[i64]) -> Result<(), String> {
 }
 
 #[track_caller]
-fn is_refused(history: &[Transaction], x: &[i64], y: &[i64], said: &str) {
+fn assert_anomaly(history: &[Transaction], x: &[i64], y: &[i64], expected_text: &str) {
     let verdict = judge(history, x, y);
-    assert!(verdict.as_ref().is_err_and(|what| what.contains(said)), "{verdict:?}");
+    assert!(verdict.as_ref().is_err_and(|what| what.contains(expected_text)), "{verdict:?}");
 }
 
 const CYCLE: &str = "comes before the next";
 
 #[test]
-fn g0_writes_in_two_orders() {
+fn g0_write_cycle() {
     let both = concurrent(&[
         (Applied, &[Append(X, 1), Append(Y, 1)]),
         (Applied, &[Append(X, 2), Append(Y, 2)]),
     ]);
     assert_eq!(judge(&both, &[2, 1], &[2, 1]), Ok(()));
-    is_refused(&both, &[1, 2], &[2, 1], CYCLE);
+    assert_anomaly(&both, &[1, 2], &[2, 1], CYCLE);
 }
 
 #[test]
-fn g1a_a_read_of_what_was_rolled_back() {
+fn g1a_aborted_read() {
     let history = concurrent(&[(NotApplied, &[Append(X, 1)]), (Applied, &[read(X, &[1])])]);
-    is_refused(&history, &[], &[], "which became");
-    is_refused(&history, &[1], &[], "it was NotApplied");
+    assert_anomaly(&history, &[], &[], "which became");
+    assert_anomaly(&history, &[1], &[], "it was NotApplied");
 }
 
 #[test]
-fn g1b_a_read_of_half_a_transaction() {
+fn g1b_intermediate_read() {
     let history =
         concurrent(&[(Applied, &[Append(X, 1), Append(X, 2)]), (Applied, &[read(X, &[1])])]);
-    is_refused(&history, &[1, 2], &[], CYCLE);
+    assert_anomaly(&history, &[1, 2], &[], CYCLE);
 }
 
 #[test]
-fn g1c_each_reads_what_the_other_wrote() {
+fn g1c_circular_information_flow() {
     let history = concurrent(&[
         (Applied, &[Append(X, 1), read(Y, &[2])]),
         (Applied, &[Append(Y, 2), read(X, &[1])]),
     ]);
-    is_refused(&history, &[1], &[2], CYCLE);
+    assert_anomaly(&history, &[1], &[2], CYCLE);
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn g_single_read_skew() {
         ])
     };
     assert_eq!(judge(&with(&[]), &[1], &[1]), Ok(()));
-    is_refused(&with(&[1]), &[1], &[1], CYCLE);
+    assert_anomaly(&with(&[1]), &[1], &[1], CYCLE);
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn g2_write_skew() {
         ])
     };
     assert_eq!(judge(&with(&[1]), &[1], &[2]), Ok(()));
-    is_refused(&with(&[]), &[1], &[2], CYCLE);
+    assert_anomaly(&with(&[]), &[1], &[2], CYCLE);
 }
 
 #[test]
@@ -106,15 +106,15 @@ fn a_lost_update() {
         (Applied, &[read(X, &[]), Append(X, 1)]),
         (Applied, &[read(X, &[]), Append(X, 2)]),
     ]);
-    is_refused(&history, &[2], &[], "0 of 1 appends");
-    is_refused(&history, &[1, 2], &[], CYCLE);
+    assert_anomaly(&history, &[2], &[], "0 of 1 appends");
+    assert_anomaly(&history, &[1, 2], &[], CYCLE);
 }
 
 #[test]
 fn a_stale_read_is_serializable_but_not_strictly() {
     let both: &[(Outcome, &[Step])] = &[(Applied, &[Append(X, 1)]), (Applied, &[read(X, &[])])];
     assert_eq!(judge(&concurrent(both), &[1], &[]), Ok(()));
-    is_refused(&sequential(both), &[1], &[], CYCLE);
+    assert_anomaly(&sequential(both), &[1], &[], CYCLE);
 }
 
 #[test]
@@ -123,16 +123,16 @@ fn an_unanswered_commit_takes_effect_atomically_at_any_time() {
         sequential(&[(Unknown, &[Append(X, 1), Append(Y, 1)]), (Applied, &[read(X, &[])])]);
     assert_eq!(judge(&history, &[], &[]), Ok(()));
     assert_eq!(judge(&history, &[1], &[1]), Ok(()));
-    is_refused(&history, &[1], &[], "1 of 2 appends");
+    assert_anomaly(&history, &[1], &[], "1 of 2 appends");
 }
 
 #[test]
-fn appends_are_there_once_in_their_order_and_seen_by_their_own_transaction() {
+fn transactions_are_internally_consistent() {
     let two = concurrent(&[(Applied, &[Append(X, 1), Append(X, 2)])]);
-    is_refused(&two, &[1, 2, 2], &[], "more often");
-    is_refused(&two, &[2, 1], &[], "out of order");
-    is_refused(&concurrent(&[(Applied, &[Append(X, 1), read(X, &[])])]), &[1], &[], "had appended");
-    is_refused(
+    assert_anomaly(&two, &[1, 2, 2], &[], "more often");
+    assert_anomaly(&two, &[2, 1], &[], "out of order");
+    assert_anomaly(&concurrent(&[(Applied, &[Append(X, 1), read(X, &[])])]), &[1], &[], "had appended");
+    assert_anomaly(
         &concurrent(&[(Applied, &[read(X, &[1]), Append(X, 1)])]),
         &[1],
         &[],
@@ -150,5 +150,5 @@ fn one_stale_read_is_found_in_a_long_history() {
     let (mut history, list) = (sequential(&all), (0..1000).collect::<Vec<_>>());
     assert_eq!(judge(&history, &list, &[]), Ok(()));
     history[700].steps[0] = read(X, &list[..699]);
-    is_refused(&history, &list, &[], CYCLE);
+    assert_anomaly(&history, &list, &[], CYCLE);
 }

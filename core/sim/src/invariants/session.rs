@@ -4,14 +4,14 @@
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use crate::trace::require;
-use crate::world::who;
+use crate::world::current_node;
 
-/// The most that one handle has seen of a counter that only rises.
+/// The highest value of a monotonic counter that one handle has seen.
 #[derive(Default)]
 pub struct Seen(AtomicI64);
 
 impl Seen {
-    /// What a read that begins now must see at least.
+    /// The minimum value for a read that starts now.
     pub fn floor(&self) -> i64 {
         self.0.load(Relaxed)
     }
@@ -25,7 +25,7 @@ impl Seen {
         require!(
             count >= floor,
             "{} had seen the counter at {floor}, and sees it at {count}",
-            who()
+            current_node()
         );
         self.raise(count);
     }

@@ -6,11 +6,11 @@ use quorumlite::{Error, ErrorKind, Status};
 use crate::trace::require;
 use crate::world::{name, world};
 
-/// A call on `machine` has ended with `error`. `expected`: what its own statements may well give.
+/// Checks that `error` on `machine` is legitimate. The call's own SQL may cause `expected` errors.
 pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
     use ErrorKind::{Busy, Closed, Conflict, Corruption, Timeout, Unavailable};
     let has_disk_failed = world().machine(machine).has_disk_failed();
-    let is_excused = match (error.kind(), error.code()) {
+    let is_allowed = match (error.kind(), error.code()) {
         (Corruption, _) | (_, "EXPIRED_IDENTITY") => false,
         (_, "FORBIDDEN_REMOVED") => world().machine(machine).may_be_removed,
         // While it was removed, the others could raise their feature version. Upgrade it, as the error advises.
@@ -24,21 +24,21 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
         (Busy | Closed | Conflict | Timeout | Unavailable, _) => true,
         (kind, _) => expected.contains(&kind) || has_disk_failed,
     };
-    require!(is_excused, "{} answers {}: {error}", name(machine), error.code());
+    require!(is_allowed, "{} answers {}: {error}", name(machine), error.code());
 }
 
-/// Whether the node with `status` is still of use.
+/// Whether the node with `status` can keep running without a restart.
 pub fn is_usable(machine: usize, status: &Status) -> bool {
-    let why = status.not_serving.as_deref().unwrap_or_default();
-    let is_excused = if status.state == "stopped" {
+    let reason = status.not_serving.as_deref().unwrap_or_default();
+    let is_allowed = if status.state == "stopped" {
         world().machine(machine).has_disk_failed()
-    } else if why.contains("was removed") {
+    } else if reason.contains("was removed") {
         let machine = world().machine(machine);
         machine.may_be_removed || machine.has_replaced_disk
     } else {
-        require!(status.halted.is_none(), "{} has halted: {why}", status.node_id);
+        require!(status.halted.is_none(), "{} has halted: {reason}", status.node_id);
         return true;
     };
-    require!(is_excused, "{} has ended: {why}", status.node_id);
+    require!(is_allowed, "{} has stopped: {reason}", status.node_id);
     false
 }

@@ -14,7 +14,7 @@ use libc::{clockid_t, pthread_attr_t, pthread_t, timespec, timeval};
 
 use super::scheduler::{self, Thread, is_simulated};
 
-/// The C library's function of this name, which has this type.
+/// Looks up the real C library function with this name and type.
 macro_rules! real {
     ($name:literal: $type:ty) => {{
         static FOUND: AtomicPtr<c_void> = AtomicPtr::new(null_mut());
@@ -37,7 +37,7 @@ fn real_syscall() -> unsafe extern "C" fn(c_long, ...) -> c_long {
 
 fn real_futex(word: &AtomicU32, operation: c_int, value: u32) {
     let operation = operation | libc::FUTEX_PRIVATE_FLAG;
-    // SAFETY: the word lives, and neither operation reads further arguments than these.
+    // SAFETY: `word` is valid, and neither operation reads further arguments.
     unsafe { real_syscall()(libc::SYS_futex, word.as_ptr(), operation, value, null::<timespec>()) };
 }
 
@@ -52,7 +52,7 @@ pub(super) fn wake_scheduled(thread: &Thread) {
 }
 
 fn fail(error: c_int) -> c_long {
-    // SAFETY: the place of this thread's errno.
+    // SAFETY: the pointer refers to this thread's errno.
     unsafe { *libc::__errno_location() = error };
     -1
 }
@@ -90,7 +90,7 @@ unsafe extern "C" fn syscall(
 }
 
 /// # Safety
-/// `time` is null or valid, where `operation` waits.
+/// If `operation` waits, `time` must be null or valid.
 unsafe fn futex(word: &AtomicU32, operation: c_int, value: u32, time: *const timespec) -> c_long {
     let address = word.as_ptr().addr();
     // SAFETY: as the caller promises.
@@ -191,7 +191,7 @@ extern "C" fn sched_yield() -> c_int {
     0
 }
 
-/// Nodes write it into their lock files, and the length of that decides what a power cut tears.
+/// A fixed PID: nodes write it to their lock files, so its length would affect torn writes.
 #[unsafe(no_mangle)]
 extern "C" fn getpid() -> libc::pid_t {
     if is_simulated() {
@@ -228,7 +228,7 @@ unsafe extern "C" fn pthread_create(
         let thread = scheduler::new_thread();
         let start = Box::into_raw(Box::new(Start { thread, main, argument }));
         let error = real(handle, attributes, thread_main, start.cast());
-        assert_eq!(error, 0, "the system gives no thread");
+        assert_eq!(error, 0, "cannot create a thread");
         scheduler::started(thread, *handle);
     }
     0
@@ -237,7 +237,7 @@ unsafe extern "C" fn pthread_create(
 /// # Safety
 /// `start` is a boxed [`Start`].
 unsafe extern "C" fn thread_main(start: *mut c_void) -> *mut c_void {
-    // SAFETY: as the caller promises. The value of the key is a number, and nothing follows it as a pointer.
+    // SAFETY: guaranteed by the caller. The key's value is never dereferenced.
     unsafe {
         scheduler::begin((*start.cast::<Start>()).thread);
         let start = Box::from_raw(start.cast::<Start>());

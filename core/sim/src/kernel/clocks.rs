@@ -4,14 +4,14 @@ use std::time::Duration;
 
 /// The date at which every run begins: 1 January 2030.
 const EPOCH: Duration = Duration::from_secs(1_893_456_000);
-/// How long every machine has been up by then.
+/// Every machine's uptime at that date.
 const UPTIME: Duration = Duration::from_secs(100_000);
 const MILLION: u128 = 1_000_000;
 
 /// A monotonic clock that runs fast or slow, and a wall clock that also jumps.
 #[derive(Debug, Clone, Copy)]
 pub struct Clocks {
-    /// How many microseconds it counts in a true second.
+    /// Microseconds counted per simulated second.
     pub rate: u32,
     /// How far the wall clock was set ahead, in milliseconds.
     pub ahead_ms: i64,
@@ -20,12 +20,12 @@ pub struct Clocks {
 impl Clocks {
     pub const TRUE: Clocks = Clocks { rate: MILLION as u32, ahead_ms: 0 };
 
-    /// What the monotonic clock shows when the run has lasted for `now`.
+    /// The monotonic clock's reading at simulated time `now`.
     pub fn monotonic(&self, now: Duration) -> Duration {
         UPTIME + Duration::from_nanos((now.as_nanos() * u128::from(self.rate) / MILLION) as u64)
     }
 
-    /// What the wall clock shows then, from 1970 on.
+    /// The wall clock's reading at simulated time `now`, since the Unix epoch.
     pub fn wall(&self, now: Duration) -> Duration {
         let (unset, by) = (EPOCH + self.monotonic(now), self.ahead_ms.unsigned_abs());
         match self.ahead_ms {
@@ -34,7 +34,7 @@ impl Clocks {
         }
     }
 
-    /// How long it truly takes until these clocks have gone on by at least `span`.
+    /// The simulated time in which these clocks advance by at least `span`.
     pub fn true_span(&self, span: Duration) -> Duration {
         let nanos = (span.as_nanos() * MILLION).div_ceil(u128::from(self.rate)) + 1;
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))

@@ -10,7 +10,7 @@ const PROCESSES: usize = 1024;
 
 static HELD: [AtomicUsize; PROCESSES] = [const { AtomicUsize::new(0) }; PROCESSES];
 
-/// The bytes that `process` has allocated and nobody has freed.
+/// The size of the live allocations made by `process`.
 pub fn heap_bytes(process: Process) -> usize {
     HELD[process.0 % PROCESSES].load(Relaxed)
 }
@@ -44,7 +44,7 @@ unsafe impl GlobalAlloc for Counting {
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         let (whole, offset) = with_owner(layout);
-        // SAFETY: `alloc` has made it for this layout.
+        // SAFETY: `alloc` returned this block for the same layout.
         unsafe {
             let block = block.sub(offset);
             HELD[block.cast::<usize>().read()].fetch_sub(layout.size(), Relaxed);

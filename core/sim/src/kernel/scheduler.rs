@@ -23,7 +23,7 @@ pub struct Process(pub(super) usize);
 /// The process of the simulator's own threads.
 const SIMULATOR: Process = Process(0);
 
-/// A thread. It is never freed, so its address names it.
+/// A simulated thread. It is never freed, so its address is a unique ID.
 pub(super) struct Thread {
     /// Set to 1 to schedule the thread, which resets it.
     pub(super) scheduled: AtomicU32,
@@ -33,9 +33,9 @@ pub(super) struct Thread {
 #[derive(Clone, Copy, PartialEq)]
 enum State {
     Ready,
-    /// For a wake at this address, or until this time.
+    /// Waiting for a wake-up at this address, or until this time.
     Waiting(usize, Option<Duration>),
-    /// Until no other thread is ready.
+    /// Waiting until no other thread is ready.
     Settling,
 }
 
@@ -54,7 +54,7 @@ struct Kernel {
     clocks: Vec<Clocks>,
     paused: Vec<Process>,
     switches: u64,
-    looks_at_the_clock: u32,
+    clock_reads: u32,
 }
 
 struct Shared(UnsafeCell<Option<Kernel>>);
@@ -65,8 +65,8 @@ unsafe impl Sync for Shared {}
 static KERNEL: Shared = Shared(UnsafeCell::new(None));
 
 thread_local! {
-    static ME: Cell<Option<&'static Thread>> = const { Cell::new(None) };
-    /// The process of the next thread that this one starts, where that is not its own.
+    static CURRENT: Cell<Option<&'static Thread>> = const { Cell::new(None) };
+    /// Overrides the process of the next thread that this one spawns.
     static STARTS: Cell<Option<Process>> = const { Cell::new(None) };
 }
 
@@ -77,7 +77,7 @@ fn kernel<T>(work: impl FnOnce(&mut Kernel) -> T) -> T {
     work(unsafe { &mut *KERNEL.0.get() }.as_mut().expect("the kernel is started"))
 }
 
-/// From here on the calling thread is simulated, and all that it starts. There must be no other one.
+/// Starts simulating the calling thread and all that it spawns. No other thread may exist.
 pub fn start(seed: u64) {
     let thread = Box::leak(Box::new(Thread { scheduled: AtomicU32::new(0), process: SIMULATOR }));
     let kernel = Kernel {
@@ -87,20 +87,20 @@ pub fn start(seed: u64) {
         clocks: vec![Clocks::TRUE],
         paused: Vec::new(),
         switches: 0,
-        looks_at_the_clock: 0,
+        clock_reads: 0,
     };
     // SAFETY: no thread is simulated yet.
     unsafe { *KERNEL.0.get() = Some(kernel) };
-    ME.set(Some(thread));
+    CURRENT.set(Some(thread));
 }
 
 pub(super) fn is_simulated() -> bool {
-    ME.get().is_some()
+    CURRENT.get().is_some()
 }
 
 /// The process of the calling thread.
 pub fn this_process() -> Process {
-    ME.get().map_or(SIMULATOR, |me| me.process)
+    CURRENT.get().map_or(SIMULATOR, |me| me.process)
 }
 
 /// Simulated time since the start of the run, without clock skew.
@@ -140,7 +140,7 @@ pub fn settle() {
     reschedule(State::Settling);
 }
 
-/// No thread of `process` runs until [`resume`]; its clocks go on. To be called right after [`settle`].
+/// Suspends `process` until [`resume`]; its clocks keep running. Call right after [`settle`].
 pub fn pause(process: Process) {
     kernel(|kernel| kernel.paused.push(process));
 }
@@ -162,26 +162,26 @@ pub(super) fn clocks() -> (Clocks, Duration) {
 
 /// Like [`clocks`], for the simulated program.
 pub(super) fn read_clocks() -> (Clocks, Duration) {
-    let looks = kernel(|kernel| {
-        kernel.looks_at_the_clock += 1;
-        kernel.looks_at_the_clock
+    let reads = kernel(|kernel| {
+        kernel.clock_reads += 1;
+        kernel.clock_reads
     });
-    if looks > SPINNING {
+    if reads > SPINNING {
         wait(0, Some(Duration::from_millis(1)));
     }
     clocks()
 }
 
-/// Waits for a [`wake`] at `address`, at most for `span` of the caller's clock. False where that has passed.
+/// Waits for a [`wake`] at `address`, for up to `span` on the caller's clock. False on timeout.
 pub(super) fn wait(address: usize, span: Option<Duration>) -> bool {
     let (clocks, now) = clocks();
     reschedule(State::Waiting(address, span.map(|span| now + clocks.true_span(span))));
     !kernel(|kernel| std::mem::take(&mut kernel.me().has_timed_out))
 }
 
-/// Makes up to `most` threads ready that wait at `address`, and says how many.
-pub(super) fn wake(address: usize, most: usize) -> usize {
-    let woken = kernel(|kernel| kernel.wake(address, most));
+/// Wakes up to `limit` threads that wait at `address`, and returns their number.
+pub(super) fn wake(address: usize, limit: usize) -> usize {
+    let woken = kernel(|kernel| kernel.wake(address, limit));
     if woken > 0 && with_random(|random| random.u32(..PREEMPTED)) == 0 {
         yield_now();
     }
@@ -198,19 +198,19 @@ pub(super) fn new_thread() -> &'static Thread {
     Box::leak(Box::new(Thread { scheduled: AtomicU32::new(0), process }))
 }
 
-/// The system has started `thread`.
+/// Registers a thread that the OS has started.
 pub(super) fn started(thread: &'static Thread, handle: libc::pthread_t) {
     let live = Live { thread, handle, state: State::Ready, has_timed_out: false };
     kernel(|kernel| kernel.threads.push(live));
 }
 
-/// The first thing that `thread` does.
+/// Called first by a new thread: waits until it is scheduled.
 pub(super) fn begin(thread: &'static Thread) {
     wait_until_scheduled(thread);
-    ME.set(Some(thread));
+    CURRENT.set(Some(thread));
 }
 
-/// The last thing that a thread does.
+/// Called last by an exiting thread: schedules the next one.
 pub(super) fn end() {
     let next = kernel(|kernel| {
         let me = kernel.me().thread;
@@ -218,7 +218,7 @@ pub(super) fn end() {
         kernel.wake(address_of(me), usize::MAX);
         kernel.next()
     });
-    ME.set(None);
+    CURRENT.set(None);
     switch_to(next);
 }
 
@@ -254,16 +254,16 @@ fn switch_to(next: &'static Thread) {
 
 impl Kernel {
     fn me(&mut self) -> &mut Live {
-        let me = ME.get().expect("a simulated thread");
+        let me = CURRENT.get().expect("a simulated thread");
         self.threads.iter_mut().find(|live| std::ptr::eq(live.thread, me)).expect("a live thread")
     }
 
-    fn wake(&mut self, address: usize, most: usize) -> usize {
+    fn wake(&mut self, address: usize, limit: usize) -> usize {
         let waits = |live: &&mut Live| matches!(live.state, State::Waiting(at, _) if at == address);
         self.threads
             .iter_mut()
             .filter(waits)
-            .take(most)
+            .take(limit)
             .map(|live| live.state = State::Ready)
             .count()
     }
@@ -271,7 +271,7 @@ impl Kernel {
     /// Picks a ready thread, or else one in [`settle`], or else the one with the earliest deadline.
     fn next(&mut self) -> &'static Thread {
         self.switches += 1;
-        self.looks_at_the_clock = 0;
+        self.clock_reads = 0;
         self.now += Duration::from_nanos(self.random.u64(..SWITCH_NS));
         let (mut ready, mut chosen, mut first) = (0, None, None);
         for (i, live) in self.threads.iter().enumerate() {

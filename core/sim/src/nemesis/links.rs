@@ -1,4 +1,4 @@
-//! Faults of the network.
+//! Network faults.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -49,7 +49,7 @@ fn degrade_some(what: String, degrade: impl Fn(&mut Link), repair: impl Fn(&mut 
 }
 
 pub fn isolate(machine: usize, time: Duration) {
-    cut(format!("{} is cut off", name(machine)), time, |from, to| from == machine || to == machine);
+    cut(format!("{} is isolated", name(machine)), time, |from, to| from == machine || to == machine);
 }
 
 pub fn partition() {
@@ -62,11 +62,11 @@ pub fn partition() {
 pub fn one_way() {
     let machine = victim();
     match rng::one_in(2) {
-        true => cut(format!("{} is not heard", name(machine)), fault_duration(), |from, _| {
+        true => cut(format!("{} cannot send", name(machine)), fault_duration(), |from, _| {
             from == machine
         }),
         false => {
-            cut(format!("{} hears nobody", name(machine)), fault_duration(), |_, to| to == machine)
+            cut(format!("{} cannot receive", name(machine)), fault_duration(), |_, to| to == machine)
         }
     }
 }

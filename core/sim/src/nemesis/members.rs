@@ -26,7 +26,7 @@ pub enum MemberFault {
     Roles,
     /// A member restarts with an empty disk, and later briefly with the old one.
     EmptyDisk,
-    /// A member comes back with a copy of what it had earlier.
+    /// A member restarts with an older copy of its disk.
     OldDisk,
 }
 
@@ -47,8 +47,8 @@ impl MemberFault {
     }
 }
 
-/// Has the node on `machine` make a call, which may well be refused.
-fn ask<F: Future<Output = quorumlite::Result<()>> + Send + 'static>(
+/// Makes an administrative call on `machine`. The call is allowed to fail.
+fn admin_call<F: Future<Output = quorumlite::Result<()>> + Send + 'static>(
     machine: usize,
     what: &str,
     call: impl FnOnce(Node) -> F + Send + 'static,
@@ -70,7 +70,7 @@ fn any_machine() -> usize {
 
 pub fn transfer() {
     let to = name(any_machine());
-    ask(any_machine(), &format!("let {to} lead"), |node| async move {
+    admin_call(any_machine(), &format!("let {to} lead"), |node| async move {
         node.transfer_leadership(&to, Some(TIMEOUT)).await
     });
 }
@@ -80,8 +80,8 @@ fn remove() {
     let id = name(machine);
     world().machine(machine).may_be_removed = true;
     match rng::one_in(3) {
-        true => ask(machine, "leave", |node| async move { node.leave(false, Some(TIMEOUT)).await }),
-        false => ask(any_machine(), &format!("remove {id}"), |node| async move {
+        true => admin_call(machine, "leave", |node| async move { node.leave(false, Some(TIMEOUT)).await }),
+        false => admin_call(any_machine(), &format!("remove {id}"), |node| async move {
             node.remove_member(&id, false, Some(TIMEOUT)).await
         }),
     }
@@ -90,13 +90,13 @@ fn remove() {
 fn change_role() {
     let id = name(victim());
     match rng::below(5) {
-        0 | 1 => ask(any_machine(), &format!("demote {id}"), |node| async move {
+        0 | 1 => admin_call(any_machine(), &format!("demote {id}"), |node| async move {
             node.demote(&id, false, Some(TIMEOUT)).await
         }),
-        2 | 3 => ask(any_machine(), &format!("promote {id}"), |node| async move {
+        2 | 3 => admin_call(any_machine(), &format!("promote {id}"), |node| async move {
             node.promote(&id, Some(TIMEOUT)).await
         }),
-        _ => ask(any_machine(), "keep three voters", |node| async move {
+        _ => admin_call(any_machine(), "keep three voters", |node| async move {
             let policy = VoterPolicy::new(3).replace_after(Duration::from_secs(1));
             node.keep_voters(Some(policy), Some(TIMEOUT)).await
         }),
@@ -156,7 +156,7 @@ fn old_disk() {
     let mut copy = Default::default();
     keep_down(&[machine], false, || copy = world().machine(machine).disk.clone());
     sleep(fault_duration());
-    let _alone = FAULTS.write();
+    let _exclusive = FAULTS.write();
     liveness::check();
     keep_down(&[machine], false, || {
         let others: Vec<_> = world().all().filter(|other| *other != machine).collect();

@@ -15,7 +15,7 @@ pub use processes::blackout;
 use crate::world::world;
 use crate::{kernel, rng};
 
-/// What a correct cluster survives at any time, and in any combination.
+/// Faults that a correct cluster survives at any time and in any combination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// One machine is cut off from all others.
@@ -38,7 +38,7 @@ pub enum Fault {
     Resets,
     /// SIGSTOP.
     Pause,
-    /// A wall clock is set by up to 11 hours, either way.
+    /// A wall clock jumps by up to 11 hours in either direction.
     ClockJump,
     /// SIGTERM.
     Close,
@@ -46,19 +46,19 @@ pub enum Fault {
     Kill,
     /// Machines lose their power, and writes that were not synced.
     PowerCut,
-    /// Machines come back on other addresses.
+    /// Machines restart with new addresses.
     Move,
     /// Syncs take seconds.
     DiskStall,
     /// A disk is full, fails a sync, or fails altogether.
     DiskFailure,
-    /// The leadership is handed over.
+    /// Leadership is transferred.
     Transfer,
     /// A command takes seconds.
     LongStatement,
-    /// So much is written that logs are purged.
+    /// Heavy writes force log purges.
     Purge,
-    /// A machine is away meanwhile, and needs a snapshot.
+    /// A machine is offline during a purge and needs a snapshot.
     Snapshot,
 }
 
@@ -106,7 +106,7 @@ impl Fault {
             Fault::Close => processes::close(),
             Fault::Kill => processes::crash(false),
             Fault::PowerCut => processes::crash(true),
-            Fault::Move => processes::move_away(),
+            Fault::Move => processes::change_addresses(),
             Fault::DiskStall => processes::stall_disk(),
             Fault::DiskFailure => processes::fail_disk(),
             Fault::Transfer => members::transfer(),
@@ -117,7 +117,7 @@ impl Fault {
     }
 }
 
-/// Held for reading by each fault; for writing by one that must be alone.
+/// Each fault holds this for reading, or for writing if it must run exclusively.
 static FAULTS: RwLock<()> = RwLock::new(());
 
 /// Injects the planned faults. All are repaired when this returns.

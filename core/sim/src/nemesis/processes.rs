@@ -1,4 +1,4 @@
-//! Faults of processes, and of the clocks and disks below them.
+//! Process, clock and disk faults.
 
 use std::net::SocketAddr;
 use std::thread::sleep;
@@ -14,7 +14,7 @@ use crate::trace::note;
 use crate::world::{EventFilter, name, world};
 use crate::{machine, rng};
 
-/// When a crash does the most harm.
+/// The events after which a crash is most likely to expose a bug.
 const CRASH_TRIGGERS: &[EventFilter] = &[
     |what| matches!(what, Observed::Appended { .. }),
     |what| matches!(what, Observed::Committed { .. }),
@@ -33,7 +33,7 @@ pub fn keep_down(machines: &[usize], cuts_power: bool, meanwhile: impl FnOnce())
         let loss = cuts_power.then(|| rng::pick(&[Loss::All, Loss::LastWriteTorn, Loss::Random]));
         match loss {
             Some(loss) => {
-                note!("FAULT {} loses its power (of what is not synced: {loss:?})", name(machine))
+                note!("FAULT {} loses power (unsynced data lost: {loss:?})", name(machine))
             }
             None => note!("FAULT {} is killed", name(machine)),
         }
@@ -65,7 +65,7 @@ pub fn blackout() {
 
 pub fn close() {
     for machine in victims() {
-        note!("FAULT {} is told to end", name(machine));
+        note!("FAULT {} gets SIGTERM", name(machine));
         let mut machine = world().machine(machine);
         machine.down_until = kernel::now() + fault_duration() / 2;
         machine.running.iter().for_each(|running| running.terminate.notify_one());
@@ -81,12 +81,12 @@ pub fn pause() {
     note!("FAULT {} is paused", name(machine));
     sleep(fault_duration());
     kernel::resume(process);
-    note!("REPAIRED {} goes on", name(machine));
+    note!("REPAIRED {} resumes", name(machine));
 }
 
 pub fn jump_clock() {
     let machine = victim();
-    // No two clocks are a day apart: idempotency keys are kept for a day of the log's time, and would rightly be gone.
+    // Keep clocks less than a day apart, or idempotency keys would legitimately expire.
     let by = rng::pick(&[100, 5000, 3_600_000, 40_000_000]) * rng::pick(&[-1, 1]);
     let set = |ahead_ms: i64| {
         note!("FAULT the clock of {} is {ahead_ms} ms ahead", name(machine));
@@ -100,7 +100,7 @@ pub fn jump_clock() {
     set(0);
 }
 
-pub fn move_away() {
+pub fn change_addresses() {
     if !world().is_formed() {
         return;
     }
@@ -108,11 +108,11 @@ pub fn move_away() {
     keep_down(&machines, rng::one_in(4), || {
         for &machine in &machines {
             let mut this = world().machine(machine);
-            // At the old address connections are refused, or nobody answers.
+            // Connections to the old address are refused or time out.
             this.address = match rng::one_in(2) {
                 true => SocketAddr::new(this.address.ip(), this.address.port() + 1),
                 false => {
-                    ([10, 0, machine as u8 + 1, this.lives as u8 + 1], this.address.port()).into()
+                    ([10, 0, machine as u8 + 1, this.starts as u8 + 1], this.address.port()).into()
                 }
             };
         }

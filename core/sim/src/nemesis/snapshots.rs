@@ -29,7 +29,7 @@ fn overflow() {
     let leader = world().leader();
     let purged = || world().status(leader).map(|status| status.purged_index);
     let before = purged();
-    note!("FAULT more is written than a log keeps");
+    note!("FAULT writes exceed the log size limit");
     let bytes = MAX_LOG_BYTES as usize * rng::pick(&[5, 5, 5, 5, 5, 6, 6, 12]) / 4;
     world().call(leader, TIMEOUT, move |node| ballast::write(leader, node, bytes));
     world().wait_until(TIMEOUT / 2, || purged() != before);
@@ -73,5 +73,5 @@ pub fn snapshot() {
         1 => long_statement(),
         _ => _ = world().wait_for_event(installs, TIMEOUT),
     }
-    note!("REPAIRED the snapshot had {:.3?}", kernel::now() - began);
+    note!("REPAIRED snapshot fault after {:.3?}", kernel::now() - began);
 }

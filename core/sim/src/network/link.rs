@@ -13,13 +13,13 @@ pub struct Link {
     latency: Duration,
     /// The number of partitions that currently cut this link.
     pub cuts: u32,
-    /// Each packet takes up to so much longer.
+    /// The maximum extra delay per packet.
     pub delay: Duration,
     /// One packet in this many is dropped.
     pub drops: Option<usize>,
     /// One message in this many is delivered again later.
     pub repeats: Option<usize>,
-    /// Bytes a second, where it is slow.
+    /// The bandwidth in bytes per second, if throttled.
     pub rate: Option<u64>,
     /// When all queued bytes will have been sent.
     busy_until: Duration,
@@ -39,8 +39,8 @@ impl Link {
         self.busy_until + self.latency + rng::up_to(self.latency / 4 + self.delay)
     }
 
-    /// Whether the packet that is due does not arrive.
-    pub(super) fn loses_one(&self) -> bool {
+    /// Decides whether to drop the next packet.
+    pub(super) fn drops_packet(&self) -> bool {
         self.cuts > 0 || self.drops.is_some_and(rng::one_in)
     }
 }

@@ -22,19 +22,19 @@ pub use socket::{connect, listen};
 use crate::kernel::{self, Process};
 use crate::world::Locked;
 
-/// All links, and what is on them.
+/// All links and the packets in flight.
 pub struct Network {
     state: Mutex<State>,
-    /// Something is due earlier than was known.
-    news: Condvar,
+    /// Notified when the earliest delivery time changes.
+    rescheduled: Condvar,
 }
 
 struct State {
     /// By sender, then by receiver.
     links: Vec<Vec<Link>>,
-    /// The two directions of a connection lie side by side: see [`back`].
+    /// The two directions of a connection are adjacent: see [`back`].
     pipes: Vec<Pipe>,
-    /// When the first packet of each pipe that has one is due.
+    /// The next delivery time of each non-empty pipe.
     due: BinaryHeap<Reverse<(Duration, usize)>>,
     /// Which machine has which address.
     addresses: BTreeMap<IpAddr, usize>,
@@ -46,7 +46,7 @@ struct State {
 
 struct Backlog {
     process: Process,
-    /// The pipes that new connections write to, and where these come from.
+    /// Connections not yet accepted: the outgoing pipe and the peer's address.
     waiting: VecDeque<(usize, SocketAddr)>,
     acceptor: Option<Waker>,
 }
@@ -68,17 +68,17 @@ impl Network {
             is_on: vec![false; machines],
             received: vec![0; machines],
         };
-        Network { state: Mutex::new(state), news: Condvar::new() }
+        Network { state: Mutex::new(state), rescheduled: Condvar::new() }
     }
 
-    /// Carries packets, for ever.
+    /// Delivers packets forever.
     pub fn run(&self) {
         let mut state = self.state.locked();
         loop {
             state = match state.due.peek().map(|due| due.0) {
-                None => self.news.wait(state).expect("no panic"),
+                None => self.rescheduled.wait(state).expect("no panic"),
                 Some((due, _)) if due > kernel::now() => {
-                    self.news.wait_timeout(state, due - kernel::now()).expect("no panic").0
+                    self.rescheduled.wait_timeout(state, due - kernel::now()).expect("no panic").0
                 }
                 Some((_, pipe)) => {
                     state.due.pop();
@@ -93,20 +93,20 @@ impl Network {
         let mut state = self.state.locked();
         let before = state.due.peek().copied();
         let result = change(&mut state);
-        let is_news = state.due.peek().copied() != before;
+        let is_rescheduled = state.due.peek().copied() != before;
         drop(state);
-        if is_news {
-            self.news.notify_one();
+        if is_rescheduled {
+            self.rescheduled.notify_one();
         }
         result
     }
 
-    /// Changes how packets go from one machine to another.
+    /// Modifies the link from one machine to another.
     pub fn change_link(&self, from: usize, to: usize, change: impl FnOnce(&mut Link)) {
         change(&mut self.state.locked().links[from][to]);
     }
 
-    /// `machine` runs, and has `address` and no other.
+    /// Powers on `machine`, with `address` as its only address.
     pub fn switch_on(&self, machine: usize, address: IpAddr) {
         let mut state = self.state.locked();
         state.is_on[machine] = true;
@@ -114,7 +114,7 @@ impl Network {
         state.addresses.insert(address, machine);
     }
 
-    /// The system closes the sockets of a process that has ended.
+    /// Closes the sockets of an exited process, as the OS would.
     pub fn close_all(&self, process: Process) {
         self.change(|state| {
             state.listeners.retain(|_, backlog| backlog.process != process);
@@ -169,20 +169,20 @@ impl State {
         }
     }
 
-    /// The writer of `pipe` says that it has no more.
+    /// Shuts down writing on `pipe`.
     fn finish(&mut self, pipe: usize) {
         if self.pipes[pipe].finish() {
             self.send(pipe, Packet::End);
         }
     }
 
-    /// The socket that writes to `pipe` is closed.
+    /// Closes the socket that writes to `pipe`.
     fn close(&mut self, pipe: usize) {
         self.finish(pipe);
         self.pipes[back(pipe)].lose_reader();
     }
 
-    /// The socket that reads from `pipe` learns that its connection is gone.
+    /// Resets the socket that reads from `pipe`.
     fn reset(&mut self, pipe: usize) {
         self.pipes[pipe].break_reader();
         self.pipes[back(pipe)].break_writer();
@@ -191,8 +191,8 @@ impl State {
     fn deliver(&mut self, id: usize) {
         let pipe = &mut self.pipes[id];
         let to = pipe.to;
-        if !self.is_on[to] || self.links[pipe.from][to].loses_one() {
-            if let Some(again) = pipe.try_again() {
+        if !self.is_on[to] || self.links[pipe.from][to].drops_packet() {
+            if let Some(again) = pipe.retransmit() {
                 self.due.push(Reverse((again, id)));
             }
             return;

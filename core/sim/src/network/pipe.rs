@@ -12,7 +12,7 @@ use crate::rng;
 const WINDOW: usize = 256 << 10;
 /// The maximum packet size.
 const PACKET: usize = 32 << 10;
-/// The first and the longest pause before a packet is sent again. Linux goes up to two minutes.
+/// The initial and maximum retransmission timeouts. Linux's maximum is two minutes.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(3200));
 
 pub(super) enum Packet {
@@ -32,7 +32,7 @@ impl Packet {
 #[derive(Clone, Copy, PartialEq)]
 enum End {
     Open,
-    /// No more is written; or, of the reader's, no more arrives.
+    /// FIN was sent or received.
     Finished,
     /// Calls fail.
     Broken,
@@ -46,7 +46,7 @@ pub(super) struct Pipe {
     pub(super) writer: Process,
     writing: End,
     reading: End,
-    /// With when each is due, if those before it have arrived by then.
+    /// Packets in order, each with its earliest arrival time.
     in_flight: VecDeque<(Duration, Packet)>,
     pause: Duration,
     arrived: VecDeque<u8>,
@@ -97,7 +97,7 @@ impl Pipe {
             self.waiting_writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let mut bytes = self.messages.due_again();
+        let mut bytes = self.messages.due_duplicates();
         let before = bytes.len();
         for part in parts {
             bytes.extend_from_slice(&part[..part.len().min(before + PACKET - bytes.len())]);
@@ -107,7 +107,7 @@ impl Pipe {
         Poll::Ready(Ok((bytes.len() - before, Packet::Bytes(bytes))))
     }
 
-    /// As `read`; the bytes stay unless they are to be `taken`.
+    /// Reads bytes, and consumes them only if `taken` is true.
     pub(super) fn read(
         &mut self,
         cx: &Context<'_>,
@@ -147,7 +147,7 @@ impl Pipe {
     }
 
     /// Schedules retransmission of the first packet, if its sender still exists.
-    pub(super) fn try_again(&mut self) -> Option<Duration> {
+    pub(super) fn retransmit(&mut self) -> Option<Duration> {
         if self.writing == End::Gone {
             self.in_flight.clear();
             return None;
@@ -197,7 +197,7 @@ impl Pipe {
         self.arrived = VecDeque::new();
     }
 
-    /// Some of what it wrote had not left its machine.
+    /// Drops the writer and a random number of packets that had not left its machine.
     pub(super) fn lose_writer(&mut self) {
         (self.writing, self.waiting_writer) = (End::Gone, None);
         self.in_flight.truncate(rng::within(0..=self.in_flight.len()));
@@ -210,15 +210,15 @@ fn wake(waiting: &mut Option<Waker>) {
     }
 }
 
-/// Follows where messages begin (each with its length, in four bytes: `transport/wire.rs`), to repeat some.
+/// Tracks message boundaries (a four-byte length: `transport/wire.rs`) to duplicate messages.
 #[derive(Default)]
 struct Messages {
-    /// The bytes of the next length that were seen.
+    /// The bytes of the next length prefix seen so far.
     length: Vec<u8>,
     /// The remaining bytes of the current message.
     missing: usize,
-    /// The first one is the hello, which is not repeated.
-    has_greeted: bool,
+    /// The first message is the hello, which is never duplicated.
+    hello_seen: bool,
     again: Vec<(Duration, Vec<u8>)>,
 }
 
@@ -237,7 +237,7 @@ impl Messages {
             self.missing = u32::from_be_bytes(length) as usize;
             self.length.clear();
             let whole = at.checked_sub(4).and_then(|start| bytes.get(start..at + self.missing));
-            if std::mem::replace(&mut self.has_greeted, true)
+            if std::mem::replace(&mut self.hello_seen, true)
                 && let Some(whole) = whole
                 && repeats.is_some_and(rng::one_in)
             {
@@ -248,7 +248,7 @@ impl Messages {
     }
 
     /// The duplicates to send before the current write.
-    fn due_again(&mut self) -> Vec<u8> {
+    fn due_duplicates(&mut self) -> Vec<u8> {
         let (is_between, now) = (self.missing == 0 && self.length.is_empty(), kernel::now());
         let due = self.again.extract_if(.., |(due, _)| is_between && *due <= now);
         due.flat_map(|(_, message)| message).collect()

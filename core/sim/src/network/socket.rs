@@ -18,7 +18,7 @@ use crate::kernel;
 /// The initial SYN retransmission timeout.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Connects `machine` to `address`, for as long as the caller waits.
+/// Connects `machine` to `address`, retrying until cancelled.
 pub async fn connect(
     network: &'static Network,
     machine: usize,
@@ -59,7 +59,7 @@ impl State {
         let mut round_trip = Duration::ZERO;
         for (from, to) in [(machine, other), (other, machine)] {
             let link = &mut self.links[from][to];
-            if link.loses_one() {
+            if link.drops_packet() {
                 return None;
             }
             round_trip += link.arrival(0) - kernel::now();
@@ -67,7 +67,7 @@ impl State {
         Some((other, round_trip))
     }
 
-    /// The pipe that `machine` writes to; none where `other` does not answer.
+    /// Returns the pipe that `machine` writes to, or `None` if `other` does not respond.
     fn connect(
         &mut self,
         machine: usize,
@@ -124,7 +124,7 @@ impl Drop for Port {
 
 struct Socket {
     network: &'static Network,
-    /// The one that it writes to.
+    /// The outgoing pipe.
     pipe: usize,
 }
 

@@ -15,7 +15,7 @@ use crate::rng;
 use crate::trace::note;
 use crate::world::world;
 
-/// Clones are the same session.
+/// Clones share one session.
 #[derive(Clone)]
 pub struct Client {
     pub node: Node,
@@ -24,18 +24,18 @@ pub struct Client {
     expected: &'static [ErrorKind],
 }
 
-/// Long enough for a call to be tried on the next leader; or short enough to end while it is under way.
+/// A random timeout: either long enough for a failover, or short enough to expire in flight.
 pub fn timeout() -> Duration {
     rng::millis(rng::pick(&[0..=300, 2000..=5000, 2000..=5000])) + world().plan.latency * 8
 }
 
-/// Any level.
+/// A random consistency level.
 pub fn consistency() -> Consistency {
     use Consistency::*;
     rng::pick(&[None, Session, Weak, Linearizable, Strong])
 }
 
-/// Any kind of transaction that writes.
+/// Random options for a read-write transaction.
 pub fn transaction() -> TransactionOptions {
     let mode =
         if rng::one_in(5) { TransactionMode::Immediate } else { TransactionMode::Optimistic };
@@ -62,7 +62,7 @@ impl Client {
         Client { expected, ..self.clone() }
     }
 
-    /// Makes `call`, which is `what` in the trace.
+    /// Awaits `call` and traces it as `what`.
     pub async fn call<T>(
         &self,
         what: impl Display,

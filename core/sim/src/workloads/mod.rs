@@ -113,7 +113,7 @@ pub async fn run_clients(machine: usize, node: Node) {
         clients.spawn(async move {
             while !world().is_quiescing() {
                 rng::pick(&plan.workloads).step(&client).await;
-                // Now and then one call right after the other: only then a node can be behind its own client.
+                // Sometimes skip the pause: only then can a node lag behind its own client.
                 if !rng::one_in(4) {
                     sleep(rng::up_to(plan.think_time)).await;
                 }
@@ -134,7 +134,7 @@ async fn create_schema(client: &Client) -> Option<()> {
     Some(())
 }
 
-/// A write and a linearizable read; none where one of them fails.
+/// Runs a write and a linearizable read. `None` if either fails.
 pub async fn probe(machine: usize, node: Node) -> Option<()> {
     let client = Client::new(machine, node);
     create_schema(&client).await?;
@@ -142,7 +142,7 @@ pub async fn probe(machine: usize, node: Node) -> Option<()> {
     client.numbers("SELECT 1", Consistency::Linearizable).await.map(drop)
 }
 
-/// Compares the database with all that clients were told; none where it cannot be read now.
+/// Checks the database against all client histories. `None` if it is currently unreadable.
 pub async fn verify(machine: usize, node: Node) -> Option<()> {
     let client = Client::new(machine, node);
     for workload in &world().plan.workloads {

@@ -12,7 +12,7 @@ use crate::invariants::exactly_once::{Ledger, Outcome, check_repeat};
 pub const SCHEMA: &[&str] = &["CREATE TABLE IF NOT EXISTS names(name, claim)"];
 
 /// The number of competing claims per name.
-const RIVALS: i64 = 4;
+const CLAIMS_PER_NAME: i64 = 4;
 
 #[derive(Default)]
 pub struct Names {
@@ -22,7 +22,7 @@ pub struct Names {
 
 impl Names {
     fn grant(&mut self, claim: i64) {
-        let name = claim / RIVALS;
+        let name = claim / CLAIMS_PER_NAME;
         check_repeat(
             format_args!("the owner of name {name}"),
             self.owners.insert(name, claim),
@@ -33,7 +33,7 @@ impl Names {
 
 pub async fn step(client: &Client) -> Option<()> {
     let claim = histories().names.claims.begin();
-    let name = claim / RIVALS;
+    let name = claim / CLAIMS_PER_NAME;
     let work = |transaction: Transaction| async move {
         let is_free = transaction
             .query(format!("SELECT 1 FROM names WHERE name = {name}"), ())

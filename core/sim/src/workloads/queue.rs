@@ -1,4 +1,4 @@
-//! A queue of jobs. They are put in with queued writes, which keep their order, and each is taken by one ticket.
+//! A job queue. Queued writes insert jobs in order, and each job is claimed by one ticket.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ async fn put(client: &Client) -> Option<()> {
     }
     let mut last = 0;
     for (job, write) in queued {
-        // It is tried for as long as its node is open.
+        // A queued write is retried for as long as its node is open.
         let waiting = client.call(format!("wait for job {job}"), write.wait());
         let result = tokio::time::timeout(client::timeout(), waiting).await.ok()?;
         histories().queue.jobs.end(job, Outcome::of(&result));

@@ -5,7 +5,7 @@ use quorumlite::Consistency;
 use super::client::Client;
 use super::histories;
 use crate::invariants::exactly_once::Outcome;
-use crate::invariants::linearizable::{Answer, Call, History};
+use crate::invariants::linearizable::{Response, Call, History};
 use crate::rng;
 
 pub const SCHEMA: &[&str] =
@@ -61,16 +61,16 @@ pub async fn step(client: &Client) -> Option<()> {
     Some(())
 }
 
-async fn read(client: &Client, id: usize, level: Consistency) -> Option<Answer> {
+async fn read(client: &Client, id: usize, level: Consistency) -> Option<Response> {
     let found =
         client.numbers(&format!("SELECT value FROM registers WHERE id = {id}"), level).await?;
-    Some(Answer::Value(found.first().copied()))
+    Some(Response::Value(found.first().copied()))
 }
 
-async fn change(client: &Client, sql: String) -> (Option<Answer>, Outcome) {
+async fn change(client: &Client, sql: String) -> (Option<Response>, Outcome) {
     let result = client.write(sql).await;
     let outcome = Outcome::of(&result);
-    (result.ok().map(|result| Answer::Changed(result.rows_affected == 1)), outcome)
+    (result.ok().map(|result| Response::Changed(result.rows_affected == 1)), outcome)
 }
 
 pub async fn verify(client: &Client) -> Option<()> {
@@ -78,7 +78,7 @@ pub async fn verify(client: &Client) -> Option<()> {
     for (id, history) in histories().registers.histories.iter_mut().enumerate() {
         let row = rows.values().iter().find(|row| row[0].as_i64() == Some(id as i64));
         let last = history.call(Call::Read);
-        history.answer(last, Answer::Value(row.and_then(|row| row[1].as_i64())));
+        history.answer(last, Response::Value(row.and_then(|row| row[1].as_i64())));
         history.check(id);
     }
     Some(())

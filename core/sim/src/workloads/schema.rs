@@ -9,7 +9,7 @@ use crate::rng;
 
 pub const SCHEMA: &[&str] = &["CREATE TABLE IF NOT EXISTS shapes(number, luck DEFAULT (random()))"];
 
-/// Each is one batch. Some fail, where they were just made or are in each other's way.
+/// Each change is one batch. Repeated or conflicting changes may fail.
 const CHANGES: &[&[&str]] = &[
     &["CREATE INDEX by_luck ON shapes(luck)"],
     &["DROP INDEX by_luck"],

@@ -1,4 +1,4 @@
-//! Documents in an FTS5 table, which keeps some of its state in memory and writes when it sees fit.
+//! Documents in an FTS5 table, which buffers state in memory and flushes it lazily.
 
 use quorumlite::Consistency;
 
@@ -26,7 +26,7 @@ pub async fn step(client: &Client) -> Option<()> {
     histories().documents.end(number, Outcome::of(&result));
     result.ok()?;
     let found = client.numbers(&matching(&format!("word{number}")), Consistency::Session).await?;
-    require!(found == [number], "who has written document {number} finds {found:?}");
+    require!(found == [number], "the writer of document {number} finds {found:?}");
     Some(())
 }
 

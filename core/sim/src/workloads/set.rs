@@ -43,13 +43,13 @@ pub async fn step(client: &Client) -> Option<()> {
 
 async fn add(client: &Client) {
     let number = histories().set.ledger.begin();
-    // A node that is alone applies a long entry while it is synced.
+    // A single node applies a large entry during its sync.
     let comment = if number % 3 == 0 { "-".repeat(5000) } else { String::new() };
     let result = client.write(insert(number) + &comment).await;
     histories().set.ledger.end(number, Outcome::of(&result));
 }
 
-/// An error says nothing of the other tries.
+/// An error leaves the outcome unknown, since another attempt may succeed.
 async fn add_with_key(client: &Client, number: i64) -> Option<()> {
     let result =
         client.write_with_key(insert(number).into(), Some(number.to_string())).await.ok()?;

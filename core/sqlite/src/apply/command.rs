@@ -24,27 +24,27 @@ use crate::sql::distinct_texts;
 use crate::state::keys::Key;
 use crate::state::record::CommandResult;
 
-/// Statements that are applied all or not at all, exactly once.
+/// Statements that are applied atomically and exactly once.
 #[derive(Debug, Clone)]
 pub struct Command {
-    /// Who sent it.
+    /// The ID of the sending client.
     pub client: u128,
-    /// The client's number for it; a repeated proposal carries the same.
+    /// The client's sequence number. A retry has the same one.
     pub sequence: u64,
-    /// The client has seen the answers of all its commands below this.
+    /// The client has received the results of all lower sequence numbers.
     pub acked_below: u64,
-    /// Where `random()` starts.
+    /// The seed of `random()`.
     pub seed: u64,
-    /// The statements; on the leader they are the caller's own.
+    /// The statements. On the leader they are shared with the caller.
     pub statements: Arc<[Statement]>,
     /// For an interactive transaction, one step per statement. Otherwise empty.
     pub steps: Vec<Step>,
-    /// Its idempotency key, where it has one.
+    /// The idempotency key, if any.
     pub key: Option<Key>,
 }
 
 impl Command {
-    /// Whether the text of a statement contains `word`, given in lower case, in upper or lower case.
+    /// Whether a statement contains `word`, ignoring case. `word` must be lower case.
     pub(crate) fn mentions(&self, word: &str) -> bool {
         sql::distinct_texts(&self.statements).any(|s| sql::mentions(&s.sql, word))
     }
@@ -101,7 +101,7 @@ pub(crate) struct CommandRun<'a> {
     pub virtual_tables: bool,
     /// There may be foreign keys.
     pub references: bool,
-    /// What the command may use, in steps.
+    /// The command's budget in steps.
     pub budget: u64,
     /// The replicated foreign key setting.
     pub foreign_keys: bool,
@@ -217,7 +217,7 @@ impl CommandRun<'_> {
             .with_sqlite_code(ffi::SQLITE_CONSTRAINT_FOREIGNKEY)));
         }
         if self.references {
-            forget_foreign_keys(conn)?;
+            reset_deferred_violations(conn)?;
         }
         Ok(results)
     }
@@ -247,7 +247,7 @@ impl CommandRun<'_> {
             self.before_statement(i)?;
             let outlives = match repeated {
                 Some((_, known)) => known,
-                None => !is_plain_dml(&statement.sql) && analyze::outlives(statement),
+                None => !is_plain_dml(&statement.sql) && analyze::leaves_cached_state(statement),
             };
             let last = last.replace((&statement.sql, outlives));
             if !all_blank && sql::is_blank(statement) {
@@ -257,12 +257,12 @@ impl CommandRun<'_> {
             // Drop cached state, including the statistics that virtual tables read when they
             // connected. Only some nodes have connected them already.
             let outcome = match last {
-                Some((_, true)) => compile::forget_all(conn),
+                Some((_, true)) => compile::clear_caches(conn),
                 _ => Ok(()),
             }
             .and_then(|()| {
                 leases::run_claim(conn, statement, index, timestamp_us).unwrap_or_else(|| {
-                    execute::run_holding(conn, statement, result_left, &mut held)
+                    execute::run_reusing(conn, statement, result_left, &mut held)
                 })
             });
             match outcome {
@@ -296,7 +296,7 @@ fn deferred_foreign_keys(conn: &Connection) -> Result<bool> {
 /// Resets SQLite's count of deferred violations. The count can go negative (`REPLACE` into a
 /// self-referencing table with `SET NULL`, or rows written with foreign keys off). That would fail
 /// a valid command's COMMIT or hide the next command's violation.
-fn forget_foreign_keys(conn: &Connection) -> Result<()> {
+fn reset_deferred_violations(conn: &Connection) -> Result<()> {
     // Parsing resets the counters. Running the pragma would invalidate all compiled statements.
     internal::parse(conn, "PRAGMA defer_foreign_keys = OFF")
 }

@@ -15,11 +15,11 @@ use crate::exec::compile;
 use crate::exec::directives::{Directive, directive};
 use crate::exec::plain_dml::is_plain_dml;
 use crate::policy::analyze;
-use crate::policy::modules::makes_virtual_table;
+use crate::policy::modules::creates_virtual_table;
 use crate::runtime::error::is_corruption;
 use crate::runtime::internal;
 use crate::sql::{distinct_texts, is_dml};
-use crate::state::dedup::Known;
+use crate::state::dedup::Lookup;
 use crate::state::record::RequestId;
 use crate::state::{dedup, keys, settings};
 
@@ -40,7 +40,7 @@ impl Writer {
         let needs_savepoint = self.needs_savepoint(command, is_plain_dml);
         if !is_plain_dml {
             self.uses_changes = self.uses_changes || command.mentions("changes");
-            self.stale_settings |= distinct_texts(&command.statements).any(settings::is_about);
+            self.stale_settings |= distinct_texts(&command.statements).any(settings::names_setting);
         }
         let uses_changes = self.uses_changes;
         let conn = connection(&self.conn)?;
@@ -50,16 +50,16 @@ impl Writer {
             sequence: command.sequence,
             acked_below: command.acked_below,
         };
-        match self.dedup.known(&request_id) {
-            Known::New => {}
+        match self.dedup.lookup(&request_id) {
+            Lookup::New => {}
             _ if InjectedBug::SkipDeduplication.is_active() => {}
-            Known::Stored(position) => {
+            Lookup::Stored(position) => {
                 return Ok(Outcome::Done(self.dedup.result(conn, position)?));
             }
-            Known::Expired => return Ok(Outcome::Done(Err(dedup::expired()))),
+            Lookup::Expired => return Ok(Outcome::Done(Err(dedup::expired()))),
         }
         if command.key.is_some() && keys::prepare(conn)? {
-            // As after any other change of the schema.
+            // Creating the key tables changed the schema.
             self.stale_statistics = true;
         }
         let needs_savepoint = needs_savepoint || self.stale_statistics;
@@ -119,7 +119,7 @@ impl Writer {
                         if !conn.is_autocommit() {
                             internal::run(conn, "ROLLBACK")?;
                         }
-                        // The whole file: a statement may have met any page, free ones too.
+                        // Check the whole file: a statement may read any page, even free ones.
                         let failed = command.statements.get(running.position.get());
                         let failed = failed.map_or("", |statement| &statement.sql);
                         if !self.integrity_cache.is_intact(conn, failed)? {
@@ -132,7 +132,7 @@ impl Writer {
             outcome => outcome?,
         };
         if let Outcome::Done(result) = &outcome {
-            // FTS5 keeps some options of its tables in memory, where no rollback reaches them.
+            // FTS5 caches some table options, and a rollback does not reset them.
             let undone = result.is_err() || command.steps.iter().any(Step::is_undone);
             if undone && self.virtual_tables && !self.stale_statistics {
                 self.stale_statistics = may_touch_virtual_table(conn, &command.statements)?;
@@ -142,19 +142,18 @@ impl Writer {
             if let (Some(key), Ok(_)) = (&command.key, result)
                 && !InjectedBug::ForgetKeys.is_active()
             {
-                key.keep(conn, key_limits, (index, timestamp_us), result)?;
+                key.store(conn, key_limits, (index, timestamp_us), result)?;
             }
         }
         Ok(outcome)
     }
 
-    /// A lone INSERT, UPDATE, DELETE or SELECT that succeeds needs none: SQLite undoes what it
-    /// must by itself. If it fails, the transaction is begun again with savepoints, so no result
-    /// depends on this.
+    /// A single INSERT, UPDATE, DELETE or SELECT that succeeds needs no savepoint. If it fails, the
+    /// transaction is retried with savepoints, so no result depends on this choice.
     fn needs_savepoint(&mut self, command: &Command, is_plain_dml: bool) -> bool {
-        let lone = is_plain_dml || self.note_side_effects(command);
+        let is_single = is_plain_dml || self.note_side_effects(command);
         // Interactive transactions often conflict.
-        !lone
+        !is_single
             || !command.steps.is_empty()
             || self.virtual_tables
             || self.stale_statistics
@@ -164,7 +163,7 @@ impl Writer {
     /// Records what the command may change besides rows. Returns whether it is a single DML
     /// statement.
     fn note_side_effects(&mut self, command: &Command) -> bool {
-        let creates_virtual = |s: &Statement| makes_virtual_table(&s.sql);
+        let creates_virtual = |s: &Statement| creates_virtual_table(&s.sql);
         self.virtual_tables |= distinct_texts(&command.statements).any(creates_virtual);
 
         // Savepoints have no text.
@@ -176,7 +175,7 @@ impl Writer {
         if !distinct_texts(&command.statements).all(is_simple) {
             self.shared.preflight.forget();
             self.references |= command.mentions("references");
-            self.new_statistics |= command.statements.iter().any(analyze::is_about_statistics);
+            self.new_statistics |= command.statements.iter().any(analyze::touches_statistics);
         }
         matches!(&command.statements[..], [s] if is_dml(&s.sql))
     }
@@ -199,15 +198,15 @@ fn damages_an_index() -> Error {
     Error::new(
         ErrorKind::Sql,
         "SQLITE_CORRUPT_INDEX",
-        "SQLite damages an index when it executes this statement, so it has no effect: REPLACE \
-         deletes a row here, and a foreign key or a trigger then changes the one that is being \
-         written. Delete that row first, in a statement of its own. Or it did so before, and a \
-         row with the same value in a UNIQUE column was let in since: delete the newer one first",
+        "the statement was not applied because SQLite would corrupt an index: REPLACE deletes a \
+         row, and a foreign key or trigger then changes the row being written. Delete that row \
+         first, in a separate statement. If earlier corruption allowed a duplicate in a UNIQUE \
+         column, delete the newer one first",
     )
 }
 
-/// `OP_IdxDelete` leaves the entry of an index on an expression where it is if the row that takes the place of the old one
-/// has the same, and SQLite then follows it for a foreign key to a row that is not there yet.
+/// `OP_IdxDelete` keeps an expression index entry if the replacing row has the same one. A foreign
+/// key check then follows that entry to a row that does not exist yet.
 fn spurious_corruption() -> Error {
     Error::new(
         ErrorKind::Sql,

@@ -13,10 +13,10 @@ pub struct Entry {
     pub kind: EntryKind,
 }
 
-/// What an [`Entry`] carries.
+/// The payload of an [`Entry`].
 #[derive(Debug, Clone)]
 pub enum EntryKind {
-    /// Nothing: a new leader's first entry.
+    /// A new leader's no-op entry.
     Blank,
     /// A membership, opaque here.
     Membership(Bytes),
@@ -31,7 +31,7 @@ pub enum EntryKind {
     Void(u64),
     /// Sets the clock for later commands, even backwards.
     ResetClock(i64),
-    /// What the entries after it mean; see `FeatureVersions`.
+    /// Raises the feature version for later entries; see `FeatureVersions`.
     FeatureVersion(u32),
     /// One step of replacing the database with a file.
     Load(LoadStep),

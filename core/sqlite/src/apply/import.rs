@@ -31,7 +31,7 @@ use crate::runtime::{error, internal};
 use crate::sql::{identifier, quote, tokens};
 use crate::state::meta::{Applied, Position};
 use crate::storage::content_hash::rowid_name;
-use crate::storage::copy::{INSTRUCTIONS, check_free_space, keep_journal, on_copy, vacuum_into};
+use crate::storage::copy::{INSTRUCTIONS, check_free_space, set_journal_mode, on_copy, vacuum_into};
 use crate::storage::database::Database;
 use crate::storage::image::{open_immutable, open_immutable_for, open_to_read};
 use crate::vfs::paths::{Files, beside, disk_error};
@@ -41,11 +41,11 @@ use crate::vfs::paths::{Files, beside, disk_error};
 pub(crate) const FIRST: Position = Position { term: 1, index: 1 };
 
 impl Database {
-    /// Makes a database in `dir`, where there is none, that has the content of `file` and stands at [`FIRST`]. It is on
-    /// disk when this returns.
+    /// Creates a database at position [`FIRST`] with the content of `file`, and syncs it. `dir`
+    /// must not contain a database.
     ///
     /// # Errors
-    /// As [`content`]; the disk failed.
+    /// As [`content`], or a disk error.
     pub fn adopt(dir: &Path, file: &Path) -> Result<()> {
         let files = Files::prepare(dir)?;
         let cancel = Cancel::new();
@@ -69,10 +69,10 @@ impl Database {
 /// `Config` (`CONFIG_LOAD`) if the file is unreadable or corrupt; the error of a schema statement
 /// that cannot be replicated; cancellation; disk errors.
 pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<()> {
-    // SQLite compiles some of a schema when it copies it.
+    // SQLite compiles parts of the schema while copying it.
     with_deep_stack(|| {
-        let refused = |e: Error| match cancel.why() {
-            Some(why) => why,
+        let refused = |e: Error| match cancel.reason() {
+            Some(reason) => reason,
             None => unusable(file, e.message()).with_source(e),
         };
         let mut source = open(file, main).map_err(refused)?;
@@ -85,10 +85,10 @@ pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<
         validate_schema(&dir.join("trial"), objects).map_err(|e| e.context(file.display()))?;
         rewrite(&source, file, main, refused)?;
         drop(source);
-        open_as_nodes_do(main).map_err(refused)?;
+        check_can_open(main).map_err(refused)?;
         on_copy(main, cancel, modules::install, |conn| check_rows(conn, file))?;
         on_copy(main, cancel, prepare_to_check, |conn| {
-            keep_journal(conn, "delete")?;
+            set_journal_mode(conn, "delete")?;
             reindex(conn).map_err(refused)?;
             check(conn, file)
         })
@@ -106,8 +106,8 @@ fn objects(
         internal::with(conn, "PRAGMA encoding", |s| s.query_row([], |row| row.get(0)))
             .map_err(&refused)?;
     if encoding != "UTF-8" {
-        let advice = "is the encoding of its texts, and UTF-8 is that of a node: rewrite it with sqlite3 \
-         old.db .dump | sqlite3 new.db";
+        let advice = "is its text encoding, but a node requires UTF-8: rewrite it with sqlite3 \
+                      old.db .dump | sqlite3 new.db";
         return Err(unusable(file, format!("{encoding} {advice}")));
     }
     // Virtual tables come first because they create shadow tables.
@@ -125,13 +125,13 @@ fn objects(
         match sql {
             // Every node would mistake such a table for SQLite's own.
             Some(sql) if lower.starts_with("sqlite_") && !SQLITE_TABLES.contains(&&*sql) => {
-                let why = format!("{name} is not what SQLite means by that name: drop it");
-                return Err(unusable(file, why));
+                let reason = format!("{name} uses a name reserved by SQLite: drop it");
+                return Err(unusable(file, reason));
             }
             Some(sql) if kind == "table" && sql.to_ascii_lowercase().contains(INTERNAL_PREFIX) => {
-                let why =
-                    format!("{name} names a table that belongs to the node ({INTERNAL_PREFIX}...)");
-                return Err(unusable(file, why));
+                let reason =
+                    format!("{name} refers to an internal table ({INTERNAL_PREFIX}...)");
+                return Err(unusable(file, reason));
             }
             Some(sql) if !lower.starts_with("sqlite_") => objects.push((kind, name, sql)),
             _ => {}
@@ -140,7 +140,7 @@ fn objects(
     Ok(objects)
 }
 
-/// The tables that SQLite makes by itself, as it declares them.
+/// SQLite's own tables, with their exact definitions.
 const SQLITE_TABLES: [&str; 5] = [
     "CREATE TABLE sqlite_sequence(name,seq)",
     "CREATE TABLE sqlite_stat1(tbl,idx,stat)",
@@ -150,13 +150,13 @@ const SQLITE_TABLES: [&str; 5] = [
 ];
 
 /// Checks that nodes can open the database, since installing it cannot be undone.
-fn open_as_nodes_do(main: &Path) -> Result<()> {
+fn check_can_open(main: &Path) -> Result<()> {
     let conn = connection::open_writer(main)?;
     reload_schema(&conn)?;
     read_statistics(&conn).map(drop)
 }
 
-/// Writes what is in `file`, which `conn` has open, into `main`, which is empty.
+/// Copies `file`, which `conn` has open, into the empty `main`.
 fn rewrite(
     conn: &Connection,
     file: &Path,
@@ -166,11 +166,11 @@ fn rewrite(
     let size = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
     let size: i64 =
         internal::with(conn, size, |s| s.query_row([], |row| row.get(0))).map_err(&refused)?;
-    // SQLite takes an empty file, and leaves it its permissions.
+    // SQLite accepts an existing empty file and keeps its permissions.
     File::create(main)
         .and_then(|main| check_free_space(&main, size.cast_unsigned()))
         .map_err(|e| disk_error("write", main, e))?;
-    // What a statement may use is counted in pages of this size.
+    // Statement limits assume this page size.
     internal::batch(conn, "PRAGMA page_size = 4096; PRAGMA auto_vacuum = NONE")
         .map_err(&refused)?;
     vacuum_into(conn, main).map_err(&refused)?;
@@ -188,8 +188,8 @@ fn check_rowids(before: &Connection, after: &Connection, file: &Path) -> Result<
             internal::with(conn, &all, |s| s.query_row([], |row| row.get::<_, Option<String>>(0)))
         };
         if of(before)? != of(after)? {
-            let advice = "the rows of so old a file would get other rowids: rewrite it with sqlite3 old.db \
-             '.dump --preserve-rowids' | sqlite3 new.db";
+            let advice = "its old format would change the rowids: rewrite it with sqlite3 old.db \
+                          '.dump --preserve-rowids' | sqlite3 new.db";
             return Err(unusable(file, advice));
         }
     }
@@ -213,7 +213,7 @@ fn tables_with_rowids(conn: &Connection) -> Result<Vec<(String, &'static str)>> 
     Ok(named)
 }
 
-/// Opens `file`, to write it into `main`.
+/// Opens `file` for copying into `main`.
 fn open(file: &Path, main: &Path) -> Result<Connection> {
     let path = std::path::absolute(file).map_err(|e| disk_error("find", file, e))?;
     let opened = open_to_read(&path, OpenFlags::empty(), main).and_then(|conn| {
@@ -221,16 +221,16 @@ fn open(file: &Path, main: &Path) -> Result<Connection> {
         read.map(|()| conn).map_err(error::internal)
     });
     let conn = match opened {
-        // With write-ahead logging SQLite wants to make files beside it.
+        // In WAL mode SQLite needs to create files in the same folder.
         Err(e) if e.code().starts_with("SQLITE_CANTOPEN") && path.is_file() => {
             let log = beside(&path, "-wal");
             if fs::metadata(&log).is_ok_and(|found| found.len() > 0) {
-                let why = format!(
-                    "{} belongs to it, and SQLite cannot read that there: copy both to a folder in which this process \
-                     may write",
+                let reason = format!(
+                    "{} is its WAL, which SQLite cannot read in that folder: copy both to a \
+                     writable folder",
                     log.display()
                 );
-                return Err(Error::config("CONFIG_LOAD", why).with_source(e));
+                return Err(Error::config("CONFIG_LOAD", reason).with_source(e));
             }
             open_immutable_for(&path, main)?
         }
@@ -243,10 +243,10 @@ fn open(file: &Path, main: &Path) -> Result<Connection> {
 /// Rebuilds indexes, because other SQLite versions format some numbers differently in expression
 /// indexes. Skips indexes on user-defined functions.
 fn reindex(conn: &Connection) -> Result<()> {
-    let is_missed =
+    let lacks_function =
         |result: &Result<()>| result.as_ref().err().and_then(missing_function).is_some();
     let all = internal::batch(conn, "REINDEX");
-    if !is_missed(&all) {
+    if !lacks_function(&all) {
         return all;
     }
     let indexes = "SELECT name FROM sqlite_schema WHERE type = 'index'";
@@ -254,14 +254,14 @@ fn reindex(conn: &Connection) -> Result<()> {
         internal::with(conn, indexes, |s| s.query_map([], |row| row.get(0))?.collect())?;
     let each =
         indexes.iter().map(|name| internal::batch(conn, &format!("REINDEX main.{}", quote(name))));
-    each.filter(|one| !is_missed(one)).collect()
+    each.filter(|one| !lacks_function(one)).collect()
 }
 
 fn check(conn: &Connection, file: &Path) -> Result<()> {
-    let ask = |sql| internal::with(conn, sql, |s| s.query_row([], |row| row.get::<_, String>(0)));
-    let problem = match ask("PRAGMA integrity_check(1)") {
-        // The other indexes were just made from their tables.
-        Err(e) if missing_function(&e).is_some() => ask("PRAGMA quick_check(1)")?,
+    let query = |sql| internal::with(conn, sql, |s| s.query_row([], |row| row.get::<_, String>(0)));
+    let problem = match query("PRAGMA integrity_check(1)") {
+        // The other indexes were just rebuilt.
+        Err(e) if missing_function(&e).is_some() => query("PRAGMA quick_check(1)")?,
         problem => problem?,
     };
     if problem != "ok" {
@@ -270,12 +270,12 @@ fn check(conn: &Connection, file: &Path) -> Result<()> {
     for (table, rowid) in tables_with_rowids(conn)? {
         let last = format!("SELECT 1 FROM {} WHERE {rowid} = {}", quote(&table), i64::MAX);
         if internal::with(conn, &last, |s| s.exists([]))? {
-            let why = format!(
-                "the table {table} has a row with the largest rowid, {}, after which SQLite picks others at random: \
-                 give it another one",
+            let reason = format!(
+                "the table {table} has a row with the largest rowid, {}, after which SQLite picks \
+                 rowids at random: change that rowid",
                 i64::MAX
             );
-            return Err(unusable(file, why));
+            return Err(unusable(file, reason));
         }
     }
     Ok(())
@@ -288,8 +288,8 @@ fn check_rows(conn: &Connection, file: &Path) -> Result<()> {
         s.query_row([MAX_VALUE_BYTES], |row| row.get(0)).optional()
     })?;
     large.map_or(Ok(()), |table| {
-        let why = format!("a row of {table} has more than {} MiB: split it", MAX_VALUE_BYTES >> 20);
-        Err(unusable(file, why))
+        let reason = format!("a row of {table} has more than {} MiB: split it", MAX_VALUE_BYTES >> 20);
+        Err(unusable(file, reason))
     })
 }
 
@@ -314,7 +314,7 @@ fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result
         let mut results = writer.apply(vec![entry])?;
         results.pop().and_then(|mut results| results.pop()).unwrap_or_else(|| Ok(Vec::new()))
     };
-    // SQLite takes names in double quotes for texts wherever a schema has them already.
+    // SQLite accepts double-quoted strings in an existing schema.
     run("PRAGMA quorumlite_dqs_ddl = ON".into(), Vec::new())?;
     let mut made = Ok(());
     for (kind, name, sql) in objects {
@@ -323,9 +323,9 @@ fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result
             "SELECT 1 FROM sqlite_schema WHERE type = '{kind}' AND name = '{}' COLLATE NOCASE",
             name.replace('\'', "''")
         );
-        let there = run(exists, Vec::new())?;
+        let existing = run(exists, Vec::new())?;
         let mut outcome = Ok(Vec::new());
-        if there.first().is_none_or(|found| found.rows.is_empty()) {
+        if existing.first().is_none_or(|found| found.rows.is_empty()) {
             outcome = run(sql.clone(), Vec::new());
         }
         if kind == "index" && outcome.as_ref().err().and_then(missing_function).is_some() {
@@ -334,7 +334,7 @@ fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result
                 Some(Arc::new(RecordedCalls { names: called_in(&sql), given: Vec::new() }));
             outcome = run(sql, vec![Step { answers, ..Step::default() }]).or(outcome);
         }
-        // SQLite compiles that when it copies the table, without asking whether it takes too much.
+        // SQLite compiles this query without limits when it copies the table.
         if outcome.is_ok() && kind == "table" {
             outcome = run(format!("SELECT * FROM {} LIMIT 0", quote(&name)), Vec::new());
         }
@@ -348,7 +348,7 @@ fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result
     made
 }
 
-/// What may be the names of the functions that `sql` calls, in lower case.
+/// The names of the functions that `sql` may call, in lower case.
 fn called_in(sql: &str) -> Vec<String> {
     let tokens: Vec<&str> = tokens(sql).collect();
     let called =
@@ -357,6 +357,6 @@ fn called_in(sql: &str) -> Vec<String> {
     names.into_iter().collect()
 }
 
-fn unusable(file: &Path, why: impl std::fmt::Display) -> Error {
-    Error::config("CONFIG_LOAD", format!("{} cannot be loaded: {why}", file.display()))
+fn unusable(file: &Path, reason: impl std::fmt::Display) -> Error {
+    Error::config("CONFIG_LOAD", format!("{} cannot be loaded: {reason}", file.display()))
 }

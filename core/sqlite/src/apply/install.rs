@@ -21,9 +21,9 @@ use crate::storage::image::verify_image;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::paths::disk_error;
 
-/// How often a swap is tried while reads are in the way.
+/// The maximum number of swap attempts while reads block the swap.
 const ATTEMPTS: u32 = 30;
-/// How long reads may go on before they are interrupted.
+/// How long to wait for reads before interrupting them.
 const GATE_WAIT: Duration = Duration::from_secs(1);
 
 impl Writer {
@@ -39,14 +39,14 @@ impl Writer {
         self.swap_with_retries(image_file, &lock)
     }
 
-    /// As [`Writer::install_with_retries`], but with one try.
+    /// As [`Writer::install_with_retries`], with a single attempt.
     #[cfg(any(test, feature = "testing"))]
     pub fn install(&mut self, image_file: &Path) -> Result<Applied> {
         let lock = self.check_image(image_file)?;
         self.swap(image_file, &lock)
     }
 
-    /// As [`Writer::swap`], several times: a node that cannot install must stop.
+    /// Retries [`Writer::swap`], since a node that cannot install must stop.
     pub(crate) fn swap_with_retries(
         &mut self,
         image_file: &Path,
@@ -97,7 +97,7 @@ impl Writer {
             return Err(Error::new(
                 ErrorKind::Busy,
                 "BUSY_READS",
-                "reads did not end for the installation of a snapshot: try again",
+                "running reads blocked the installation of a snapshot: try again",
             ));
         };
         let _write = shared.write_lock.lock();
@@ -113,21 +113,21 @@ impl Writer {
                 "a checkpoint before the installation of a snapshot did not complete: try again",
             ));
         }
-        // The main file alone is the old database now. Nobody may have it open when it goes.
+        // The main file now holds the whole old database. Close all connections to it.
         shared.readers.close_idle();
         let _no_compiler = shared.preflight.close();
         checkpointer.close();
         self.conn = None;
-        // Windows replaces no file that is open, be it for an image or for its lock.
-        let lets_go = cfg!(windows) && !MemoryFolder::holds(&shared.files.main);
-        if lets_go {
+        // Windows cannot replace an open file, so close the image and the lock too.
+        let must_close_first = cfg!(windows) && !MemoryFolder::is_memory_path(&shared.files.main);
+        if must_close_first {
             shared.image().inspect(|image| image.close());
             self.keep_lock(lock.clone());
         }
         let replaced = shared.files.replace_main(image_file);
         if replaced.is_ok() {
             self.keep_lock(lock.clone());
-        } else if lets_go && image_file.exists() {
+        } else if must_close_first && image_file.exists() {
             let again = FileLock::take(&shared.files.main).map_err(|e| shared.fail(e))?;
             self.keep_lock(Arc::new(again));
         }

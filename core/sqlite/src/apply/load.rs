@@ -26,7 +26,7 @@ use crate::runtime::internal::{INTERNAL_PREFIX, node_error};
 use crate::state::meta;
 use crate::state::meta::{Applied, Position};
 use crate::state::record::CommandResult;
-use crate::storage::copy::{check_cancelled, keep_journal, with_copy};
+use crate::storage::copy::{check_cancelled, set_journal_mode, with_copy};
 use crate::storage::integrity;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::paths::{disk_error, remove_with_journals};
@@ -43,7 +43,7 @@ impl Entry {
 }
 
 impl Writer {
-    /// Applies `entries` in order, in transactions but for those that replace the file.
+    /// Applies `entries` in order. Those that replace the file run outside a transaction.
     ///
     /// # Errors
     /// As [`Writer::apply`].
@@ -83,7 +83,7 @@ impl Writer {
                 Err(refusal) => Err(refusal),
             }
         };
-        // The same step may stand in the log once more.
+        // The log may contain a duplicate of this step.
         let step = LoadStep { load: *load, act: LoadAction::Abandon };
         self.apply_entries(&[Entry { position: at, kind: EntryKind::Load(step) }])?;
         Ok(answer.map_err(|e| e.with_index(at.index)))
@@ -113,7 +113,7 @@ impl Writer {
         self.swap_with_retries(&image, &lock).map(|_| Ok(()))
     }
 
-    /// Makes the file that will be the database, or says why no replica does.
+    /// Builds the new database file. The inner error is the same on every replica.
     fn build_image(
         &self,
         image: &Path,
@@ -131,11 +131,11 @@ impl Writer {
         };
         if let Some(problem) = problem {
             // Distinguish a corrupt upload from a fault of this node's disk.
-            is_as_loaded(conn, image, chunks)?;
+            verify_assembled(conn, image, chunks)?;
             return Ok(Err(damaged(&problem)));
         }
         let applied = Applied { position: Some(at), ..self.applied.clone() };
-        with_copy(image, cancel, prepare_to_check, |copy| carry_over(conn, copy, &applied, load))?;
+        with_copy(image, cancel, prepare_to_check, |copy| copy_internal_tables(conn, copy, &applied, load))?;
         self.check_image(image).map(Ok)
     }
 
@@ -148,7 +148,7 @@ impl Writer {
         if meta::integer(conn, IN_PROGRESS)? != Some(name) {
             return Ok(Some(Err(superseded())));
         }
-        // They are numbered from 0 on.
+        // Chunk numbers start at 0.
         let sql = "SELECT count(*), max(number) FROM _quorumlite_load";
         let found: (i64, Option<i64>) =
             internal::with(conn, sql, |s| s.query_row([], |row| Ok((row.get(0)?, row.get(1)?))))?;
@@ -171,14 +171,14 @@ fn assemble(conn: &Connection, path: &Path, chunks: u64, cancel: &Cancel) -> Res
 }
 
 /// # Errors
-/// `Corruption` if the file is not what [`assemble`] has written: this node's disk has changed it.
-fn is_as_loaded(conn: &Connection, path: &Path, chunks: u64) -> Result<()> {
+/// `Corruption` if the file differs from what [`assemble`] wrote, which means a local disk fault.
+fn verify_assembled(conn: &Connection, path: &Path, chunks: u64) -> Result<()> {
     let failed = |e| disk_error("read", path, e);
     let mut file = File::open(path).map_err(failed)?;
     each_chunk(conn, chunks, |chunk| {
         let mut found = vec![0; chunk.len()];
         file.read_exact(&mut found).map_err(failed)?;
-        if found == chunk { Ok(()) } else { Err(changed_by_disk()) }
+        if found == chunk { Ok(()) } else { Err(local_copy_corrupt()) }
     })
 }
 
@@ -192,13 +192,13 @@ fn each_chunk(
         let (crc, bytes): (u32, Vec<u8>) = internal::with(conn, sql, |s| {
             s.query_row([number], |row| Ok((row.get(0)?, row.get(1)?)))
         })?;
-        each(&unpack(&bytes, crc).ok_or_else(changed_by_disk)?)?;
+        each(&unpack(&bytes, crc).ok_or_else(local_copy_corrupt)?)?;
     }
     Ok(())
 }
 
 /// Copies the internal tables to the new database and stores `applied`.
-fn carry_over(old: &Connection, new: &Connection, applied: &Applied, load: u64) -> Result<()> {
+fn copy_internal_tables(old: &Connection, new: &Connection, applied: &Applied, load: u64) -> Result<()> {
     let own = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND substr(name, 1, ?1) = ?2 AND name <> ?3";
     let own: Vec<(String, String)> = internal::with(old, own, |s| {
         let rows = s
@@ -218,14 +218,14 @@ fn carry_over(old: &Connection, new: &Connection, applied: &Applied, load: u64) 
     meta::put(new, LOADED, load.cast_signed())?;
     applied.store(&Applied::default(), false, new)?;
     internal::run(new, "COMMIT")?;
-    keep_journal(new, "wal")
+    set_journal_mode(new, "wal")
 }
 
 fn copy_rows(old: &Connection, new: &Connection, table: &str) -> Result<()> {
     internal::with(old, &format!("SELECT * FROM {table}"), |from| {
         let width = from.column_count();
-        let places = vec!["?"; width].join(", ");
-        let mut into = new.prepare(&format!("INSERT INTO {table} VALUES ({places})"))?;
+        let placeholders = vec!["?"; width].join(", ");
+        let mut into = new.prepare(&format!("INSERT INTO {table} VALUES ({placeholders})"))?;
         let mut rows = from.query([])?;
         while let Some(row) = rows.next()? {
             let values: Vec<SqlValue> = (0..width).map(|i| row.get(i)).collect::<Result<_, _>>()?;
@@ -235,11 +235,11 @@ fn copy_rows(old: &Connection, new: &Connection, table: &str) -> Result<()> {
     })
 }
 
-fn changed_by_disk() -> Error {
+fn local_copy_corrupt() -> Error {
     Error::new(
         ErrorKind::Corruption,
         "CORRUPTION_DATABASE",
-        "a file that is being loaded is not what the others have: the disk has changed it. Remove this node's directory \
-         and let it join again",
+        "this node's copy of the file being loaded was corrupted on disk. Remove this node's \
+         directory and let it join again",
     )
 }

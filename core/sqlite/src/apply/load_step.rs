@@ -30,7 +30,7 @@ pub struct LoadStep {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LoadAction {
     /// Stores a chunk. Chunk 0 cancels all other loads.
-    Keep {
+    Store {
         number: u64,
         /// The CRC32C of its bytes.
         crc: u32,
@@ -48,7 +48,7 @@ impl LoadStep {
     pub fn disk_bytes(&self) -> u64 {
         match &self.act {
             // One copy each in the Raft log, the WAL, the database and the new file.
-            LoadAction::Keep { bytes, .. } => 4 * bytes.len() as u64,
+            LoadAction::Store { bytes, .. } => 4 * bytes.len() as u64,
             LoadAction::Install { chunks } => chunks * CHUNK as u64,
             LoadAction::Abandon => 0,
         }
@@ -65,7 +65,7 @@ impl LoadStep {
         match &self.act {
             // A retry after a lost response.
             _ if meta::integer(conn, LOADED)? == Some(name) => Ok((done, false)),
-            LoadAction::Keep { number, crc, bytes } => {
+            LoadAction::Store { number, crc, bytes } => {
                 let begins = *number == 0 && !is_in_progress;
                 if !is_in_progress && !begins {
                     return Ok((Err(superseded()), false));
@@ -75,7 +75,7 @@ impl LoadStep {
                     return Ok((Err(damaged("a chunk was corrupted in transit")), false));
                 }
                 if begins {
-                    forget(conn)?;
+                    discard_chunks(conn)?;
                     let table = "CREATE TABLE _quorumlite_load(number INTEGER PRIMARY KEY, crc INTEGER NOT NULL, \
                                  bytes BLOB NOT NULL)";
                     internal::run(conn, table)?;
@@ -86,10 +86,10 @@ impl LoadStep {
                 internal::with(conn, sql, |s| s.execute(params![number, crc, &bytes[..]]))?;
                 Ok((done, begins))
             }
-            LoadAction::Abandon if is_in_progress => forget(conn).map(|()| (done, true)),
+            LoadAction::Abandon if is_in_progress => discard_chunks(conn).map(|()| (done, true)),
             LoadAction::Abandon => Ok((done, false)),
             LoadAction::Install { .. } => {
-                Err(node_error("APPLY_OUT_OF_ORDER", "a load is no part of a transaction"))
+                Err(node_error("APPLY_OUT_OF_ORDER", "cannot install a load in a transaction"))
             }
         }
     }
@@ -102,7 +102,7 @@ pub(crate) fn unpack(bytes: &[u8], crc: u32) -> Option<Vec<u8>> {
 }
 
 /// Discards the chunks of an earlier load.
-fn forget(conn: &Connection) -> Result<()> {
+fn discard_chunks(conn: &Connection) -> Result<()> {
     internal::run(conn, "DROP TABLE IF EXISTS _quorumlite_load")?;
     internal::with(conn, "DELETE FROM _quorumlite_meta WHERE key = ?1", |s| {
         s.execute([IN_PROGRESS])
@@ -114,7 +114,7 @@ pub(crate) fn superseded() -> Error {
     Error::new(
         ErrorKind::Conflict,
         "LOAD_SUPERSEDED",
-        "another file is being loaded into this cluster since, or was: nothing was changed by this one",
+        "a newer load superseded this one, which changed nothing",
     )
     .with_retryable(false)
 }
@@ -122,6 +122,6 @@ pub(crate) fn superseded() -> Error {
 pub(crate) fn damaged(problem: &str) -> Error {
     Error::config(
         "CONFIG_LOAD",
-        format!("the file that was to be loaded is damaged, and nothing was changed: {problem}"),
+        format!("the file to load is damaged, and nothing was changed: {problem}"),
     )
 }

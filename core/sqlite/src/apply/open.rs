@@ -26,11 +26,11 @@ use crate::vfs::paths::Files;
 use crate::watchdog::crash_marker::CrashMarker;
 
 impl Database {
-    /// Opens the database in `dir`, a node's directory, and creates it if there is none. The caller
-    /// holds the directory's lock: a database must be open only once.
+    /// Opens or creates the database in the data directory `dir`. The caller must hold the
+    /// directory lock, since a database may be open only once.
     ///
     /// # Errors
-    /// `Corruption` if the file is damaged or not ours, `Unavailable` if the disk refuses.
+    /// `Corruption` if the file is corrupt or not a replica; `Unavailable` on disk errors.
     pub fn open(dir: &Path) -> Result<(Database, Writer)> {
         Database::open_with(dir, Limits::default())
     }
@@ -38,7 +38,7 @@ impl Database {
     pub(crate) fn open_with(dir: &Path, limits: Limits) -> Result<(Database, Writer)> {
         let files = Files::prepare(dir)?;
         let lock = Arc::new(FileLock::take(&files.main)?);
-        files.forget_index()?;
+        files.remove_wal_index()?;
         let (conn, applied, dedup) = open_writer(&files, limits)?;
         let owner = meta::load_owner(&conn)?;
         let virtual_tables = has_virtual_tables(&conn)?;
@@ -78,7 +78,7 @@ impl Database {
     }
 }
 
-/// Opens the write connection and reads what the node keeps in the database.
+/// Opens the write connection and loads the state machine's internal tables.
 pub(crate) fn open_writer(
     files: &Files,
     limits: Limits,

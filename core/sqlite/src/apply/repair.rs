@@ -34,7 +34,7 @@ impl Repairs {
     /// Call this before the statement at `position` runs.
     ///
     /// # Errors
-    /// A table is damaged too, which is a local failure: then nothing says that the others fail as well.
+    /// A local failure if a table is corrupt too, since other nodes may be intact.
     pub(crate) fn before(
         &self,
         conn: &Connection,
@@ -59,7 +59,7 @@ fn repair(conn: &Connection, statements: &[Statement]) -> Result<()> {
         // Rebuild one at a time, so that a failure does not affect the others.
         for index in indexes {
             match internal::batch(conn, &format!("REINDEX main.{}", quote(&index))) {
-                // Rows that a damaged index has let in twice are there on every node.
+                // Duplicate rows that a corrupt index accepted exist on every node.
                 Err(e) if matches!(e.kind(), ErrorKind::Constraint | ErrorKind::Sql) => {}
                 done => done?,
             }

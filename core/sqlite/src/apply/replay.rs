@@ -12,7 +12,7 @@ use crate::apply::command::CommandRun;
 use crate::apply::step::{Step, StepKind};
 use crate::exec::compile;
 use crate::exec::directives::directive;
-use crate::exec::execute::{RELEASE_SAVEPOINT, RETURN_TO_SAVEPOINT, SAVEPOINT, run_in_transaction};
+use crate::exec::execute::{RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction};
 use crate::exec::stale_caches::StaleCaches;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;
@@ -21,13 +21,13 @@ use crate::runtime::{command_context, internal};
 use crate::state::record::CommandResult;
 
 impl CommandRun<'_> {
-    /// Runs the steps of a transaction up to the first that differs. The results are without rows, which the caller
-    /// has seen.
+    /// Runs a transaction's steps up to the first conflict. The results omit the rows, which the
+    /// caller already has.
     pub(crate) fn replay(&self) -> Result<CommandResult> {
         let CommandRun { conn, command, index, .. } = *self;
         let nothing = ExecuteResult { index, ..ExecuteResult::default() };
         let mut results = Vec::with_capacity(command.statements.len());
-        let mut undone = StaleCaches::default();
+        let mut stale_caches = StaleCaches::default();
         let mut number = 0;
         for (i, (statement, step)) in command.statements.iter().zip(&command.steps).enumerate() {
             self.before_statement(i)?;
@@ -36,23 +36,23 @@ impl CommandRun<'_> {
                 StepKind::Run => {}
                 StepKind::Savepoint => {
                     internal::run(conn, SAVEPOINT)?;
-                    undone.savepoint();
+                    stale_caches.savepoint();
                     continue;
                 }
                 StepKind::Release => {
                     internal::run(conn, RELEASE_SAVEPOINT)?;
-                    undone.release();
+                    stale_caches.release();
                     continue;
                 }
-                StepKind::Return => {
-                    compile::roll_back_to(conn, RETURN_TO_SAVEPOINT)?;
+                StepKind::RollBack => {
+                    compile::roll_back_to(conn, ROLLBACK_TO_SAVEPOINT)?;
                     internal::run(conn, RELEASE_SAVEPOINT)?;
-                    undone.returns();
+                    stale_caches.roll_back();
                     continue;
                 }
             }
-            if undone.is_due(statement)
-                && let Err(error) = known(compile::forget_all(conn))?
+            if stale_caches.is_due(statement)
+                && let Err(error) = split_failure(compile::clear_caches(conn))?
             {
                 return Ok(Err(error));
             }
@@ -67,7 +67,7 @@ impl CommandRun<'_> {
             }
             let context = CommandContext { timestamp_us: step.timestamp_us, seed: step.seed };
             let context = command_context::enter(context);
-            let now = known(match &step.answers {
+            let now = split_failure(match &step.answers {
                 Some(answers) => answers.replay(conn, statement, self.virtual_tables),
                 None => run_in_transaction(conn, statement, self.virtual_tables),
             })?;
@@ -97,14 +97,14 @@ impl CommandRun<'_> {
                 compile::roll_back_to(conn, "ROLLBACK TO quorumlite_statement")?;
                 internal::run(conn, "RELEASE quorumlite_statement")?;
             }
-            undone.ran(statement, fails);
+            stale_caches.ran(statement, fails);
         }
         Ok(Ok(results))
     }
 }
 
 /// Splits a failure into a local error (outer) and a deterministic one (inner).
-fn known<T>(result: Result<T, Failure>) -> Result<Result<T, Error>> {
+fn split_failure<T>(result: Result<T, Failure>) -> Result<Result<T, Error>> {
     match result {
         Ok(value) => Ok(Ok(value)),
         Err(Failure::Statement(error)) => Ok(Err(error)),

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use crate::exec::cursor::StatementOutcome;
 use crate::exec::recorded_calls::RecordedCalls;
 use crate::sql::has_keyword;
-use crate::state::hashing::{TEXT, half, hash_row, update};
+use crate::state::hashing::{TEXT, finish_128, hash_row, update};
 
 /// What a step does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -21,20 +21,20 @@ pub enum StepKind {
     /// Opens a savepoint.
     Savepoint,
     /// Rolls back to the last savepoint and releases it.
-    Return,
+    RollBack,
     /// Releases the last savepoint.
     Release,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Step {
-    /// What it does; all but [`StepKind::Run`] have an empty statement and saw nothing.
+    /// All kinds except [`StepKind::Run`] have an empty statement and no observations.
     pub act: StepKind,
-    /// What `'now'` was, in microseconds since 1970.
+    /// The value of `'now'`, in microseconds since 1970.
     pub timestamp_us: i64,
-    /// Where `random()` started.
+    /// The seed of `random()`.
     pub seed: u64,
-    /// What its caller saw.
+    /// The result that the caller observed.
     pub seen: Observed,
     /// The tables that it reads and writes, for messages.
     pub tables: Vec<String>,
@@ -46,7 +46,7 @@ pub struct Step {
 }
 
 impl Step {
-    /// The size that counts towards limits, in bytes: no less than it takes in a message.
+    /// The size that counts toward limits, in bytes. At least the encoded size.
     pub fn size(&self) -> usize {
         let answers = self.answers.as_ref().map_or(0, |answers| answers.size());
         108 + answers + self.tables.iter().map(|table| table.len() + 6).sum::<usize>()
@@ -54,16 +54,16 @@ impl Step {
 
     /// Whether the step rolls something back.
     pub(crate) fn is_undone(&self) -> bool {
-        self.act == StepKind::Return || self.seen.error.is_some()
+        self.act == StepKind::RollBack || self.seen.error.is_some()
     }
 }
 
-/// What the caller looked at: it must be the same when the transaction is applied.
+/// The parts of a result that the caller read. They must be unchanged at commit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Observed {
-    /// Its error, by [`digest_error`]; `None` if it succeeded, which every caller sees.
+    /// The [`digest_error`] of the error, or `None` on success. Always compared.
     pub error: Option<[u8; 16]>,
-    /// Its rows, by [`digest`].
+    /// The [`digest`] of the rows.
     pub rows: Option<[u8; 16]>,
     pub rows_affected: Option<u64>,
     pub last_insert_rowid: Option<i64>,
@@ -112,7 +112,7 @@ pub fn digest(statement: &Statement, rows: &Rows) -> [u8; 16] {
         update(&mut all, TEXT, name.as_bytes());
     }
     each.iter().for_each(|row| all.update(row));
-    half(all)
+    finish_128(all)
 }
 
 /// A 128-bit hash of an error's code and message.
@@ -120,7 +120,7 @@ pub fn digest_error(error: &Error) -> [u8; 16] {
     let mut hash = Sha256::new();
     update(&mut hash, TEXT, error.code().as_bytes());
     update(&mut hash, TEXT, error.message().as_bytes());
-    half(hash)
+    finish_128(hash)
 }
 
 #[cfg(test)]
@@ -141,8 +141,8 @@ mod tests {
         ]
     }
 
-    /// A spelling of the rows in an order of their own.
-    fn spelled(rows: &[Vec<Value>]) -> Vec<String> {
+    /// The rows as sorted strings.
+    fn sorted_strings(rows: &[Vec<Value>]) -> Vec<String> {
         let mut rows: Vec<String> = rows.iter().map(|row| format!("{row:?}")).collect();
         rows.sort_unstable();
         rows
@@ -150,32 +150,32 @@ mod tests {
 
     proptest! {
         #[test]
-        fn digests_are_equal_exactly_where_the_rows_are_in_any_order(
+        fn digests_compare_rows_in_any_order(
             a in vec(vec(value(), 2), 0..4),
             b in vec(vec(value(), 2), 0..4),
-            turn in 0usize..4,
+            shift in 0usize..4,
         ) {
             let of = |rows: Vec<Vec<Value>>| {
                 digest(&"SELECT x, y".into(), &Rows::new(vec!["x".into(), "y".into()], rows))
             };
-            let mut turned = a.clone();
-            if !turned.is_empty() {
-                turned.rotate_left(turn % a.len());
+            let mut rotated = a.clone();
+            if !rotated.is_empty() {
+                rotated.rotate_left(shift % a.len());
             }
-            prop_assert_eq!(of(a.clone()), of(turned));
-            prop_assert_eq!(of(a.clone()) == of(b.clone()), spelled(&a) == spelled(&b));
+            prop_assert_eq!(of(a.clone()), of(rotated));
+            prop_assert_eq!(of(a.clone()) == of(b.clone()), sorted_strings(&a) == sorted_strings(&b));
         }
     }
 
     #[test]
-    fn other_names_of_columns_are_seen() {
+    fn digests_include_column_names() {
         let of = |name: &str, rows| digest(&"".into(), &Rows::new(vec![name.to_string()], rows));
         assert_ne!(of("a", vec![vec![Value::Null]]), of("b", vec![vec![Value::Null]]));
         assert_ne!(of("a", vec![vec![Value::Null]]), of("a", Vec::new()));
     }
 
     #[test]
-    fn the_order_of_rows_counts_where_the_statement_asks_for_one() {
+    fn row_order_counts_with_order_by() {
         let rows = |numbers: [i64; 2]| {
             Rows::new(vec!["a".to_string()], numbers.map(|n| vec![Value::Integer(n)]).into())
         };

@@ -41,12 +41,12 @@ pub struct Writer {
     /// The open transaction may have changed the statistics, which speculative connections cannot
     /// detect.
     pub(crate) new_statistics: bool,
-    /// There may be virtual tables. They write what they hold back at each savepoint, so there must
-    /// be one for each command.
+    /// There may be virtual tables. They flush pending writes at each savepoint, so every command
+    /// needs one.
     pub virtual_tables: bool,
     /// There may be foreign keys.
     pub references: bool,
-    /// A statement, or a trigger or view, may ask for `changes()`.
+    /// A statement, trigger or view may call `changes()`.
     pub(crate) uses_changes: bool,
     /// The number of coming transactions in which every command gets a savepoint, as failures come
     /// in groups.
@@ -61,7 +61,7 @@ pub struct Writer {
     pub voids: BTreeSet<u64>,
     /// The ID of the data directory, if stored.
     pub owner: Option<Owner>,
-    /// What this build can apply.
+    /// The feature versions that this build supports.
     pub feature_versions: FeatureVersions,
     pub(crate) integrity_cache: IntegrityCache,
     /// Declared last, so that it is dropped after the connection.
@@ -75,7 +75,7 @@ const MAX_BUFFERED_BYTES: usize = if cfg!(test) { 40 << 20 } else { 256 << 20 };
 /// The [`Writer::savepoint_countdown`] after a failure. Few in tests, which are full of failures.
 const SAVEPOINT_TRANSACTIONS: u32 = if cfg!(test) { 1 } else { 16 };
 
-/// How one try at a transaction ended.
+/// The outcome of one attempt at a transaction.
 enum Attempt {
     Committed(Vec<Vec<CommandResult>>),
     /// A command rolled back the whole transaction (`INSERT OR ROLLBACK`).
@@ -88,11 +88,12 @@ enum Attempt {
     Unprotected,
     /// One of its entries was voided meanwhile.
     Voided,
-    /// It was applied ahead of the log, which has not committed it; the transaction is still open.
+    /// The entry was applied early and Raft did not commit it. The transaction is still open.
     Uncommitted,
 }
 
-/// Is asked before a transaction is committed, maybe more than once, whether the log has committed its entries.
+/// Reports whether Raft has committed a transaction's entries. Called before COMMIT, possibly more
+/// than once.
 pub(crate) type IsCommitted<'a> = &'a mut dyn FnMut() -> bool;
 
 /// The commands known to roll back the transaction, by entry and slot.
@@ -122,28 +123,28 @@ impl Writer {
         Ok(())
     }
 
-    /// Frees the locks that another cluster has left in the database, before a new one begins with it.
-    pub fn forget_locks(&mut self) -> Result<()> {
+    /// Releases another cluster's locks before a new cluster starts from this database.
+    pub fn release_all_locks(&mut self) -> Result<()> {
         let _write = self.shared.write_lock.lock();
-        crate::exec::leases::forget_all(connection(&self.conn)?)
+        crate::exec::leases::release_all(connection(&self.conn)?)
     }
 
-    /// Applies `entries`, which follow what was applied in ascending order, and answers one list of
-    /// results per entry (empty for an entry without commands). Usually one transaction.
+    /// Applies `entries`, which must follow the applied index in ascending order, usually in one
+    /// transaction. Returns one list of results per entry, empty if it has no commands.
     ///
     /// # Errors
-    /// This node must stop. Whole entries from the front of `entries` may have been committed.
+    /// The node must stop. A prefix of `entries` may have been committed.
     pub fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Vec<CommandResult>>> {
         self.shared.check()?;
         self.check_feature_versions(&entries).map_err(|e| self.shared.fail(e))?;
         self.apply_all(&entries).map_err(|e| self.failed(e))
     }
 
-    /// As [`Writer::apply`], for an entry of commands that the log is about to commit. `None` if that did not: then all is as
-    /// before.
+    /// As [`Writer::apply`], for an entry of commands that Raft is about to commit. Returns `None`
+    /// and changes nothing if Raft does not commit it.
     ///
     /// # Errors
-    /// This node must stop.
+    /// The node must stop.
     pub fn apply_ahead(
         &mut self,
         entry: Entry,
@@ -161,17 +162,17 @@ impl Writer {
         cause
     }
 
-    /// From here on this node applies what is of these feature versions. A database without commands may be of any.
+    /// Sets the supported feature versions. A database without commands is compatible with any.
     ///
     /// # Errors
-    /// As [`FeatureVersions::check`], where the database is of another one.
+    /// As [`FeatureVersions::check`], if the database's version is unsupported.
     pub fn support(&mut self, feature_versions: FeatureVersions) -> Result<()> {
         self.feature_versions = feature_versions;
         self.check_content(&self.applied)
     }
 
     /// # Errors
-    /// As [`FeatureVersions::check`], where this build cannot go on after `applied`.
+    /// As [`FeatureVersions::check`], if this build cannot continue from `applied`.
     pub(crate) fn check_content(&self, applied: &Applied) -> Result<()> {
         match applied.has_feature_version() {
             true => self.feature_versions.check(applied.feature_version()),
@@ -179,13 +180,13 @@ impl Writer {
         }
     }
 
-    /// Before anything of `entries` is applied, since none of them could be after that.
+    /// Checks the feature versions of all `entries` before any of them is applied.
     fn check_feature_versions(&self, entries: &[Entry]) -> Result<()> {
         let mut feature_version = self.applied.feature_version();
         for entry in entries {
             match &entry.kind {
                 EntryKind::FeatureVersion(raised) => {
-                    // Two leaders may have come to it one after the other.
+                    // Two successive leaders may both have raised it.
                     feature_version = feature_version.max(*raised);
                     self.feature_versions.check(feature_version)?;
                 }
@@ -206,13 +207,13 @@ impl Writer {
         }
     }
 
-    /// Tries what is halted once more.
+    /// Allows one more attempt at the halted entry.
     pub fn retry(&mut self) {
         self.mark.retry();
         self.publish_halted();
     }
 
-    /// The node is closed.
+    /// Clears the crash marker when the node closes.
     pub fn finish(&mut self) {
         self.mark.clear();
     }
@@ -224,15 +225,15 @@ impl Writer {
         self.shared.publish_halted(halted);
     }
 
-    /// Reads the settings where no transaction is open, and tells the readers.
+    /// Loads the settings and passes them to the readers. No transaction may be open.
     pub(crate) fn publish_settings(&mut self) -> Result<()> {
         self.load_settings()?;
         self.stale_settings = false;
-        self.shared.readers.switch(self.switches);
+        self.shared.readers.set_switches(self.switches);
         Ok(())
     }
 
-    /// Reads the settings as the connection sees them, and puts the switches into force.
+    /// Loads the settings that the connection sees and applies the switches.
     pub(crate) fn load_settings(&mut self) -> Result<()> {
         let conn = connection(&self.conn)?;
         self.budget = settings::write_steps(conn)?;
@@ -265,7 +266,7 @@ impl Writer {
             let attempt = match self.transaction(entries, range.clone(), &verdicts, is_committed) {
                 Ok(committed @ Attempt::Committed(_)) => Ok(committed),
                 other => match self.shared.watchdog.rolled_back() {
-                    RolledBack::ByItself => other,
+                    RolledBack::Normally => other,
                     RolledBack::Voided => Ok(Attempt::Voided),
                     RolledBack::Abandoned => Err(Error::closed()),
                 },
@@ -350,7 +351,7 @@ impl Writer {
     ) -> Result<Attempt> {
         let mut applied = self.applied.clone();
         let mut results = Vec::with_capacity(range.len());
-        let mut held = 0;
+        let mut buffered = 0;
         if let Some([first, .., last] | [first @ last]) = entries.get(range.clone()) {
             let (first, last) = (first.position.index, last.position.index);
             self.mark.begin(first, last);
@@ -369,7 +370,7 @@ impl Writer {
                     format!("entry {} came after {} was applied", at.index, applied.index()),
                 ));
             }
-            let mut answers = Vec::new();
+            let mut entry_results = Vec::new();
             let voided = self.voids.contains(&at.index).then(|| Verdict::Fails(voided()));
             if voided.is_some() {
                 applied.voided.push(at.index);
@@ -381,7 +382,7 @@ impl Writer {
                 }
                 EntryKind::Commands { timestamp_us, commands } => {
                     applied.timestamp_us = applied.timestamp_us.max(*timestamp_us);
-                    answers.reserve(commands.len());
+                    entry_results.reserve(commands.len());
                     let statements = commands.iter().flat_map(|command| command.statements.iter());
                     self.shared.written.lock().note(at.index, statements);
                     for (slot, command) in commands.iter().enumerate() {
@@ -400,22 +401,22 @@ impl Writer {
                             // The cause of the error is visible once this entry is applied. A
                             // stored result already has its own index.
                             Outcome::Done(Err(error)) if error.index().is_none() => {
-                                answers.push(Err(error.with_index(at.index)));
+                                entry_results.push(Err(error.with_index(at.index)));
                             }
                             Outcome::Done(result) => {
                                 let size =
                                     result.as_ref().map_or(0, |results| size_of_rows(results));
                                 // Results without rows are never dropped.
-                                let is_kept = size == 0 || held + size <= MAX_BUFFERED_BYTES;
-                                held += if is_kept { size } else { 0 };
-                                answers.push(if is_kept {
+                                let is_kept = size == 0 || buffered + size <= MAX_BUFFERED_BYTES;
+                                buffered += if is_kept { size } else { 0 };
+                                entry_results.push(if is_kept {
                                     result
                                 } else {
                                     Err(result_dropped(at.index))
                                 });
                             }
                             Outcome::RolledBack(verdict) => {
-                                // After damage SQLite takes no more writes until then.
+                                // After corruption, SQLite rejects writes until a rollback.
                                 let conn = connection(&self.conn)?;
                                 if !conn.is_autocommit() {
                                     internal::run(conn, "ROLLBACK")?;
@@ -444,7 +445,7 @@ impl Writer {
                 EntryKind::Load(step) => {
                     let (result, changes_schema) = step.apply(connection(&self.conn)?)?;
                     self.stale_statistics |= changes_schema;
-                    answers.push(result.map_err(|e| e.with_index(at.index)));
+                    entry_results.push(result.map_err(|e| e.with_index(at.index)));
                 }
                 // The leader decided to void nothing.
                 EntryKind::Void(0) => {}
@@ -455,7 +456,7 @@ impl Writer {
                 }
             }
             applied.position = Some(at);
-            results.push(answers);
+            results.push(entry_results);
         }
         let conn = connection(&self.conn)?;
         let carried = self.dedup.store(conn, &applied)?;
@@ -471,7 +472,7 @@ impl Writer {
         internal::run(conn, "COMMIT")?;
         self.dedup.committed();
         if std::mem::take(&mut self.new_statistics) {
-            self.shared.readers.has_new_statistics();
+            self.shared.readers.statistics_changed();
         }
         self.savepoint_countdown = self.savepoint_countdown.saturating_sub(1);
         self.applied = applied;

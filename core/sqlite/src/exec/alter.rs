@@ -23,7 +23,7 @@ use crate::sql::{identifier, quote, tokens};
 /// Words that are literals unless a column has that name.
 const LITERALS: [&str; 2] = ["true", "false"];
 
-/// An ALTER TABLE, as far as it matters here.
+/// The relevant parts of an ALTER TABLE statement.
 #[derive(Debug, PartialEq)]
 struct Alter {
     table: String,
@@ -64,7 +64,7 @@ pub(crate) fn check_text(sql: &str) -> Result<()> {
 /// Refuses a newly added column that calls an unknown function, which SQLite does not check.
 ///
 /// # Errors
-/// That of a query for it.
+/// The error of selecting the column.
 pub(crate) fn check_added(
     conn: &Connection,
     sql: &str,
@@ -97,13 +97,13 @@ pub(crate) fn check_index(conn: &Connection, sql: &str) -> Result<(), Failure> {
                 ErrorKind::Forbidden,
                 "FORBIDDEN_STATEMENT",
                 format!(
-                    "{name} is the name of a column of the full-text index {table}, and SQLite could not open it \
-                     any more by that name: choose another one"
+                    "{name} is the name of a column of the full-text index {table}, and SQLite \
+                     could not open the renamed index: choose another name"
                 ),
             )));
         }
         Err(error) if !is_deterministic(&error) => return Err(Failure::Node(error)),
-        // One that cannot be opened as it is may get another name.
+        // An index that already fails to open may be renamed.
         _ => {}
     }
     let exists = "SELECT 1 FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE AND rootpage = 0 \
@@ -114,7 +114,7 @@ pub(crate) fn check_index(conn: &Connection, sql: &str) -> Result<(), Failure> {
             ErrorKind::Forbidden,
             "FORBIDDEN_STATEMENT",
             format!(
-                "SQLite cannot rename {table}, a full-text index with contentless_unindexed: make another one, and fill it"
+                "SQLite cannot rename {table}, a full-text index with contentless_unindexed: create a new index and fill it"
             ),
         ))),
     }

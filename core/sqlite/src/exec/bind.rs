@@ -53,11 +53,11 @@ fn bind_positional(
     let wrong_number = |expected: usize| {
         format!("the statement takes {expected} parameters, {} were given", values.len())
     };
-    // SQLite goes through all names to find one.
-    const FEW: usize = 16;
+    // SQLite looks up a name by linear search.
+    const MAX_LINEAR_SEARCH: usize = 16;
     let is_plain = (1..=expected).all(|i| match prepared.parameter_name(i) {
         None => true,
-        Some(name) => expected <= FEW && name.starts_with('?'),
+        Some(name) => expected <= MAX_LINEAR_SEARCH && name.starts_with('?'),
     });
     let names = if is_plain { Vec::new() } else { names(prepared, expected)? };
     let Some(name) = names.iter().find_map(|name| bare(*name)) else {
@@ -91,7 +91,7 @@ fn bind_named(
     values: &[(String, Value)],
     expected: usize,
 ) -> Result<(), BindError> {
-    // Where each name was given first, and how often.
+    // The first position and the count of each name.
     let mut given = HashMap::with_capacity_and_hasher(values.len(), RandomState::default());
     for (at, (name, _)) in values.iter().enumerate() {
         given.entry(name.as_str()).or_insert((at, 0)).1 += 1;

@@ -32,7 +32,7 @@ pub(crate) fn compile<'conn>(
     let ended = sql::ends_with_unicode_space(sql).then(|| format!("{sql};"));
     let sql = ended.as_deref().unwrap_or(sql);
     let attempt = || {
-        let _free = Budget::free();
+        let _free = Budget::suspend();
         let memory_limit = MemoryLimit::compiling();
         let compile_cost = CompileCost::begin(sql);
         let result = conn.prepare_cached(sql).map_err(|error| {
@@ -88,32 +88,32 @@ pub(crate) fn flush_virtual_tables(conn: &Connection) -> Result<(), Failure> {
     let _memory_limit = MemoryLimit::running(true);
     statement.raw_execute().map_err(|error| explain(&user, error))?;
     check_memory()?;
-    // FTS5 goes on counting rows that had no words, until something is rolled back. All is written.
+    // FTS5 keeps counting rows without tokens until a rollback. Nothing is pending now.
     internal::run(conn, "ROLLBACK TO quorumlite_flush").map_err(Failure::Node)?;
     internal::run(conn, "RELEASE quorumlite_flush").map_err(Failure::Node)
 }
 
-/// What it costs to read a table, an index, a view or a trigger of the schema, in steps.
-const READ_OF_SCHEMA: u64 = 500;
+/// The cost of loading one table, index, view or trigger, in steps.
+const SCHEMA_OBJECT_STEPS: u64 = 500;
 
 /// Makes the connection cold, as after a restart. May be called anywhere in a transaction.
-pub(crate) fn forget_all(conn: &Connection) -> Result<(), Failure> {
+pub(crate) fn clear_caches(conn: &Connection) -> Result<(), Failure> {
     flush_virtual_tables(conn)?;
     // If this exhausts the budget, the next statement fails.
-    budget::charge(cost_of_schema(conn).map_err(Failure::Node)?);
+    budget::charge(schema_load_cost(conn).map_err(Failure::Node)?);
     analyze::reload(conn).map_err(Failure::Node)
 }
 
-/// The steps that it takes to read the schema.
-pub(crate) fn cost_of_schema(conn: &Connection) -> quorumlite_base::error::Result<u64> {
+/// The cost of loading the schema, in steps.
+pub(crate) fn schema_load_cost(conn: &Connection) -> quorumlite_base::error::Result<u64> {
     let count = internal::with(conn, "SELECT count(*) FROM sqlite_schema", |statement| {
         statement.query_row([], |row| row.get::<_, i64>(0))
     });
-    Ok(READ_OF_SCHEMA * u64::try_from(count?).unwrap_or(0))
+    Ok(SCHEMA_OBJECT_STEPS * u64::try_from(count?).unwrap_or(0))
 }
 
-/// The tables that `sql` reads and writes, also through views, triggers and foreign keys; `None` if it does not compile,
-/// or would act while it is compiled.
+/// The tables that `sql` reads and writes, including through views, triggers and foreign keys.
+/// `None` if it does not compile, or if compiling it has side effects.
 pub(crate) fn tables_of(conn: &Connection, sql: &str) -> Option<Tables> {
     let sql = only_statement(trim(sql)).ok()?;
     let keyword = first_keyword(sql);
@@ -122,14 +122,14 @@ pub(crate) fn tables_of(conn: &Connection, sql: &str) -> Option<Tables> {
     }
     let recorder = TableRecorder::begin();
     let _user = UserStatement::begin(keyword);
-    let (_free, _memory_limit) = (Budget::free(), MemoryLimit::compiling());
+    let (_free, _memory_limit) = (Budget::suspend(), MemoryLimit::compiling());
     let _compile_cost = CompileCost::begin(sql);
     // Bypass the cache, as the authorizer only runs during compilation.
     let compiled = conn.prepare(sql).is_ok();
     recorder.end().filter(|_| compiled)
 }
 
-/// Whether `sql` may touch a virtual table, which may remember it.
+/// Whether `sql` may touch a virtual table, which may cache its effects.
 pub(crate) fn may_touch_virtual_table(
     conn: &Connection,
     sql: &str,
@@ -147,8 +147,8 @@ pub fn too_complex() -> Error {
     Error::new(
         ErrorKind::Sql,
         "SQL_TOO_COMPLEX",
-        "the statement takes too much memory to compile: views, subqueries or generated columns that \
-         name another one twice double it each time. Use fewer of them on top of each other, or \
-         store what is between",
+        "the statement takes too much memory to compile: views, subqueries or generated columns \
+         that refer to another one twice double the cost at each level. Nest fewer of them, or \
+         store intermediate results",
     )
 }

@@ -22,7 +22,7 @@ use crate::runtime::{budget, error, internal};
 use crate::vfs::memory::vfs::vfs_of;
 use crate::vfs::paths::absolute;
 
-/// Statements that each connection keeps compiled.
+/// The capacity of each connection's statement cache.
 const STATEMENT_CACHE: usize = 256;
 
 /// The maximum number of dirty pages in a speculative transaction. They stay in memory.
@@ -55,26 +55,26 @@ pub(crate) fn limits() -> String {
 
 /// Opens the connection that applies commands, and creates the file if it is missing.
 ///
-/// WAL with `synchronous=NORMAL` and no checkpoints of SQLite's own (design: a power cut may rewind
-/// the file to an earlier transaction, never tear it; the log replays the rest).
+/// Uses WAL with `synchronous=NORMAL` and no automatic checkpoints. A power cut may rewind the file
+/// to an earlier transaction but cannot tear it, and the Raft log replays the rest.
 ///
 /// # Errors
 /// `Corruption` if the file is not a database, `Unavailable` if it cannot be opened.
 pub(crate) fn open_writer(path: &Path) -> quorumlite_base::error::Result<Connection> {
     let mut conn = open(path, SHARED | OpenFlags::SQLITE_OPEN_CREATE)?;
-    // Before anything reads the schema: tables that were loaded with their samples stay marked so, and
-    // the planner asks for that mark even where it disregards the samples.
+    // This must precede loading the schema. Tables loaded with samples keep a flag, which the
+    // planner checks even if it ignores the samples.
     planner::install(&conn);
     // This must come second, since a query may load the schema.
     if let Some(known) = modules::known_functions() {
         modules::check(&conn, known)?;
     }
     conn.busy_timeout(Duration::from_secs(5)).map_err(error::internal)?;
-    // Apple's fsync leaves all in the drive's cache, in any order. Whenever the write-ahead log begins again, its header
-    // must be on the disk before old frames are written over.
+    // Apple's fsync neither flushes nor orders the drive's cache. When the WAL restarts, its header
+    // must be durable before old frames are overwritten.
     #[cfg(target_vendor = "apple")]
     conn.execute_batch("PRAGMA fullfsync = ON").map_err(error::internal)?;
-    let mode = write_ahead_mode(&conn).map_err(error::internal)?;
+    let mode = enable_wal(&conn).map_err(error::internal)?;
     if !mode.eq_ignore_ascii_case("wal") {
         return Err(Error::new(
             ErrorKind::Unavailable,
@@ -87,8 +87,8 @@ pub(crate) fn open_writer(path: &Path) -> quorumlite_base::error::Result<Connect
         )
         .with_retryable(false));
     }
-    // 16 MiB of pages: rows at random places of a large table take half the time that they take with
-    // SQLite's 2 MB, and more of it gains little.
+    // A 16 MiB cache halves the time of random access to a large table, compared with SQLite's 2
+    // MB. A larger cache gains little.
     conn.execute_batch(
         "PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0; PRAGMA mmap_size = 0; \
          PRAGMA cache_size = -16384; PRAGMA cache_spill = 16384",
@@ -98,8 +98,8 @@ pub(crate) fn open_writer(path: &Path) -> quorumlite_base::error::Result<Connect
     Ok(conn)
 }
 
-/// Opens the connection that makes checkpoints, with its write-ahead log, after the writer. It runs no statement, and
-/// waits for nobody.
+/// Opens the checkpoint connection and its WAL. Call this after opening the writer. The connection
+/// runs no statements and never waits for locks.
 ///
 /// # Errors
 /// As [`open_writer`].
@@ -139,7 +139,7 @@ pub(crate) fn open_speculative(
     prepare: impl FnOnce(&mut Connection) -> quorumlite_base::error::Result<()>,
     must_end: impl FnMut() -> bool + Send + 'static,
 ) -> quorumlite_base::error::Result<Connection> {
-    let mut conn = open_unread(path, SHARED, crate::vfs::overlay::name(path)?)?;
+    let mut conn = open_lazily(path, SHARED, crate::vfs::overlay::name(path)?)?;
     planner::install(&conn);
     // Its locks are private, so it never waits.
     conn.busy_timeout(Duration::ZERO).map_err(error::internal)?;
@@ -176,13 +176,12 @@ pub(crate) fn open_compiler(path: &Path) -> quorumlite_base::error::Result<Conne
     Ok(conn)
 }
 
-/// Asks for write-ahead logging and says which mode the connection has now.
-fn write_ahead_mode(conn: &Connection) -> rusqlite::Result<String> {
+/// Requests WAL mode and returns the resulting journal mode.
+fn enable_wal(conn: &Connection) -> rusqlite::Result<String> {
     let mut statement = conn.prepare("PRAGMA journal_mode = WAL")?;
     let mut rows = statement.query([])?;
     let mode = rows.next()?.map_or_else(|| Ok(String::new()), |row| row.get(0))?;
-    // The row comes before the commit that changes the file: only the end of the statement says
-    // whether that succeeded.
+    // The row is returned before the change commits, so step to the end to see any error.
     while rows.next()?.is_some() {}
     Ok(mode)
 }
@@ -197,8 +196,8 @@ pub(crate) fn open_reader(path: &Path) -> quorumlite_base::error::Result<Connect
     Ok(conn)
 }
 
-/// As [`open_reader`], on a state that another connection holds: `prepare` gives this one its index of the write-ahead
-/// log before it reads anything.
+/// As [`open_reader`], on a snapshot that another connection holds. `prepare` installs that
+/// snapshot's WAL index before the first read.
 ///
 /// # Errors
 /// As [`open_writer`].
@@ -206,7 +205,7 @@ pub(crate) fn open_snapshot_reader(
     path: &Path,
     prepare: impl FnOnce(&mut Connection) -> quorumlite_base::error::Result<()>,
 ) -> quorumlite_base::error::Result<Connection> {
-    let mut conn = open_unread(path, SHARED, crate::vfs::overlay::name(path)?)?;
+    let mut conn = open_lazily(path, SHARED, crate::vfs::overlay::name(path)?)?;
     prepare(&mut conn)?;
     touch(&conn, path)?;
     make_reader(&conn, path)?;
@@ -214,21 +213,21 @@ pub(crate) fn open_snapshot_reader(
 }
 
 fn make_reader(conn: &Connection, path: &Path) -> quorumlite_base::error::Result<()> {
-    // Readers of a WAL wait for nobody, but for the moment in which it is recovered or reset.
+    // WAL readers block only briefly, during recovery or a reset.
     conn.busy_timeout(Duration::from_millis(250)).map_err(error::internal)?;
-    // Nothing is mapped: where somebody copies a file over this one, or the disk fails, a read must be an error, and not
-    // end the application with SIGBUS (https://www.sqlite.org/mmap.html).
+    // No mmap: if the file is overwritten or the disk fails, a read must return an error instead of
+    // killing the application with SIGBUS (https://www.sqlite.org/mmap.html).
     conn.execute_batch(
         "PRAGMA query_only = ON; PRAGMA mmap_size = 0; PRAGMA wal_autocheckpoint = 0",
     )
     .map_err(error::internal)?;
-    let in_memory = MemoryFolder::holds(path);
+    let in_memory = MemoryFolder::is_memory_path(path);
     catalog::install(conn, in_memory).map_err(error::internal)?;
     full_text::install_functions(conn)?;
     patterns::install_with_indexes(conn)?;
     counters::install(conn)?;
     authorizer::install(conn, Role::Reader)?;
-    // A large schema would count as what the first query takes to compile.
+    // Load the schema now, or it would count toward the first query's compilation limit.
     internal::reload_schema(conn)
 }
 
@@ -248,7 +247,7 @@ pub(crate) fn open_checker(path: &Path) -> quorumlite_base::error::Result<Connec
 }
 
 fn open(path: &Path, flags: OpenFlags) -> quorumlite_base::error::Result<Connection> {
-    let conn = open_unread(path, flags, vfs_of(path)?)?;
+    let conn = open_lazily(path, flags, vfs_of(path)?)?;
     touch(&conn, path)?;
     Ok(conn)
 }
@@ -259,7 +258,7 @@ fn touch(conn: &Connection, path: &Path) -> quorumlite_base::error::Result<()> {
         .map_err(|e| error::internal(e).context(path.display()))
 }
 
-fn open_unread(
+fn open_lazily(
     path: &Path,
     flags: OpenFlags,
     vfs: &CStr,
@@ -281,14 +280,14 @@ fn open_unread(
 /// Configures a new connection so that `PRAGMA quick_check` checks pages and runs no user code.
 ///
 /// # Errors
-/// SQLite refuses: the file may be damaged.
+/// An SQLite error, which may mean that the file is corrupt.
 pub(crate) fn prepare_to_check(conn: &Connection) -> Result<()> {
     // SAFETY: the handle is that of the connection just opened; NULL means all modules.
     let rc = unsafe { ffi::sqlite3_drop_modules(conn.handle(), ptr::null_mut()) };
     if rc != ffi::SQLITE_OK {
         return Err(sqlite_io_error("cannot open the image", rc));
     }
-    // The database and its write-ahead log are to stay as they are.
+    // Leave the database and its WAL unchanged.
     conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
         .map_err(error::internal)?;
     // Indexes and generated columns may call our functions.

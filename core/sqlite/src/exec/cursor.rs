@@ -37,7 +37,7 @@ const ROW_SIZE: usize = 24;
 
 const VALUE_SIZE: usize = 32;
 
-/// What one statement did.
+/// The result of one statement.
 #[derive(Debug, Default)]
 pub struct StatementOutcome {
     /// `sqlite3_changes()` for INSERT, UPDATE and DELETE, 0 for all others.
@@ -46,18 +46,18 @@ pub struct StatementOutcome {
     pub last_insert_rowid: i64,
     /// The rows of SELECT or RETURNING.
     pub rows: Rows,
-    /// What the rows count towards `COMMAND_RESULT_LIMIT`.
+    /// The size of the rows, counted toward `COMMAND_RESULT_LIMIT`.
     pub result_bytes: usize,
 }
 
 /// A compiled statement kept for an immediate repeat. A round trip through the cache costs half as
 /// much as inserting a row.
-pub(crate) type Held<'conn> = Option<CachedStatement<'conn>>;
+pub(crate) type ReusedStatement<'conn> = Option<CachedStatement<'conn>>;
 
-/// The names of a result's columns, and the types that they were declared with.
+/// A result's column names and declared types.
 pub(crate) type Columns = (Vec<String>, DeclaredTypes);
 
-/// Takes a row, and the statement that it comes from.
+/// A callback that receives the statement, one row and the row's size.
 pub(crate) type EachRow<'a> =
     &'a mut dyn FnMut(&rusqlite::Statement<'_>, Vec<Value>, usize) -> Result<(), Failure>;
 
@@ -66,7 +66,7 @@ pub(crate) fn step_all<'conn>(
     statement: &Statement,
     role: Role,
     result_limit: usize,
-    held: &mut Held<'conn>,
+    held: &mut ReusedStatement<'conn>,
 ) -> Result<(Rows, usize), Failure> {
     let mut values = Vec::new();
     let mut size = 0;
@@ -82,7 +82,7 @@ pub(crate) fn step_all<'conn>(
     if columns.is_empty() && values.is_empty() {
         return Ok((Rows::default(), 0));
     }
-    // The names too: a table may have long ones, and each result holds them.
+    // Column names count too: they may be long, and each result has a copy.
     size += columns.iter().map(|name| VALUE_SIZE + name.len()).sum::<usize>();
     if size > result_limit {
         return Err(Failure::Statement(result_too_large(role)));
@@ -104,7 +104,7 @@ pub(crate) fn step_each<'conn>(
     statement: &Statement,
     role: Role,
     row_limit: usize,
-    held: &mut Held<'conn>,
+    held: &mut ReusedStatement<'conn>,
     each: EachRow<'_>,
 ) -> Result<Columns, Failure> {
     let sql = trim(&statement.sql);
@@ -117,27 +117,27 @@ pub(crate) fn step_each<'conn>(
         });
     let sql =
         if is_checked { sql } else { check(sql, keyword, role).map_err(Failure::Statement)? };
-    let shown = match role {
+    let rewritten = match role {
         Role::Reader => catalog::rewrite(sql),
         Role::Writer if context::with(|c| c.in_transaction.get()) => {
             catalog::rewrite_in_transaction(sql)
         }
         Role::Writer => Cow::Borrowed(sql),
     };
-    let sql = &*shown;
+    let sql = &*rewritten;
     let keyword = if is_checked { keyword } else { first_keyword(sql) };
-    let looks = |word: &str| role == Role::Reader && keyword.eq_ignore_ascii_case(word);
-    if looks("EXPLAIN") {
+    let is_read_of = |word: &str| role == Role::Reader && keyword.eq_ignore_ascii_case(word);
+    if is_read_of("EXPLAIN") {
         // SQLite never recompiles a cached EXPLAIN, so it would show an outdated plan.
         conn.flush_prepared_statement_cache();
     }
     // SQLite checks new names against its cached schema, which a rollback may have emptied.
     let names = role == Role::Writer && keyword.eq_ignore_ascii_case("CREATE");
-    if names || looks("PRAGMA") || looks("EXPLAIN") {
+    if names || is_read_of("PRAGMA") || is_read_of("EXPLAIN") {
         reload_schema(conn).map_err(Failure::Node)?;
     }
-    if looks("PRAGMA") && sql.to_ascii_lowercase().contains("_check") {
-        // A full-text index would be compared with what this connection has read of it last.
+    if is_read_of("PRAGMA") && sql.to_ascii_lowercase().contains("_check") {
+        // Otherwise a full-text index would be checked against this connection's stale cache.
         fts_state::read_options(conn)?;
     }
     let user = UserStatement::begin(keyword);
@@ -149,7 +149,7 @@ pub(crate) fn step_each<'conn>(
         conn.flush_prepared_statement_cache();
         Sampling::begin(conn)
     });
-    let mut forgetting = None;
+    let mut flush_guard = None;
     let mut prepared = match held.take() {
         Some(prepared) => prepared,
         None => compile(conn, sql, role, &user)?,
@@ -163,13 +163,13 @@ pub(crate) fn step_each<'conn>(
             budget::mark_near_limit();
             return Err(Failure::Statement(compile::too_complex()));
         }
-        forgetting = Some(FlushCacheOnDrop(conn));
+        flush_guard = Some(FlushCacheOnDrop(conn));
     }
     // EXPLAIN runs nothing. The authorizer allows only read-only pragmas, though SQLite flags some
     // as writes.
-    let only_looks = prepared.is_explain() != 0 || looks("PRAGMA");
+    let is_introspection = prepared.is_explain() != 0 || is_read_of("PRAGMA");
     if role == Role::Reader
-        && !only_looks
+        && !is_introspection
         && !prepared.readonly()
         && !context::with(|c| c.on_session_connection.get())
     {
@@ -178,8 +178,8 @@ pub(crate) fn step_each<'conn>(
     match bind(&mut prepared, &statement.params) {
         Ok(()) => {}
         Err(BindError::Parameters(error)) => {
-            // A statement from this node's cache may no longer compile, and another node, without
-            // it in its cache, would say so instead.
+            // A cached statement may no longer compile. A node with a cache miss would report that
+            // error instead, so compile it again.
             prepared.discard();
             with_deep_stack(|| compile(conn, sql, role, &user).map(drop))
                 .map_err(error::failure)??;
@@ -189,7 +189,7 @@ pub(crate) fn step_each<'conn>(
     }
     let _memory_limit = MemoryLimit::running(role == Role::Writer);
     let _temporary = TemporaryFiles::of(conn);
-    if analyzes && analyze::is_of_all_tables(sql) {
+    if analyzes && analyze::covers_all_tables(sql) {
         user.pause();
         analyze::all_tables(conn).map_err(fail)?;
         return Ok(Columns::default());
@@ -201,7 +201,7 @@ pub(crate) fn step_each<'conn>(
     }
     if role == Role::Writer {
         fts_state::begin(conn, &user)?;
-        Budget::of(&prepared);
+        Budget::reset_steps(&prepared);
     }
     user.step();
 
@@ -213,7 +213,7 @@ pub(crate) fn step_each<'conn>(
         let mut line = Vec::with_capacity(columns);
         let mut size = ROW_SIZE + columns * VALUE_SIZE;
         for column in 0..columns {
-            let value = memory::granted(|| row.get_ref(column)).map_err(fail)?;
+            let value = memory::without_limit(|| row.get_ref(column)).map_err(fail)?;
             let value = self::value(value, column)?;
             size += value.size();
             line.push(value);
@@ -226,17 +226,17 @@ pub(crate) fn step_each<'conn>(
     drop(cursor);
     check_memory()?;
     let (columns, types) = self::columns(&prepared).map_err(fail)?;
-    // A pragma in the cache would not ask the authorizer again.
+    // A cached pragma would bypass the authorizer.
     if sql.len() > CACHED_SQL || keyword.eq_ignore_ascii_case("PRAGMA") {
         prepared.discard();
-    } else if role == Role::Writer && forgetting.is_none() && is_plain_dml(&statement.sql) {
+    } else if role == Role::Writer && flush_guard.is_none() && is_plain_dml(&statement.sql) {
         *held = Some(prepared);
     }
     if role == Role::Writer {
         user.pause();
         let defines = names || keyword.eq_ignore_ascii_case("ALTER");
         let mut refusal = column_names::check(conn, &user, &columns)?;
-        if refusal.is_none() && defines && shadow::may_concern(sql) {
+        if refusal.is_none() && defines && shadow::may_affect(sql) {
             refusal = shadow::check(conn).map_err(Failure::Node)?;
         }
         if refusal.is_none() && keyword.eq_ignore_ascii_case("ALTER") {

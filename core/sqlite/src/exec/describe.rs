@@ -22,11 +22,11 @@ use crate::sql::{first_keyword, first_statement};
 /// A statement's parameters and result columns, from `Session::describe`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StatementInfo {
-    /// One for each parameter, by its number: its name with its prefix, if it has one.
+    /// The parameter names in order, with their prefixes. `None` for an unnamed parameter.
     pub parameters: Vec<Option<String>>,
     /// The result columns; empty if the statement returns no rows.
     pub columns: Vec<ColumnInfo>,
-    /// Whether it leaves the database as it is.
+    /// Whether the statement leaves the database unchanged.
     pub read_only: bool,
     /// The unparsed text after the first statement.
     pub tail: String,
@@ -79,11 +79,11 @@ fn compile(conn: &Connection, sql: &str, role: Role) -> Result<StatementInfo, Fa
     if first.is_empty() {
         return Ok(StatementInfo::without_rows(""));
     }
-    if role == Role::Writer && foreign_keys::is_check_of_all(&first.into()) {
+    if role == Role::Writer && foreign_keys::is_full_check(&first.into()) {
         let rows = Rows::new(foreign_keys::COLUMNS.map(String::from).to_vec(), Vec::new());
         return Ok(StatementInfo::of_rows(&rows, tail));
     }
-    let shown = match role {
+    let rewritten = match role {
         Role::Reader => catalog::rewrite(first),
         Role::Writer => catalog::rewrite_in_transaction(first),
     };
@@ -93,9 +93,9 @@ fn compile(conn: &Connection, sql: &str, role: Role) -> Result<StatementInfo, Fa
         Role::Reader => "EXPLAIN",
         Role::Writer => first_keyword(first),
     });
-    let _bounds = (Budget::free(), MemoryLimit::compiling());
+    let _bounds = (Budget::suspend(), MemoryLimit::compiling());
     with_deep_stack(|| {
-        let prepared = conn.prepare(&shown).map_err(|error| explain(&user, error))?;
+        let prepared = conn.prepare(&rewritten).map_err(|error| explain(&user, error))?;
         let restored = |name: &str| catalog::restored(name).unwrap_or_else(|| name.to_string());
         let with_origin = prepared.columns_with_metadata();
         let columns = prepared.columns().zip(with_origin).map(|(column, origin)| ColumnInfo {

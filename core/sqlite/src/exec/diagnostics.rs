@@ -56,7 +56,7 @@ pub(crate) fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
         }
         Failure::Statement(error) => Failure::Statement(match catalog::restored(error.message()) {
             Some(message) => error.with_message(message),
-            None => limits::name_in(error),
+            None => limits::add_advice(error),
         }),
         node => node,
     }
@@ -90,7 +90,7 @@ pub(crate) fn result_too_large(role: Role) -> Error {
         ErrorKind::Busy,
         "BUSY_RESULT_TOO_LARGE",
         format!(
-            "the result is larger than {} MiB: ask for fewer rows or columns at once{advice}",
+            "the result is larger than {} MiB: select fewer rows or columns{advice}",
             limit >> 20
         ),
     )
@@ -101,8 +101,8 @@ pub(crate) fn rowid_exhausted() -> Error {
     Error::new(
         ErrorKind::Sql,
         "SQL_ROWID_EXHAUSTED",
-        "a row would get the largest rowid there is (9223372036854775807), after which SQLite picks \
-         rowids at random: use a smaller one",
+        "a row would get the largest rowid (9223372036854775807), after which SQLite picks rowids \
+         at random: use a smaller one",
     )
 }
 
@@ -110,7 +110,6 @@ fn too_much_memory() -> Error {
     Error::new(
         ErrorKind::Sql,
         "SQL_TOO_MUCH_MEMORY",
-        "the statement builds values that take more memory than one statement may: let it work on \
-         fewer or smaller values at once",
+        "the statement exceeds the memory limit: process fewer or smaller values per statement",
     )
 }

@@ -8,20 +8,20 @@ use rusqlite::{Connection, ffi};
 
 use crate::runtime::{context, error, internal};
 
-/// Foreign keys are neither checked nor acted upon by what follows in the command.
+/// Disables foreign key checks and actions for the rest of the command.
 ///
 /// SQLite's own PRAGMA has no effect within a transaction, and every command is applied within one.
 pub const FOREIGN_KEYS_OFF: &str = "PRAGMA quorumlite_command_foreign_keys = OFF";
 /// Enforces foreign keys in the command even if the replicated setting is off.
 pub const FOREIGN_KEYS_ON: &str = "PRAGMA quorumlite_command_foreign_keys = ON";
 
-/// As the PRAGMA of SQLite's, for the whole command.
+/// Like `PRAGMA defer_foreign_keys`, for the whole command.
 pub const DEFER_FOREIGN_KEYS: &str = "PRAGMA quorumlite_command_defer_foreign_keys = ON";
 
 const LAST_INSERT_ROWID: &str = "PRAGMA quorumlite_command_last_insert_rowid = ";
 
 /// The directive that makes `last_insert_rowid()` return `rowid` until the next insert.
-pub fn last_insert_rowid_is(rowid: i64) -> String {
+pub fn last_insert_rowid_directive(rowid: i64) -> String {
     format!("{LAST_INSERT_ROWID}{rowid}")
 }
 
@@ -63,7 +63,7 @@ pub fn location(error: &Error) -> Option<(usize, &str)> {
 }
 
 impl Directive {
-    /// Whether the statements after it may read or write tables that they would leave alone without it.
+    /// Whether the directive can make later statements access additional tables.
     pub(crate) fn reaches_more_tables(self) -> bool {
         self == Directive::ForeignKeys(true)
     }
@@ -88,7 +88,7 @@ impl Directive {
     }
 }
 
-/// A command begins on this thread.
+/// Call this when a command begins on this thread.
 pub(crate) fn begin() {
     context::with(|c| c.foreign_keys_overridden.set(false));
 }
@@ -120,7 +120,7 @@ mod tests {
     fn only_exact_directives_are_recognized() {
         let of = |sql: &str| directive(&sql.into());
         assert_eq!(of(FOREIGN_KEYS_OFF), Some(Directive::ForeignKeys(false)));
-        assert_eq!(of(&last_insert_rowid_is(-7)), Some(Directive::LastInsertRowid(-7)));
+        assert_eq!(of(&last_insert_rowid_directive(-7)), Some(Directive::LastInsertRowid(-7)));
         for sql in [
             "PRAGMA quorumlite_foreign_keys = ON",
             "PRAGMA quorumlite_command_last_insert_rowid = x",

@@ -4,7 +4,7 @@ use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Rows, Statement};
 use rusqlite::{Connection, ffi};
 
-use crate::exec::cursor::{Columns, EachRow, Held, StatementOutcome, step_all, step_each};
+use crate::exec::cursor::{Columns, EachRow, ReusedStatement, StatementOutcome, step_all, step_each};
 use crate::exec::diagnostics::rowid_exhausted;
 use crate::exec::plain_dml::is_plain_dml;
 use crate::exec::rowids::RowidWatch;
@@ -20,36 +20,36 @@ use crate::state::settings;
 use crate::state::settings::Request;
 use crate::vfs::disk_full;
 
-/// Runs `statement` on a writer connection. `result_limit` is what the command's statements before
-/// this one have left of [`COMMAND_RESULT_LIMIT`].
+/// Runs `statement` on a writer connection. `result_limit` is the part of [`COMMAND_RESULT_LIMIT`]
+/// that the command has not used yet.
 ///
-/// The caller has entered the command's context and a savepoint, and rolls back to it on any
-/// failure: a failed statement may have left changes behind (`OR FAIL`, a result that was too
-/// large, a rowid at the maximum).
+/// The caller must enter the command's context, open a savepoint and roll back to it on any
+/// failure, since a failed statement may leave changes (`OR FAIL`, an oversized result, the maximum
+/// rowid).
 ///
 /// # Errors
-/// [`Failure::Statement`] is the same on every node; [`Failure::Node`] is this node's trouble.
+/// [`Failure::Statement`] is the same on every node; [`Failure::Node`] is a local failure.
 pub(crate) fn run(
     conn: &Connection,
     statement: &Statement,
     result_limit: usize,
 ) -> Result<StatementOutcome, Failure> {
-    run_holding(conn, statement, result_limit, &mut None)
+    run_reusing(conn, statement, result_limit, &mut None)
 }
 
 /// As [`run`]. `held` must be empty unless the previous statement had the same text.
 ///
 /// # Errors
 /// As [`run`].
-pub(crate) fn run_holding<'conn>(
+pub(crate) fn run_reusing<'conn>(
     conn: &'conn Connection,
     statement: &Statement,
     result_limit: usize,
-    held: &mut Held<'conn>,
+    held: &mut ReusedStatement<'conn>,
 ) -> Result<StatementOutcome, Failure> {
-    disk_full::forget();
+    disk_full::clear();
     let is_plain_dml = is_plain_dml(&statement.sql);
-    if !is_plain_dml && let Some(outcome) = run_own(conn, statement, result_limit) {
+    if !is_plain_dml && let Some(outcome) = run_pseudo_pragma(conn, statement, result_limit) {
         return outcome;
     }
     let total_before = conn.total_changes();
@@ -57,23 +57,23 @@ pub(crate) fn run_holding<'conn>(
     let watch = RowidWatch::begin(rowid_before);
     let result = step_all(conn, statement, Role::Writer, result_limit, held);
     if !is_plain_dml {
-        analyze::forget_compiled(conn, statement);
+        analyze::flush_if_schema_changed(conn, statement);
     }
-    // Once a rowid is at the maximum SQLite picks further ones at random, so whatever happened
-    // after that is not to be trusted, success or not.
+    // After the maximum rowid SQLite picks rowids at random, so neither a success nor an error is
+    // deterministic.
     if watch.saw_maximum() && !matches!(result, Err(Failure::Node(_))) {
         return Err(Failure::Statement(rowid_exhausted()));
     }
     let (rows, result_bytes) = result?;
-    if !is_plain_dml && modules::makes_virtual_table(&statement.sql) {
+    if !is_plain_dml && modules::creates_virtual_table(&statement.sql) {
         // A new virtual table joins only later savepoints, so its pending writes would survive a
         // rollback of the existing ones.
         compile::flush_virtual_tables(conn)?;
     }
     let rowid = conn.last_insert_rowid();
-    // What the triggers of other statements insert does not count, as for SQLite.
+    // As in SQLite, rows inserted by the triggers of other statements do not count.
     let inserts = || begins_with(&statement.sql, &["INSERT", "REPLACE", "WITH"]);
-    let inserted = rowid != rowid_before || (watch.inserted_there() && inserts());
+    let inserted = rowid != rowid_before || (watch.reused_rowid() && inserts());
     Ok(StatementOutcome {
         // Only INSERT, UPDATE and DELETE move the total, and each sets the number of changes.
         rows_affected: if conn.total_changes() == total_before { 0 } else { conn.changes() },
@@ -84,7 +84,7 @@ pub(crate) fn run_holding<'conn>(
 }
 
 /// Runs the pseudo-pragmas that Quorumlite implements itself.
-fn run_own(
+fn run_pseudo_pragma(
     conn: &Connection,
     statement: &Statement,
     result_limit: usize,
@@ -102,35 +102,34 @@ fn run_own(
     if let Some(outcome) = super::leases::run_guard(conn, statement) {
         return Some(outcome);
     }
-    if statement.sql == foreign_keys::FOREIGN_KEYS_HOLD {
+    if statement.sql == foreign_keys::ASSERT_FOREIGN_KEYS {
         return Some(foreign_keys::require_all(conn, result_limit));
     }
-    foreign_keys::is_check_of_all(statement).then(|| foreign_keys::check_all(conn, result_limit))
+    foreign_keys::is_full_check(statement).then(|| foreign_keys::check_all(conn, result_limit))
 }
 
 /// Runs `statement` on a reader connection.
 ///
 /// # Errors
-/// Also `ErrorKind::Forbidden` where the statement writes.
+/// Also `ErrorKind::Forbidden` if the statement writes.
 pub(crate) fn read(conn: &Connection, statement: &Statement) -> Result<Rows, Failure> {
     match settings::request(statement) {
         None => {}
         Some(Err(error)) => return Err(Failure::Statement(error)),
         Some(Ok(Request::Set(..))) => return Err(Failure::Statement(refusals::write_in_query())),
-        Some(Ok(look)) => return settings::run(conn, look).map_err(Failure::Node),
+        Some(Ok(get)) => return settings::run(conn, get).map_err(Failure::Node),
     }
     let read =
         || step_all(conn, statement, Role::Reader, RESULT_LIMIT, &mut None).map(|(rows, _)| rows);
     if begins_with(&statement.sql, &["EXPLAIN"]) {
         return with_deep_stack(read).map_err(error::failure)?;
     }
-    // What SQLite needs at most follows from its limits on depth.
+    // SQLite's depth limits bound the stack that it needs.
     with_stack(read)
 }
 
-/// Makes `last_insert_rowid()` 0, and `changes()` too where somebody may ask for it, as on a fresh
-/// connection: what an earlier command left there depends on how commands were spread over
-/// transactions and restarts. Call this before each command, inside its transaction, on a
+/// Resets `last_insert_rowid()` to 0, and `changes()` too if `uses_changes`. Their previous values
+/// depend on batching and restarts. Call this before each command, inside its transaction, on a
 /// database that has the meta table.
 ///
 /// # Errors
@@ -142,14 +141,14 @@ pub(crate) fn reset_connection_state(
     // SAFETY: the handle is open.
     unsafe { ffi::sqlite3_set_last_insert_rowid(conn.handle(), 0) };
     if uses_changes && conn.changes() != 0 {
-        // There is no call that sets changes(); a DELETE that deletes nothing does.
+        // `changes()` has no setter, but an empty DELETE resets it.
         internal::run(conn, "DELETE FROM _quorumlite_meta WHERE 0")?;
     }
     Ok(())
 }
 
-/// Runs `statement` on a reader connection and hands each row over as it comes, with what it counts
-/// towards limits. No row is larger than [`RESULT_LIMIT`].
+/// Runs `statement` on a reader connection and passes each row and its size to `each`. No row is
+/// larger than [`RESULT_LIMIT`].
 ///
 /// # Errors
 /// As [`read`], and those of `each`.
@@ -180,6 +179,6 @@ pub(crate) fn run_in_transaction(
 /// Shared by speculative execution and apply.
 pub(crate) const SAVEPOINT: &str = "SAVEPOINT quorumlite_nested";
 
-pub(crate) const RETURN_TO_SAVEPOINT: &str = "ROLLBACK TO quorumlite_nested";
+pub(crate) const ROLLBACK_TO_SAVEPOINT: &str = "ROLLBACK TO quorumlite_nested";
 
 pub(crate) const RELEASE_SAVEPOINT: &str = "RELEASE quorumlite_nested";

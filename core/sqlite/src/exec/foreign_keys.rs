@@ -15,10 +15,10 @@ use crate::sql::{quote, tokens};
 pub(crate) const COLUMNS: [&str; 4] = ["table", "rowid", "parent", "fkid"];
 
 /// A statement that fails its write if any foreign key is violated.
-pub const FOREIGN_KEYS_HOLD: &str = "PRAGMA quorumlite_references_hold";
+pub const ASSERT_FOREIGN_KEYS: &str = "PRAGMA quorumlite_references_hold";
 
 /// Whether `statement` is `PRAGMA foreign_key_check` without a table.
-pub(crate) fn is_check_of_all(statement: &Statement) -> bool {
+pub(crate) fn is_full_check(statement: &Statement) -> bool {
     let sql = &*statement.sql;
     // A fast path for most writes.
     if sql.len() > 200 || !statement.params.is_empty() {
@@ -29,10 +29,10 @@ pub(crate) fn is_check_of_all(statement: &Statement) -> bool {
     next("PRAGMA") && next("foreign_key_check") && words.next().is_none()
 }
 
-/// Checks one table after the other, by their names.
+/// Checks the tables in name order.
 ///
 /// # Errors
-/// As [`cursor::step_all`], for the first table of which something is wrong.
+/// As [`cursor::step_all`], for the first table whose check fails.
 pub(crate) fn check_all(
     conn: &Connection,
     result_limit: usize,
@@ -59,7 +59,7 @@ pub(crate) fn check_all(
     Ok(StatementOutcome { rows, result_bytes, ..StatementOutcome::default() })
 }
 
-/// Runs [`FOREIGN_KEYS_HOLD`].
+/// Runs [`ASSERT_FOREIGN_KEYS`].
 ///
 /// # Errors
 /// `Constraint`, with the first row that lacks its parent; as [`check_all`].

@@ -35,17 +35,17 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Takes the lock where it is free, has run out or is this claim's own. Answers an [`Answer`].
+    /// Acquires the lock if it is free, expired or held by this claim. Returns a [`ClaimResult`].
     pub fn take(&self) -> Statement {
         self.statement(TAKE)
     }
 
-    /// Renews the lease if this claim holds it. Returns an [`Answer`].
+    /// Renews the lease if this claim holds it. Returns a [`ClaimResult`].
     pub fn renew(&self) -> Statement {
         self.statement(RENEW)
     }
 
-    /// Frees the lock where it is this claim's own.
+    /// Releases the lock if this claim holds it.
     pub fn release(&self) -> Statement {
         self.statement(RELEASE)
     }
@@ -66,48 +66,48 @@ impl Claim {
 
 /// The result of acquiring or renewing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer {
+pub enum ClaimResult {
     Held {
         token: u64,
     },
-    /// `left_us`: for how long somebody else has it, unless that is renewed.
+    /// `left_us` is the remaining time of the current holder's lease.
     Refused {
         left_us: i64,
     },
 }
 
-impl Answer {
-    pub fn of(rows: &Rows) -> Option<Answer> {
+impl ClaimResult {
+    pub fn of(rows: &Rows) -> Option<ClaimResult> {
         match &rows.values().first()?[..] {
-            [Value::Integer(token), _] => Some(Answer::Held { token: token.cast_unsigned() }),
-            [_, left_us] => Some(Answer::Refused { left_us: left_us.as_i64()? }),
+            [Value::Integer(token), _] => Some(ClaimResult::Held { token: token.cast_unsigned() }),
+            [_, left_us] => Some(ClaimResult::Refused { left_us: left_us.as_i64()? }),
             _ => None,
         }
     }
 
     fn rows(self) -> Rows {
         let row = match self {
-            Answer::Held { token } => vec![token.cast_signed().into(), Value::Null],
-            Answer::Refused { left_us } => vec![Value::Null, left_us.into()],
+            ClaimResult::Held { token } => vec![token.cast_signed().into(), Value::Null],
+            ClaimResult::Refused { left_us } => vec![Value::Null, left_us.into()],
         };
         Rows::new(["token", "left_us"].map(String::from).to_vec(), vec![row])
     }
 }
 
-/// A lock that was taken and not released; its time may have run out.
+/// A lock that was acquired and not released. It may have expired.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lease {
-    /// The log index at which it was taken.
+    /// The fencing token: the log index of the acquisition.
     pub token: u64,
     holder: i64,
-    /// By the clock of the log.
+    /// The time of the last renewal, by the replicated clock.
     renewed_us: i64,
     pub ttl_us: i64,
     pub node_id: String,
 }
 
 impl Lease {
-    /// The query whose rows are for [`Lease::of`].
+    /// The query whose result [`Lease::of`] parses.
     pub fn query(name: &str) -> Statement {
         Statement::new(FIND, [Value::from(key(name))])
     }
@@ -116,7 +116,7 @@ impl Lease {
         Lease::parse(rows.get(0)?[0].as_str()?)
     }
 
-    /// How long it lasts from `now_us` on; 0 if it has run out.
+    /// The remaining time at `now_us`, or 0 if the lease has expired.
     pub fn left_us(&self, now_us: i64) -> i64 {
         self.renewed_us.saturating_add(self.ttl_us).saturating_sub(now_us).max(0)
     }
@@ -150,7 +150,7 @@ fn key(name: &str) -> String {
 }
 
 /// Releases all locks.
-pub(crate) fn forget_all(conn: &Connection) -> Result<()> {
+pub(crate) fn release_all(conn: &Connection) -> Result<()> {
     internal::run(conn, "DELETE FROM _quorumlite_meta WHERE key >= 'lock:' AND key < 'lock;'")
 }
 
@@ -159,8 +159,8 @@ pub fn guard(name: &str, token: u64) -> String {
     format!("{GUARD}'{token} {}'", name.replace('\'', "''"))
 }
 
-/// Whether `statement` is one of those that are executed here.
-pub(crate) fn is_about_locks(statement: &Statement) -> bool {
+/// Whether `statement` is a lock pseudo-pragma.
+pub(crate) fn is_lock_statement(statement: &Statement) -> bool {
     [TAKE, RENEW, RELEASE].contains(&&*statement.sql) || guarded(statement).is_some()
 }
 
@@ -185,7 +185,7 @@ pub(crate) fn run_guard(
     })
 }
 
-/// Runs `statement`, if it is one of a [`Claim`], in the entry at `index` with the time `now_us`.
+/// Runs `statement` if it comes from a [`Claim`], at log index `index` and time `now_us`.
 pub(crate) fn run_claim(
     conn: &Connection,
     statement: &Statement,
@@ -194,43 +194,43 @@ pub(crate) fn run_claim(
 ) -> Option<Result<StatementOutcome, Failure>> {
     let sql = [TAKE, RENEW, RELEASE].into_iter().find(|sql| *sql == statement.sql)?;
     let Some(claim) = Claim::of(&statement.params) else {
-        let message = format!("{sql} is for the node itself: call lock()");
+        let message = format!("{sql} is internal: call lock()");
         return Some(Err(Failure::Statement(Error::config("CONFIG_LOCK", message))));
     };
     let answer = decide(conn, sql, claim, index, now_us).map_err(Failure::Node);
     Some(answer.map(|answer| StatementOutcome { rows: answer.rows(), ..Default::default() }))
 }
 
-fn decide(conn: &Connection, sql: &str, claim: Claim, index: u64, now_us: i64) -> Result<Answer> {
+fn decide(conn: &Connection, sql: &str, claim: Claim, index: u64, now_us: i64) -> Result<ClaimResult> {
     let Claim { name, holder, ttl_us, node_id } = claim;
     let token = match Lease::load(conn, &name)? {
         Some(own) if own.holder == holder && sql == RELEASE => {
             let delete = "DELETE FROM _quorumlite_meta WHERE key = ?1";
             internal::with(conn, delete, |s| s.execute([key(&name)]))?;
-            return Ok(Answer::Refused { left_us: 0 });
+            return Ok(ClaimResult::Refused { left_us: 0 });
         }
         Some(own) if own.holder == holder => own.token,
-        _ if sql != TAKE => return Ok(Answer::Refused { left_us: 0 }),
-        // The clock of the log was set back, maybe by years: the time of the lock begins now.
+        _ if sql != TAKE => return Ok(ClaimResult::Refused { left_us: 0 }),
+        // The replicated clock was set back, possibly by years, so restart the lease.
         Some(other) if other.renewed_us > now_us => {
             let left_us = other.ttl_us;
             Lease { renewed_us: now_us, ..other }.store(conn, &name)?;
-            return Ok(Answer::Refused { left_us });
+            return Ok(ClaimResult::Refused { left_us });
         }
         Some(other) if other.left_us(now_us) > 0 => {
-            return Ok(Answer::Refused { left_us: other.left_us(now_us) });
+            return Ok(ClaimResult::Refused { left_us: other.left_us(now_us) });
         }
         _ => index,
     };
     Lease { token, holder, renewed_us: now_us, ttl_us, node_id }.store(conn, &name)?;
-    Ok(Answer::Held { token })
+    Ok(ClaimResult::Held { token })
 }
 
 /// The error for a stale fencing token.
 pub fn lock_lost(name: &str, token: u64) -> Error {
     let message = format!(
         "the lock {name:?} is no longer held with the token {token}: another client may hold it. \
-         Take it again, and look at what was done meanwhile"
+         Acquire it again and check for concurrent changes"
     );
     Error::new(ErrorKind::Conflict, "LOCK_LOST", message).with_retryable(false)
 }

@@ -6,15 +6,15 @@ use crate::runtime::context::CACHE;
 use crate::runtime::limits::CACHED_SQL;
 use crate::sql::{first_keyword, is_one_of, mentions};
 
-/// They change neither the schema nor a setting.
-const WORDS: [&str; 5] = ["INSERT", "UPDATE", "DELETE", "REPLACE", "SELECT"];
+/// The keywords of statements that change neither the schema nor a setting.
+const KEYWORDS: [&str; 5] = ["INSERT", "UPDATE", "DELETE", "REPLACE", "SELECT"];
 
 /// Whether `sql` only reads or writes rows, and names neither `changes()` nor the planner's statistics.
 pub(crate) fn is_plain_dml(sql: &str) -> bool {
     CACHE.with(|c| {
         let (last, is_plain_dml) = &mut *c.last_classified.borrow_mut();
         if last != sql {
-            *is_plain_dml = look(sql);
+            *is_plain_dml = classify(sql);
             last.clear();
             last.push_str(if sql.len() <= CACHED_SQL { sql } else { "" });
         }
@@ -22,10 +22,10 @@ pub(crate) fn is_plain_dml(sql: &str) -> bool {
     })
 }
 
-fn look(sql: &str) -> bool {
+fn classify(sql: &str) -> bool {
     let keyword = first_keyword(sql);
     sql.len() <= CACHED_SQL
-        && is_one_of(keyword, &WORDS)
+        && is_one_of(keyword, &KEYWORDS)
         && !mentions(sql, "changes")
         && !analyze::mentions_statistics(sql)
 }

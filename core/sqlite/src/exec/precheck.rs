@@ -15,7 +15,7 @@ use crate::state::settings;
 ///
 /// # Errors
 /// The one that applying the command would give.
-pub fn refuse_early(statements: &[Statement]) -> Result<()> {
+pub fn precheck_statements(statements: &[Statement]) -> Result<()> {
     for (i, statement) in statements.iter().enumerate() {
         // Parameters only matter for pragmas.
         let is_known = i > 0 && statements[i - 1].sql == statement.sql && is_dml(&statement.sql);
@@ -37,7 +37,7 @@ fn refusal(statement: &Statement) -> Option<Error> {
     if directives::directive(statement).is_some() {
         return None;
     }
-    if leases::is_about_locks(statement) || sql == foreign_keys::FOREIGN_KEYS_HOLD {
+    if leases::is_lock_statement(statement) || sql == foreign_keys::ASSERT_FOREIGN_KEYS {
         return None;
     }
     if let Some(request) = settings::request(statement) {
@@ -59,7 +59,7 @@ fn refusal(statement: &Statement) -> Option<Error> {
     if let Err(error) = only_statement(sql) {
         return Some(error);
     }
-    if local_time::is_kept(sql) {
+    if local_time::is_in_definition(sql) {
         return Some(local_time::refusal());
     }
     if is(&["CREATE"]) {
@@ -73,8 +73,7 @@ fn refusal(statement: &Statement) -> Option<Error> {
     None
 }
 
-/// Judges `PRAGMA name`, with a value or without; a name in quotes or of another database is left
-/// to SQLite.
+/// Checks `PRAGMA name`, with or without a value. Quoted and qualified names are left to SQLite.
 fn pragma(rest: &str) -> Option<Error> {
     let rest = after_blanks(rest);
     let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
@@ -134,8 +133,8 @@ mod tests {
         ] {
             assert!(refusal(&sql.into()).is_none(), "{sql}");
         }
-        assert!(refuse_early(&["SELECT 1".into(), "SELECT 2".into()]).is_ok());
-        let error = refuse_early(&["SELECT 1".into(), "COMMIT".into()]).unwrap_err();
+        assert!(precheck_statements(&["SELECT 1".into(), "SELECT 2".into()]).is_ok());
+        let error = precheck_statements(&["SELECT 1".into(), "COMMIT".into()]).unwrap_err();
         assert!(error.message().starts_with("statement 2: "), "{error}");
     }
 }

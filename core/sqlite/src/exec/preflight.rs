@@ -27,14 +27,14 @@ use crate::sql::{begins_with, first_keyword};
 
 /// The CPU time limit for one compilation. Normal statements take milliseconds at most.
 const COMPILE_TIME: Duration = Duration::from_secs(1);
-/// The limit for all statements of a write. Those faster than `SHORT` are not counted.
-const COMPILE_ALL: Duration = Duration::from_secs(10);
-const SHORT: Duration = Duration::from_micros(200);
+/// The limit for all statements of a write. Those faster than `NEGLIGIBLE` are not counted.
+const TOTAL_COMPILE_TIME: Duration = Duration::from_secs(10);
+const NEGLIGIBLE: Duration = Duration::from_micros(200);
 /// Compiler steps between clock checks. A single step can be slow.
 const STEPS: i32 = 1;
-/// Texts that are known to compile.
-const KNOWN: usize = 8192;
-/// Compilations at once.
+/// The capacity of the caches of compiled texts.
+const CACHE_CAPACITY: usize = 8192;
+/// The maximum number of concurrent compilations.
 const CONNECTIONS: usize = 2;
 /// How long to wait for one connection before trying the next.
 const LOCK_WAIT: Duration = Duration::from_millis(20);
@@ -63,11 +63,11 @@ pub struct Preflight {
     hasher: RandomState,
 }
 
-/// No connection of a [`Preflight`] is open while it exists.
+/// A guard that keeps the connections of a [`Preflight`] closed.
 pub struct Closed<'a>(#[expect(dead_code)] [MutexGuard<'a, Option<Connection>>; CONNECTIONS]);
 
 impl Preflight {
-    /// For the database at `path`; connections are opened when they are needed.
+    /// Creates the checker for the database at `path`. Connections open on demand.
     pub fn new(path: &Path) -> Preflight {
         Preflight {
             path: path.to_path_buf(),
@@ -110,22 +110,23 @@ impl Preflight {
     }
 
     fn remember(&self, hash: u64, took: Duration) {
-        if took >= SHORT {
+        if took >= NEGLIGIBLE {
             let mut long = self.long.lock();
-            if long.len() >= KNOWN {
+            if long.len() >= CACHE_CAPACITY {
                 long.clear();
             }
             long.insert(hash, took);
         }
         let mut known = self.known.lock();
-        if known.len() >= KNOWN {
+        if known.len() >= CACHE_CAPACITY {
             known.clear();
         }
         known.insert(hash);
     }
 
-    /// How long compiling all of `texts` takes: each once, and again after a change of the schema; long ones each time.
-    fn time_for_all<'a>(&self, texts: impl Iterator<Item = &'a str> + Clone) -> Duration {
+    /// The total time to compile `texts`. Each counts once, and again after a schema change. Texts
+    /// too long to cache count every time.
+    fn total_compile_time<'a>(&self, texts: impl Iterator<Item = &'a str> + Clone) -> Duration {
         let of_several = texts.clone().nth(1).map(|_| self.long.lock());
         let Some(long) = of_several.filter(|long| !long.is_empty()) else { return Duration::ZERO };
         let mut compiled = HashSet::new();
@@ -142,7 +143,7 @@ impl Preflight {
         all
     }
 
-    /// Whichever is free first; none once `deadline` has passed.
+    /// The first free connection, or `None` once `deadline` has passed.
     fn connection(&self, deadline: Instant) -> Option<MutexGuard<'_, Option<Connection>>> {
         let mut slot = 0;
         let mut wait = Duration::ZERO;
@@ -165,19 +166,19 @@ fn is_compiled(sql: &str) -> bool {
 }
 
 impl Preflight {
-    /// Whether `texts`, each of which compiles in time, do so together. To be asked after [`Preflight::check`].
+    /// Checks the total compilation time of `texts`. Call this after [`Preflight::check`].
     ///
     /// # Errors
     /// `Sql` (`SQL_TOO_COMPLEX`).
-    pub fn check_time_for_all<'a>(
+    pub fn check_total_time<'a>(
         &self,
         texts: impl Iterator<Item = &'a str> + Clone,
     ) -> Result<()> {
-        if self.time_for_all(texts) < COMPILE_ALL {
+        if self.total_compile_time(texts) < TOTAL_COMPILE_TIME {
             return Ok(());
         }
         Err(compile::too_complex().with_message(
-            "the statements of this write take too long to compile, all together: split it into several writes"
+            "the statements of this write take too long to compile in total: split it into several writes"
                 .to_owned(),
         ))
     }
@@ -204,15 +205,15 @@ impl Preflight {
         for (hash, sql) in texts {
             let connection = match &mut *slot {
                 Some(connection) => connection,
-                // Without one, applying still has its own bounds.
+                // If opening fails, the limits during apply still hold.
                 none => match open(&self.path) {
                     Ok(connection) => {
-                        // Reading a large schema is no part of compiling.
+                        // Loading the schema must not count as compilation time.
                         _ = internal::reload_schema(&connection);
                         none.insert(connection)
                     }
                     Err(e) => {
-                        tracing::debug!(error = %e, "nothing is compiled before it is proposed");
+                        tracing::debug!(error = %e, "skipping the preflight check: cannot open a connection");
                         return Ok(());
                     }
                 },
@@ -243,7 +244,7 @@ fn not_compiled() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT",
-        "the deadline passed before the write was proposed, while others were compiled: it has no effect",
+        "the deadline passed before the write was proposed, while waiting for compilation: it has no effect",
     )
 }
 
@@ -255,8 +256,8 @@ fn open(path: &Path) -> Result<Connection> {
     Ok(conn)
 }
 
-/// Compiles the first statement of `sql` and answers SQLite's primary result code; `None` if it is
-/// beyond the bound that applying it has.
+/// Compiles the first statement of `sql` and returns SQLite's primary result code, or `None` if it
+/// exceeds the limits that apply enforces.
 fn compile(conn: &Connection, sql: &str, bound: CompileDeadline) -> Option<i32> {
     let Ok(length) = i32::try_from(sql.len()) else { return Some(ffi::SQLITE_TOOBIG) };
     let user = UserStatement::begin(first_keyword(sql));
@@ -265,8 +266,8 @@ fn compile(conn: &Connection, sql: &str, bound: CompileDeadline) -> Option<i32> 
     let memory_limit = MemoryLimit::compiling();
     let _deadline = context::scoped(|c| &c.compile_deadline, Some(bound));
     let mut statement = ptr::null_mut();
-    // SAFETY: the handle is open and this thread has it to itself; the text has `length` bytes; a
-    // statement that was made is finalized, and null is allowed there.
+    // SAFETY: the handle is open and exclusive to this thread; the text has `length` bytes; the
+    // statement is finalized, and `sqlite3_finalize` accepts null.
     let code = unsafe {
         let code = ffi::sqlite3_prepare_v3(
             conn.handle(),
@@ -281,15 +282,15 @@ fn compile(conn: &Connection, sql: &str, bound: CompileDeadline) -> Option<i32> 
     };
 
     drop(user.denial());
-    let is_beyond = compile_cost.is_exceeded() || memory_limit.was_refused();
-    if is_beyond { None } else { Some(code & 0xff) }
+    let exceeds_limits = compile_cost.is_exceeded() || memory_limit.was_refused();
+    if exceeds_limits { None } else { Some(code & 0xff) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A process that is paused, or a processor that is busy with others, is no fault of the statement's.
+    /// A paused process or a busy CPU must not count against the statement.
     #[test]
     fn the_compile_deadline_counts_cpu_time() {
         let processor = threads::processor_time() + Duration::from_millis(50);

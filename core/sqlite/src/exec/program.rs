@@ -1,6 +1,6 @@
-//! [`Program`]: what a statement may do, told by the instructions that SQLite compiles it to
-//! (<https://www.sqlite.org/opcode.html>). They include views, triggers and foreign keys, and the columns of a join with
-//! USING, of which the authorizer is told nothing.
+//! [`Program`]: a statement's possible effects, derived from its bytecode
+//! (<https://www.sqlite.org/opcode.html>). That covers views, triggers, foreign keys and the
+//! columns of a USING join, which the authorizer does not see.
 //!
 //! Nothing that a replica applies depends on this.
 
@@ -13,46 +13,46 @@ use crate::runtime::memory::MemoryLimit;
 use crate::runtime::stack::with_deep_stack;
 use crate::sql::{begins_with, only_statement, trim};
 
-/// Statements that begin otherwise change more than rows, or act while they are compiled.
+/// Other statements change more than rows, or have side effects during compilation.
 const DML_KEYWORDS: [&str; 7] =
     ["SELECT", "VALUES", "WITH", "INSERT", "REPLACE", "UPDATE", "DELETE"];
 
-/// Every loop has one of the first six; each of the others may take any time by itself.
+/// Every loop has one of the first six opcodes. Each of the others can take unbounded time.
 const UNBOUNDED: &str = "Rewind Next Prev SorterNext RowSetRead Yield \
                          Count Clear Program Function PureFunc AggStep Concat VOpen VUpdate";
 /// The maximum length of a brief program.
-const BRIEF: usize = 400;
+const MAX_BRIEF_LENGTH: usize = 400;
 
 /// Tables and indexes are named by their root pages.
 #[derive(Debug, Default)]
 pub(crate) struct Program {
-    /// What it may read or write.
+    /// The tables and indexes that it may read or write.
     pub opened: BTreeSet<i64>,
-    /// What it may write.
+    /// The tables and indexes that it may write.
     pub written: BTreeSet<i64>,
     /// It reads a virtual table, which may read anything.
-    pub reads_unseen: bool,
-    /// It writes one, and with that its shadow tables.
-    pub writes_unseen: bool,
+    pub reads_virtual_table: bool,
+    /// It writes a virtual table, and therefore its shadow tables.
+    pub writes_virtual_table: bool,
     /// It calls `changes()` or `last_insert_rowid()`.
-    pub asks_for_counters: bool,
-    /// It looks up or writes a few rows by their keys, however many there are.
+    pub reads_counters: bool,
+    /// It accesses only a few rows by key, regardless of the table's size.
     pub is_brief: bool,
 }
 
 impl Program {
-    /// `None` if `sql` does not compile, or is about more than rows.
+    /// `None` if `sql` does not compile, or is neither a query nor DML.
     pub(crate) fn of(conn: &Connection, sql: &str) -> Option<Program> {
         Program::compile(conn, sql).ok()?
     }
 
-    /// As [`Program::of`], and returns why it does not compile.
+    /// As [`Program::of`], but returns compilation errors.
     pub(crate) fn compile(conn: &Connection, sql: &str) -> rusqlite::Result<Option<Program>> {
         let Ok(sql) = only_statement(trim(sql)) else { return Ok(None) };
         if !begins_with(sql, &DML_KEYWORDS) {
             return Ok(None);
         }
-        let _bounds = (Budget::free(), MemoryLimit::compiling());
+        let _bounds = (Budget::suspend(), MemoryLimit::compiling());
         let mut explained = with_deep_stack(|| conn.prepare(&format!("EXPLAIN {sql}")))??;
         let mut instructions = explained.raw_query();
         let mut program = Program { is_brief: true, ..Program::default() };
@@ -60,11 +60,11 @@ impl Program {
         while let Some(row) = instructions.next()? {
             count += 1;
             let p4 = row.get_ref(5)?.as_bytes().unwrap_or_default();
-            program.asks_for_counters |=
+            program.reads_counters |=
                 p4.starts_with(b"changes(") || p4.starts_with(b"last_insert_rowid(");
             program.note(row.get_ref(1)?.as_str()?, row.get(2)?, row.get(3)?);
         }
-        program.is_brief &= count <= BRIEF;
+        program.is_brief &= count <= MAX_BRIEF_LENGTH;
         program.opened.extend(&program.written);
         Ok(Some(program))
     }
@@ -74,8 +74,8 @@ impl Program {
             "OpenRead" | "ReopenIdx" => _ = self.opened.insert(p2),
             "OpenWrite" => _ = self.written.insert(p2),
             "Clear" => _ = self.written.insert(p1),
-            "VOpen" => self.reads_unseen = true,
-            "VUpdate" => (self.reads_unseen, self.writes_unseen) = (true, true),
+            "VOpen" => self.reads_virtual_table = true,
+            "VUpdate" => (self.reads_virtual_table, self.writes_virtual_table) = (true, true),
             _ => {}
         }
         self.is_brief = self.is_brief && !UNBOUNDED.split(' ').any(|other| other == opcode);

@@ -24,15 +24,15 @@ use crate::policy::analyze;
 use crate::runtime::error::Failure;
 use crate::runtime::limits::MAX_ARGUMENTS;
 use crate::runtime::{budget, error, internal, memory};
-use crate::state::hashing::{BLOB, INTEGER, NULL, REAL, TEXT, half, update};
+use crate::state::hashing::{BLOB, INTEGER, NULL, REAL, TEXT, finish_128, update};
 
 /// A 128-bit hash of a function's name and arguments. Part of the replicated format.
 pub(crate) type CallKey = [u8; 16];
 
 /// The maximum encoded overhead of one result, in bytes.
-pub(crate) const ANSWER_SIZE: usize = 25;
+pub(crate) const RESULT_OVERHEAD: usize = 25;
 
-/// What a call costs in steps of the budget, and how many bytes of its arguments cost one more.
+/// The cost of a call in steps, and the argument bytes per additional step.
 const CALL_STEPS: u64 = 40;
 const BYTES_PER_STEP: usize = 2;
 
@@ -40,20 +40,20 @@ const NOT_RECORDED: &str = "this call of a user-defined function was not recorde
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct RecordedCalls {
-    /// The functions, in lower case; also those that were only compiled.
+    /// The function names in lower case, including those compiled but never called.
     pub names: Vec<String>,
     /// Sorted by key.
     pub given: Vec<(CallKey, Value)>,
 }
 
 impl RecordedCalls {
-    /// The size that counts towards limits, in bytes: no less than it takes in a message.
+    /// The size that counts toward limits, in bytes. At least the encoded size.
     pub fn size(&self) -> usize {
         let names: usize = self.names.iter().map(|name| name.len() + 4).sum();
-        names + self.given.iter().map(|(_, value)| ANSWER_SIZE + value.size()).sum::<usize>()
+        names + self.given.iter().map(|(_, value)| RESULT_OVERHEAD + value.size()).sum::<usize>()
     }
 
-    /// Runs `statement` as [`run_in_transaction`] does, with these in place of the functions.
+    /// As [`run_in_transaction`], with the recorded results in place of the functions.
     pub(crate) fn replay(
         self: &Arc<Self>,
         conn: &Connection,
@@ -75,11 +75,12 @@ impl RecordedCalls {
     }
 }
 
-/// Functions that a connection is to have for one write.
+/// The names of the functions to define for one write.
 pub(crate) struct Functions<'a>(pub &'a [String]);
 
 impl Functions<'_> {
-    /// Runs `statement` as [`run_in_transaction`] does, while `answer` says what the functions give. Where it fails it has no effect.
+    /// As [`run_in_transaction`], with `answer` supplying the functions' results. A failed
+    /// statement has no effect.
     pub(crate) fn run(
         &self,
         conn: &Connection,
@@ -90,7 +91,7 @@ impl Functions<'_> {
         // SQLite cannot change functions while a statement is active, and virtual tables keep
         // theirs active until a savepoint.
         internal::run(conn, "SAVEPOINT quorumlite_answers").map_err(Failure::Node)?;
-        // What SQLite makes of an index depends on the functions that it knows when it reads the schema.
+        // How SQLite interprets an index depends on the functions defined when the schema loads.
         internal::reload_schema(conn).map_err(Failure::Node)?;
         let mut names = Vec::new();
         for name in self.0 {
@@ -114,19 +115,19 @@ impl Functions<'_> {
             .try_for_each(|(name, arity)| conn.remove_function(&**name, arity))
             .map_err(node_failure)?;
         if matches!(outcome, Err(Failure::Node(_))) || conn.is_autocommit() {
-            // The transaction is lost; where it had changed the schema, SQLite reads that again.
+            // The transaction is lost. SQLite reloads the schema if the transaction changed it.
             internal::batch(conn, "PRAGMA writable_schema = RESET").map_err(Failure::Node)?;
             return outcome;
         }
         ended.map_err(Failure::Node)?;
-        let remembers =
+        let has_stale_caches =
             analyze::changes(statement) || is_in_a_view(conn, &names).map_err(Failure::Node)?;
-        if remembers {
-            budget::charge(compile::cost_of_schema(conn).map_err(Failure::Node)?);
+        if has_stale_caches {
+            budget::charge(compile::schema_load_cost(conn).map_err(Failure::Node)?);
         }
-        // Virtual tables may have had the schema read again, at a savepoint. Not charged: whether there may be any is not
-        // the same on each node.
-        if remembers || virtual_tables {
+        // Virtual tables may have reloaded the schema at a savepoint. That is not charged, since
+        // `virtual_tables` can differ between nodes.
+        if has_stale_caches || virtual_tables {
             analyze::reload(conn).map_err(Failure::Node)?;
         }
         outcome
@@ -139,7 +140,7 @@ fn end_savepoint(conn: &Connection, failed: bool) -> Result<()> {
     }
     if failed {
         internal::run(conn, "ROLLBACK TO quorumlite_answers")?;
-        // Virtual tables end what they had in progress.
+        // A savepoint makes virtual tables finish their active statements.
         internal::run(conn, "SAVEPOINT quorumlite_answers")?;
         internal::run(conn, "RELEASE quorumlite_answers")?;
     }
@@ -162,7 +163,7 @@ pub(crate) fn is_free(conn: &Connection, name: &str) -> Result<bool> {
     }
 }
 
-/// SQLite remembers the columns of a view that it could work out once.
+/// Whether a view mentions one of `names`. SQLite caches a view's resolved columns.
 fn is_in_a_view(conn: &Connection, names: &[&String]) -> Result<bool> {
     let views: Vec<Vec<u8>> = internal::with(
         conn,
@@ -196,7 +197,7 @@ fn call_key(name: &str, context: &Context<'_>) -> rusqlite::Result<CallKey> {
     };
     add(TEXT, name.as_bytes());
     for i in 0..context.len() {
-        match memory::granted(|| context.get_raw(i)) {
+        match memory::without_limit(|| context.get_raw(i)) {
             ValueRef::Null => add(NULL, &[]),
             ValueRef::Integer(v) => add(INTEGER, &v.to_le_bytes()),
             ValueRef::Real(v) => add(REAL, &v.to_bits().to_le_bytes()),
@@ -204,10 +205,10 @@ fn call_key(name: &str, context: &Context<'_>) -> rusqlite::Result<CallKey> {
             ValueRef::Blob(v) => add(BLOB, v),
         }
     }
-    if !budget::pay(CALL_STEPS + (size / BYTES_PER_STEP) as u64) {
+    if !budget::charge_work(CALL_STEPS + (size / BYTES_PER_STEP) as u64) {
         return Err(failed(ffi::SQLITE_INTERRUPT, "interrupted"));
     }
-    Ok(half(hash))
+    Ok(finish_128(hash))
 }
 
 fn failed(code: i32, message: &str) -> rusqlite::Error {

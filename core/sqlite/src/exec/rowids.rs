@@ -11,15 +11,15 @@ use crate::runtime::context;
 pub(crate) struct RowidWatch;
 
 impl RowidWatch {
-    /// `before`: the rowid that was inserted last before the watch begins.
+    /// `before` is the current `last_insert_rowid()`.
     pub(crate) fn begin(before: i64) -> Self {
         context::with(|c| c.watched_rowid.set((before, false)));
         context::with(|c| c.wrote_max_rowid.set(false));
         RowidWatch
     }
 
-    /// Whether another row was inserted at the rowid from before, in whatever table.
-    pub(crate) fn inserted_there(&self) -> bool {
+    /// Whether a row was inserted at the rowid `before`, in any table.
+    pub(crate) fn reused_rowid(&self) -> bool {
         context::with(|c| c.watched_rowid.get()).1
     }
 
@@ -28,10 +28,10 @@ impl RowidWatch {
     }
 }
 
-/// Makes the writer's connection report the rowids that it writes. Not rusqlite's own hook: this
-/// one runs for each row, and needs no names.
+/// Makes the write connection report the rowids that it writes. This avoids rusqlite's hook, since
+/// it runs for each row and needs no names.
 pub(crate) fn install_update_hook(conn: &Connection) {
-    // SAFETY: the handle is open, and the hook has no state that could end before it.
+    // SAFETY: the handle is open, and the hook has no user data.
     unsafe { ffi::sqlite3_update_hook(conn.handle(), Some(on_update), ptr::null_mut()) };
 }
 

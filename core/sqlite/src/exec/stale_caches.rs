@@ -19,25 +19,25 @@ pub(crate) struct StaleCaches {
 }
 
 impl StaleCaches {
-    /// A savepoint begins.
+    /// Opens a savepoint.
     pub(crate) fn savepoint(&mut self) {
         self.savepoints.push(false);
     }
 
-    /// The last savepoint ends, and what was done since stays.
+    /// Releases the last savepoint, keeping its changes.
     pub(crate) fn release(&mut self) {
-        let lasts = self.savepoints.pop().unwrap_or(false);
-        self.note(lasts);
+        let leaves_state = self.savepoints.pop().unwrap_or(false);
+        self.note(leaves_state);
     }
 
     /// Rolls back and releases the last savepoint.
-    pub(crate) fn returns(&mut self) {
+    pub(crate) fn roll_back(&mut self) {
         self.due |= self.savepoints.pop().unwrap_or(false);
     }
 
     /// Records that `statement` ran, and was rolled back if it `fails`.
     pub(crate) fn ran(&mut self, statement: &Statement, fails: bool) {
-        let changes = analyze::changes(statement) || analyze::is_about_statistics(statement);
+        let changes = analyze::changes(statement) || analyze::touches_statistics(statement);
         let sets_options = fts_state::may_set_options(&statement.sql);
         self.due |= changes || (fails && sets_options);
         self.note(changes || sets_options);
@@ -48,9 +48,9 @@ impl StaleCaches {
         self.due && !ignores_caches(&statement.sql) && std::mem::take(&mut self.due)
     }
 
-    fn note(&mut self, lasts: bool) {
+    fn note(&mut self, leaves_state: bool) {
         if let Some(last) = self.savepoints.last_mut() {
-            *last |= lasts;
+            *last |= leaves_state;
         }
     }
 }
@@ -65,13 +65,13 @@ fn ignores_caches(sql: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn is_due(undone: &mut StaleCaches) -> bool {
-        undone.is_due(&"SELECT 1".into())
+    fn is_due(caches: &mut StaleCaches) -> bool {
+        caches.is_due(&"SELECT 1".into())
     }
 
     #[test]
     fn caches_are_cleared_only_when_stale() {
-        let mut undone = StaleCaches::default();
+        let mut caches = StaleCaches::default();
         for (sql, when_it_works, when_it_fails) in [
             ("INSERT INTO t VALUES (1)", false, false),
             ("CREATE TABLE t(a)", true, true),
@@ -79,32 +79,32 @@ mod tests {
             ("INSERT INTO f(f, rank) VALUES ('secure-delete', 1)", false, true),
         ] {
             for (fails, expected) in [(false, when_it_works), (true, when_it_fails)] {
-                undone.ran(&sql.into(), fails);
-                assert_eq!(is_due(&mut undone), expected, "{sql}");
-                assert!(!is_due(&mut undone));
+                caches.ran(&sql.into(), fails);
+                assert_eq!(is_due(&mut caches), expected, "{sql}");
+                assert!(!is_due(&mut caches));
             }
         }
     }
 
     #[test]
     fn a_savepoint_includes_nested_ones() {
-        let mut undone = StaleCaches::default();
-        undone.savepoint();
-        undone.savepoint();
-        undone.ran(&"ANALYZE".into(), false);
-        assert!(is_due(&mut undone));
-        undone.release();
-        undone.returns();
-        assert!(is_due(&mut undone));
-        undone.savepoint();
-        undone.ran(&"DELETE FROM t".into(), true);
-        undone.returns();
-        assert!(!is_due(&mut undone));
+        let mut caches = StaleCaches::default();
+        caches.savepoint();
+        caches.savepoint();
+        caches.ran(&"ANALYZE".into(), false);
+        assert!(is_due(&mut caches));
+        caches.release();
+        caches.roll_back();
+        assert!(is_due(&mut caches));
+        caches.savepoint();
+        caches.ran(&"DELETE FROM t".into(), true);
+        caches.roll_back();
+        assert!(!is_due(&mut caches));
     }
 
     #[test]
     fn a_migration_clears_caches_once() {
-        let mut undone = StaleCaches::default();
+        let mut caches = StaleCaches::default();
         for (sql, expected) in [
             ("CREATE TABLE t(a)", false),
             ("CREATE INDEX i ON t(a)", false),
@@ -113,8 +113,8 @@ mod tests {
             ("INSERT INTO u VALUES (1)", true),
             ("INSERT INTO u VALUES (2)", false),
         ] {
-            assert_eq!(undone.is_due(&sql.into()), expected, "{sql}");
-            undone.ran(&sql.into(), false);
+            assert_eq!(caches.is_due(&sql.into()), expected, "{sql}");
+            caches.ran(&sql.into(), false);
         }
     }
 }

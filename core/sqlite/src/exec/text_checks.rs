@@ -14,7 +14,7 @@ use crate::sql::{after_blanks, only_statement, tokens};
 /// The limit per schema object. Each ALTER TABLE resolves them again, without any limit.
 const NATURAL_JOINS: usize = 8;
 
-/// The one statement in `sql`.
+/// Checks `sql` and returns its only statement.
 pub(crate) fn check<'a>(sql: &'a str, keyword: &str, role: Role) -> Result<&'a str, Error> {
     check_text(sql, keyword, role)?;
     let only = only_statement(sql)?;
@@ -32,8 +32,8 @@ fn check_text(sql: &str, keyword: &str, role: Role) -> Result<(), Error> {
         return Err(Error::new(
             ErrorKind::Sql,
             "SQL_NUL",
-            "the SQL text holds a NUL character, at which SQLite would stop reading: pass it in a \
-             parameter",
+            "the SQL text contains a NUL character, at which SQLite would stop reading: pass it \
+             in a parameter",
         ));
     }
     if sql.starts_with(INTERNAL_MARK) {
@@ -56,7 +56,7 @@ fn check_text(sql: &str, keyword: &str, role: Role) -> Result<(), Error> {
     if role == Role::Writer && keyword.eq_ignore_ascii_case("EXPLAIN") {
         return Err(refusals::explain_in_write());
     }
-    if role == Role::Writer && local_time::is_kept(sql) {
+    if role == Role::Writer && local_time::is_in_definition(sql) {
         return Err(local_time::refusal());
     }
     if role == Role::Writer && keyword.eq_ignore_ascii_case("CREATE") {

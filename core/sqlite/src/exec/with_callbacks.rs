@@ -33,11 +33,11 @@ use crate::runtime::{context, error, memory};
 pub enum CallbackEffect {
     #[default]
     None,
-    /// It was refused or interrupted, and has shown nothing.
+    /// The statement was denied or interrupted, and returned nothing.
     Stopped,
-    /// It has used a function or a collation.
+    /// The statement used a function or a collation.
     Computed,
-    /// The authorizer had something ignored, which virtual tables remember until the schema is read again.
+    /// The authorizer returned IGNORE, which virtual tables cache until the schema is reloaded.
     Masked,
 }
 
@@ -61,7 +61,7 @@ impl CallbackScope {
         mut statement: impl FnMut() -> Result<T, Failure>,
     ) -> (Result<T, Failure>, CallbackEffect) {
         let Some(all) = callbacks.0.clone() else { return (statement(), CallbackEffect::None) };
-        let calling = Rc::new(CallbackScope {
+        let scope = Rc::new(CallbackScope {
             all,
             purpose,
             failure: RefCell::default(),
@@ -70,10 +70,10 @@ impl CallbackScope {
             instructions: Cell::default(),
         });
         context::with(|c| {
-            c.callbacks.replace((purpose != Purpose::Compile).then(|| calling.clone()))
+            c.callbacks.replace((purpose != Purpose::Compile).then(|| scope.clone()))
         });
         let entered = Entered;
-        if calling.all.authorizer.is_some() && purpose != Purpose::Compile {
+        if scope.all.authorizer.is_some() && purpose != Purpose::Compile {
             // The authorizer runs only during compilation. Reinstalling it makes virtual tables
             // recompile too.
             conn.flush_prepared_statement_cache();
@@ -89,27 +89,27 @@ impl CallbackScope {
         };
         while purpose != Purpose::SpeculativeWrite
             && let Err(Failure::Statement(error)) = &result
-            && let Some(missed) = callbacks.missed_by(error).filter(|m| !defined.contains(m))
+            && let Some(missing) = callbacks.missing_callback(error).filter(|m| !defined.contains(m))
         {
-            result = calling.define(conn, &missed).map_err(node_failure).and_then(|()| statement());
-            defined.push(missed);
+            result = scope.define(conn, &missing).map_err(node_failure).and_then(|()| statement());
+            defined.push(missing);
         }
         drop(entered);
-        if calling.masked.get() || !defined.is_empty() {
+        if scope.masked.get() || !defined.is_empty() {
             conn.flush_prepared_statement_cache();
         }
-        let removed = defined.iter().try_for_each(|name| calling.remove(conn, name));
+        let removed = defined.iter().try_for_each(|name| scope.remove(conn, name));
         let callback_effect = match () {
-            () if calling.masked.get() => CallbackEffect::Masked,
+            () if scope.masked.get() => CallbackEffect::Masked,
             () if !defined.is_empty() => CallbackEffect::Computed,
-            () if calling.stopped.get() => CallbackEffect::Stopped,
+            () if scope.stopped.get() => CallbackEffect::Stopped,
             () => CallbackEffect::None,
         };
         // The result of a cancelled callback is meaningless.
         if callback_effect != CallbackEffect::None && ActiveRead::has_ended() {
             return (Err(Failure::Node(interrupted())), callback_effect);
         }
-        let result = match (result, calling.failure.take()) {
+        let result = match (result, scope.failure.take()) {
             (Err(Failure::Node(e)), _) if e.code() != "SQLITE_INTERRUPT" => Err(Failure::Node(e)),
             (_, Some(error)) => Err(Failure::Statement(error)),
             (result, None) => result,
@@ -123,7 +123,7 @@ impl CallbackScope {
         context: &Context<'_>,
         keep: impl FnOnce(&Value) -> Result<()>,
     ) -> rusqlite::Result<Value> {
-        let all = CallbackScope::current().map(|calling| calling.all.clone()).unwrap_or_default();
+        let all = CallbackScope::current().map(|scope| scope.all.clone()).unwrap_or_default();
         invoke(|| match u8::try_from(context.len()).ok().and_then(|n| all.function(name, n)) {
             Some(Function { body: Body::Scalar { compute, deterministic: true }, .. }) => {
                 let value = compute(arguments(context)?)?;
@@ -142,8 +142,8 @@ impl CallbackScope {
         (0..=MAX_ARGUMENTS).filter_map(move |n| Some((self.all.function(name, n)?, n.into())))
     }
 
-    fn define(&self, conn: &Connection, missed: &Missing) -> rusqlite::Result<()> {
-        match missed {
+    fn define(&self, conn: &Connection, missing: &Missing) -> rusqlite::Result<()> {
+        match missing {
             Missing::Function(name) => {
                 self.functions(name).try_for_each(|(function, arity)| define(conn, function, arity))
             }
@@ -157,8 +157,8 @@ impl CallbackScope {
         }
     }
 
-    fn remove(&self, conn: &Connection, missed: &Missing) -> rusqlite::Result<()> {
-        match missed {
+    fn remove(&self, conn: &Connection, missing: &Missing) -> rusqlite::Result<()> {
+        match missing {
             Missing::Function(name) => {
                 self.functions(name).try_for_each(|(_, arity)| conn.remove_function(&**name, arity))
             }
@@ -177,19 +177,19 @@ fn define(conn: &Connection, function: &Function, arity: c_int) -> rusqlite::Res
             })
         }
         Body::Aggregate { begin, window: false, also_empty } => {
-            conn.create_aggregate_function(name, arity, flags, Groups(begin, also_empty))
+            conn.create_aggregate_function(name, arity, flags, AggregateAdapter(begin, also_empty))
         }
         Body::Aggregate { begin, window: true, also_empty } => {
-            conn.create_window_function(name, arity, flags, Groups(begin, also_empty))
+            conn.create_window_function(name, arity, flags, AggregateAdapter(begin, also_empty))
         }
     }
 }
 
-/// An aggregate function, as rusqlite takes it, and whether it is asked about a group without rows.
-struct Groups(Arc<Begin>, bool);
+/// Adapts an aggregate function to rusqlite. The flag says whether it is called for empty groups.
+struct AggregateAdapter(Arc<Begin>, bool);
 type Group = AssertUnwindSafe<Box<dyn Aggregate>>;
 
-impl functions::Aggregate<Group, SqlValue> for Groups {
+impl functions::Aggregate<Group, SqlValue> for AggregateAdapter {
     fn init(&self, _: &mut Context<'_>) -> rusqlite::Result<Group> {
         invoke(&*self.0).map(AssertUnwindSafe)
     }
@@ -208,7 +208,7 @@ impl functions::Aggregate<Group, SqlValue> for Groups {
     }
 }
 
-impl functions::WindowAggregate<Group, SqlValue> for Groups {
+impl functions::WindowAggregate<Group, SqlValue> for AggregateAdapter {
     fn value(&self, group: Option<&mut Group>) -> rusqlite::Result<SqlValue> {
         // The first frames may be empty.
         invoke(|| group.map_or_else(|| self.0()?.value(), |group| group.value())).map(to_sql)
@@ -222,7 +222,7 @@ impl functions::WindowAggregate<Group, SqlValue> for Groups {
 fn arguments(context: &Context<'_>) -> Result<Vec<Value>> {
     let no_text = |_| Callbacks::failure("an argument is not valid UTF-8: CAST it AS BLOB");
     let argument = |i| {
-        Ok(match memory::granted(|| context.get_raw(i)) {
+        Ok(match memory::without_limit(|| context.get_raw(i)) {
             ValueRef::Null => Value::Null,
             ValueRef::Integer(v) => Value::Integer(v),
             ValueRef::Real(v) => Value::Real(v),

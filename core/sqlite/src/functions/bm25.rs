@@ -21,13 +21,13 @@ const MIN_IDF: f64 = 1e-6;
 struct Phrases {
     /// The inverse document frequency of each.
     weights: Vec<f64>,
-    /// How often each occurs in the current row, by the weights of the columns.
+    /// The frequency of each in the current row, weighted by column.
     frequencies: Vec<f64>,
     /// The average length of a row, in tokens.
     average: f64,
 }
 
-/// One row that a query has found.
+/// A matching row.
 #[derive(Clone, Copy)]
 struct Match {
     api: *const Fts5ExtensionApi,
@@ -47,7 +47,7 @@ pub(super) unsafe extern "C" fn rank(
 ) {
     let count = usize::try_from(count).unwrap_or(0);
     let weight = |column: c_int| match usize::try_from(column) {
-        // SAFETY: there are so many values, which live as long as this call.
+        // SAFETY: `values` has `count` elements, valid during this call.
         Ok(column) if column < count => unsafe { ffi::sqlite3_value_double(*values.add(column)) },
         _ => 1.0,
     };
@@ -76,8 +76,8 @@ impl Match {
     /// # Safety
     /// Both pointers are those that FTS5 has passed to the function that runs.
     unsafe fn score(self, weight: impl Fn(c_int) -> f64) -> Result<f64, c_int> {
-        // SAFETY: promised by the caller; what FTS5 writes to outlives the calls. The phrases are those that a call
-        // for this query has left there, which FTS5 keeps until the query ends, and nobody else has them now.
+        // SAFETY: guaranteed by the caller; the output pointers outlive the calls. FTS5 keeps the
+        // phrases until the query ends, and no other reference to them exists.
         unsafe {
             let phrases = &mut *self.phrases()?;
             let next = (*self.api).xPhraseNext.ok_or(ffi::SQLITE_MISUSE)?;
@@ -117,7 +117,7 @@ impl Match {
     /// # Safety
     /// As for [`Match::score`].
     unsafe fn phrases(self) -> Result<*mut Phrases, c_int> {
-        // SAFETY: promised by the caller; FTS5 gives back what is left there below, or null.
+        // SAFETY: guaranteed by the caller; FTS5 returns the pointer stored below, or null.
         unsafe {
             let get = (*self.api).xGetAuxdata.ok_or(ffi::SQLITE_MISUSE)?;
             let cached = get(self.context, 0);
@@ -125,7 +125,7 @@ impl Match {
                 return Ok(cached.cast());
             }
             let phrases = Box::into_raw(Box::new(self.count()?));
-            // Released by FTS5 in any case, also if this fails.
+            // FTS5 frees the box even if this fails.
             call!(self, xSetAuxdata, phrases.cast(), Some(release))?;
             Ok(phrases)
         }
@@ -134,7 +134,7 @@ impl Match {
     /// # Safety
     /// As [`Match::score`].
     unsafe fn count(self) -> Result<Phrases, c_int> {
-        // SAFETY: promised by the caller; what FTS5 writes to outlives the calls.
+        // SAFETY: guaranteed by the caller; the output pointers outlive the calls.
         unsafe {
             let (mut rows, mut tokens) = (0, 0);
             call!(self, xRowCount, &raw mut rows)?;
@@ -164,7 +164,7 @@ unsafe extern "C" fn count_one(
     _: *mut Fts5Context,
     hits: *mut c_void,
 ) -> c_int {
-    // SAFETY: the number that was passed to `xQueryPhrase`, which is under way.
+    // SAFETY: `hits` is the counter passed to the running `xQueryPhrase`.
     unsafe { *hits.cast::<i64>() += 1 };
     charge(ROW).map_or_else(|code| code, |()| ffi::SQLITE_OK)
 }
@@ -176,12 +176,12 @@ const OCCURRENCE: u64 = 2;
 
 /// Fails if the budget is spent or the read was cancelled.
 fn charge(steps: u64) -> Result<(), c_int> {
-    if budget::pay(steps) { Ok(()) } else { Err(ffi::SQLITE_INTERRUPT) }
+    if budget::charge_work(steps) { Ok(()) } else { Err(ffi::SQLITE_INTERRUPT) }
 }
 
 unsafe extern "C" fn release(phrases: *mut c_void) {
     if !ptr::eq(phrases, ptr::null()) {
-        // SAFETY: made from a box, which FTS5 gives back once.
+        // SAFETY: the pointer came from a box, and FTS5 releases it once.
         drop(unsafe { Box::from_raw(phrases.cast::<Phrases>()) });
     }
 }

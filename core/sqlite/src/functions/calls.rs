@@ -44,20 +44,20 @@ pub(super) fn failure(code: i32, message: Option<String>) -> Error {
     Error::SqliteFailure(ffi::Error::new(code), message)
 }
 
-/// An error that says what was wrong with the arguments.
+/// The error for an invalid argument.
 pub(super) fn invalid_argument(message: impl Into<String>) -> Error {
     failure(ffi::SQLITE_ERROR, Some(message.into()))
 }
 
 /// Charges `steps` to the budget. Fails if it is spent or the read was cancelled.
 pub(super) fn charge(steps: u64) -> Result<()> {
-    if budget::pay(steps) { Ok(()) } else { Err(failure(ffi::SQLITE_INTERRUPT, None)) }
+    if budget::charge_work(steps) { Ok(()) } else { Err(failure(ffi::SQLITE_INTERRUPT, None)) }
 }
 
 /// Reads an argument. The memory limit is suspended, because rusqlite cannot report a failed
 /// allocation here.
 pub(super) fn argument<'a>(context: &'a Context<'_>, i: usize) -> ValueRef<'a> {
-    memory::granted(|| context.get_raw(i))
+    memory::without_limit(|| context.get_raw(i))
 }
 
 impl Call<'_> {

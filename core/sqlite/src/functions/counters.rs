@@ -15,7 +15,7 @@ impl ChangeCounters {
     }
 }
 
-/// Puts the functions on a connection that only reads.
+/// Registers the functions on a read connection.
 pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     define_volatile(conn, "last_insert_rowid", || Ok(current().last_insert_rowid))?;
     define_volatile(conn, "changes", || Ok(current().changes.cast_signed()))?;

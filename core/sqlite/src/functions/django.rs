@@ -164,7 +164,7 @@ fn date_trunc(call: &Call<'_>) -> Result<Value> {
     Ok(first.map(|date| Temporal::Date(date).to_string()).into())
 }
 
-/// The time of day to the hour, minute or second that `lookup` names.
+/// Truncates the time to the hour, minute or second that the lookup names.
 fn truncate_time(call: &Call<'_>, time: Option<jiff::civil::Time>) -> Result<String> {
     let time = time.ok_or_else(|| unsupported(call))?;
     let (hour, minute, second) = (time.hour(), time.minute(), time.second());

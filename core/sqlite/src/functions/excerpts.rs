@@ -36,8 +36,8 @@ const MEASURED_PER_STEP: u64 = 512;
 /// The limit on merging hits. It is lower in unit tests, so that a small input reaches it.
 const MAX_MERGE_STEPS: u64 = if cfg!(test) { 100_000 } else { DEFAULT_STEPS };
 
-/// The column, and what goes before and after a hit. `snippet()` has more.
-const ARGUMENTS_OF_HIGHLIGHT: c_int = 3;
+/// The column and the two markers around a hit. `snippet()` has more arguments.
+const HIGHLIGHT_ARGUMENTS: c_int = 3;
 
 /// Calls the built-in function that is stored as user data.
 ///
@@ -67,7 +67,7 @@ pub(super) unsafe extern "C" fn metered(
                            highlight(): search for fewer";
             return ffi::sqlite3_result_error(result, advice.as_ptr(), -1);
         }
-        if !budget::pay(merging) {
+        if !budget::charge_work(merging) {
             return fail(ffi::SQLITE_INTERRUPT);
         }
         let call = RawCall::new(result, count, values);
@@ -75,10 +75,10 @@ pub(super) unsafe extern "C" fn metered(
             [1, 2].into_iter().filter_map(|i| call.bytes(i)).map(|mark| mark.len() as u64).sum();
         let mut metered_api = Fts5ExtensionApi { xTokenize_v2: Some(tokenize), ..*api };
         match count {
-            ARGUMENTS_OF_HIGHLIGHT => metered_api.xInst = Some(hit),
+            HIGHLIGHT_ARGUMENTS => metered_api.xInst = Some(hit),
             _ => metered_api.xInstCount = Some(count_hits),
         }
-        // The content of an index may be a view that makes excerpts itself.
+        // Calls may nest, since an index's content can be a view that calls these functions.
         let outer =
             context::with(|c| c.excerpt.replace(Some(ExcerptCall { api, hits, marks, text: 0 })));
         original(&raw const metered_api, context, result, count, values);
@@ -95,25 +95,24 @@ fn charge_then(
     steps: impl FnOnce(&ExcerptCall) -> u64,
     delegate: impl FnOnce(&Fts5ExtensionApi) -> Option<c_int>,
 ) -> c_int {
-    match context::with(|c| c.excerpt.get()).filter(|call| budget::pay(steps(call))) {
+    match context::with(|c| c.excerpt.get()).filter(|call| budget::charge_work(steps(call))) {
         // SAFETY: the interface lives as long as the call.
         Some(call) => delegate(unsafe { &*call.api }).unwrap_or(ffi::SQLITE_MISUSE),
         None => ffi::SQLITE_INTERRUPT,
     }
 }
 
-/// `xInstCount`, which `snippet()` asks before it goes through all hits and sentences.
+/// `xInstCount`, which `snippet()` calls before scanning all hits and sentences.
 unsafe extern "C" fn count_hits(context: *mut Fts5Context, hits: *mut c_int) -> c_int {
     let steps = |call: &ExcerptCall| call.hits / HITS_PER_STEP + call.text / PASSED_PER_STEP;
-    // SAFETY: the arguments are those of the function that this stands for. Its callers read the number whatever comes
-    // of it.
+    // SAFETY: the arguments are those of the wrapped method. Callers read `hits` even on failure.
     unsafe {
         *hits = 0;
         charge_then(steps, |api| Some(api.xInstCount?(context, hits)))
     }
 }
 
-/// `xInst`, which `highlight()` asks between two additions to its result.
+/// `xInst`, which `highlight()` calls between appends to its result.
 unsafe extern "C" fn hit(
     context: *mut Fts5Context,
     number: c_int,
@@ -124,7 +123,7 @@ unsafe extern "C" fn hit(
     // There are fewer marks than bytes of text, however many phrases have a hit at each.
     let result = |call: &ExcerptCall| call.text + call.hits.min(call.text) * call.marks;
     let steps = |call: &ExcerptCall| result(call) / MEASURED_PER_STEP;
-    // SAFETY: the arguments are those of the function that this stands for.
+    // SAFETY: the arguments are those of the wrapped method.
     charge_then(steps, |api| Some(unsafe { api.xInst?(context, number, phrase, column, word) }))
 }
 
@@ -141,7 +140,7 @@ unsafe extern "C" fn tokenize(
     let with_text = |call| ExcerptCall { text: unsigned(bytes), ..call };
     context::with(|c| c.excerpt.set(c.excerpt.get().map(with_text)));
     let steps = |call: &ExcerptCall| call.text / TOKENIZED_PER_STEP;
-    // SAFETY: the arguments are those of the function that this stands for.
+    // SAFETY: the arguments are those of the wrapped method.
     unsafe {
         charge_then(steps, |api| {
             Some(api.xTokenize_v2?(context, text, bytes, locale, locale_bytes, state, each))
@@ -162,7 +161,7 @@ unsafe fn phrases_and_hits(
     else {
         return Err(ffi::SQLITE_MISUSE);
     };
-    // SAFETY: promised by the caller; what FTS5 writes to outlives the calls.
+    // SAFETY: guaranteed by the caller; the output pointers outlive the calls.
     unsafe {
         let (phrases, mut hits) = (count(context), 0);
         for phrase in 0..phrases {
@@ -172,7 +171,7 @@ unsafe fn phrases_and_hits(
                 code => return Err(code),
             }
             while column >= 0 {
-                if !budget::pay(1) {
+                if !budget::charge_work(1) {
                     return Err(ffi::SQLITE_INTERRUPT);
                 }
                 hits += 1;

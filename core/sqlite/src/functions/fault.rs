@@ -29,7 +29,7 @@ fn fault(call: &RawCall<'_>, (): ()) -> Option<()> {
             b"abort" => std::process::abort(),
             b"sleep" => env::block_for(Duration::from_secs(3)),
             b"nomem" => {
-                memory::lack();
+                memory::mark_exhausted();
                 return call.fail(ffi::SQLITE_NOMEM);
             }
             _ => {}

@@ -94,7 +94,7 @@ pub(crate) fn install(conn: &Connection) -> Result<()> {
     })
 }
 
-/// It lives as long as `conn`. <https://www.sqlite.org/fts5.html#extending_fts5>
+/// FTS5's state, which lives as long as `conn` (<https://www.sqlite.org/fts5.html#extending_fts5>).
 fn global(conn: &Connection) -> Result<NonNull<Global>> {
     let mut api: *mut Global = ptr::null_mut();
     // SAFETY: `fts5()` writes the address of its API there, which is the beginning of a `Global`.
@@ -105,7 +105,7 @@ fn global(conn: &Connection) -> Result<NonNull<Global>> {
 }
 
 fn unsupported() -> Error {
-    let message = "this version of Quorumlite does not know the full-text search of this SQLite";
+    let message = "this SQLite's FTS5 is not supported: use the bundled SQLite";
     error::internal(rusqlite::Error::SqliteFailure(
         ffi::Error::new(ffi::SQLITE_MISUSE),
         Some(message.into()),
@@ -114,7 +114,7 @@ fn unsupported() -> Error {
 
 /// Restarts the numbering of FTS5 cursors. No statement may be running on `conn`.
 pub(crate) fn reset_cursor_numbers(conn: &Connection) {
-    // SAFETY: the handle is open, and the name terminated. What is kept there is null or points to the number.
+    // SAFETY: the handle is open and the name is a C string. The data is null or the counter.
     unsafe {
         let next = ffi::sqlite3_get_clientdata(conn.handle(), NEXT_CURSOR.as_ptr()).cast::<i64>();
         if let Some(next) = next.as_mut() {

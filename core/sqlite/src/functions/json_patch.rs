@@ -53,11 +53,11 @@ fn patch(context: &Context<'_>, sql: &str) -> Result<Patched> {
         let message = "json_patch() of so many keys takes too long: patch the parts one by one";
         return Err(failure(ffi::SQLITE_ERROR, Some(message)));
     }
-    if !budget::pay(steps) {
+    if !budget::charge_work(steps) {
         return Err(failure(ffi::SQLITE_INTERRUPT, None));
     }
     // The charge must not depend on whether this thread has already opened the connection.
-    let _unbounded = (Budget::free(), MemoryLimit::unbounded());
+    let _unbounded = (Budget::suspend(), MemoryLimit::unbounded());
     ORIGINAL.with_borrow_mut(|original| {
         let conn = match original {
             Some(conn) => conn,
@@ -110,7 +110,7 @@ impl Size {
     }
 }
 
-/// An argument as it is, also where it is no UTF-8.
+/// An unchanged argument, which may be invalid UTF-8.
 struct Borrowed<'a>(ValueRef<'a>);
 
 impl ToSql for Borrowed<'_> {

@@ -154,7 +154,7 @@ impl RawCall<'_> {
 
     /// Charges for scanning `bytes` bytes. Fails the call if the statement must stop.
     pub(super) fn charge(&self, bytes: usize) -> Option<()> {
-        if budget::pay(bytes as u64 / budget::BYTES_PER_STEP) {
+        if budget::charge_work(bytes as u64 / budget::BYTES_PER_STEP) {
             Some(())
         } else {
             self.fail(ffi::SQLITE_INTERRUPT)

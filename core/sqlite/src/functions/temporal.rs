@@ -60,7 +60,7 @@ impl Temporal {
         i64::try_from(between.as_micros()).ok().map(Timedelta)
     }
 
-    /// None before the year 1 and after the year 9999. A day moves by whole days.
+    /// Adds a duration; a date moves by whole days. `None` outside the years 1 to 9999.
     pub(super) fn plus(self, Timedelta(by): Timedelta) -> Option<Temporal> {
         Some(match self {
             Temporal::Date(date) => {
@@ -89,7 +89,7 @@ pub(super) fn in_range(date: Date) -> Option<Date> {
     (date.year() >= 1).then_some(date)
 }
 
-/// `15:04:05.678901`, with nothing behind it.
+/// Parses `15:04:05.678901`, without a suffix.
 pub(super) fn parse_time(text: &str) -> Option<Time> {
     let mut parts = text.split(':');
     let time = time(&mut parts)?;

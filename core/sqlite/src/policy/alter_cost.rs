@@ -13,28 +13,28 @@ use rusqlite::Connection;
 use crate::runtime::internal;
 use crate::sql::{identifier, is_one_of, tokens};
 
-/// What a word costs where nothing is resolved, in steps.
+/// The cost of a word without name resolution, in steps.
 const WORD: u64 = 32;
 
 /// Searches of the token list, in eighths, for a qualified name such as `new.a`.
 const DOTTED: u64 = 8;
-/// For a column that `*` stands for.
+/// The same for each column that `*` expands to.
 const STAR: u64 = 16;
-/// For a word, on average; it is more in a text that names the table that is altered.
+/// The same for an average word, and for a word in a text that names the altered table.
 const PLAIN: u64 = 1;
 const OF_ALTERED: u64 = 4;
 
-/// What each of those eighths costs in a view or a CTE that a text uses, in steps: it is copied and resolved again for
-/// each use, however short the text.
+/// The steps per eighth in a referenced view or CTE. SQLite copies and resolves it again for each
+/// use, however short the referring text is.
 const COPIED: u64 = 96;
 
-/// The most columns that `*` may stand for.
+/// The most columns that `*` can expand to.
 const MAX_COLUMNS: u64 = 2000;
 
-/// A virtual table renames each of the tables in which it keeps its content: FTS5 has five.
+/// The cost factor for a virtual table, which also renames its shadow tables. FTS5 has five.
 const VIRTUAL: u64 = 6;
 
-/// Something in the schema.
+/// A schema object.
 #[derive(Debug)]
 pub(crate) struct Object {
     /// `table`, `index`, `view` or `trigger`.
@@ -43,12 +43,12 @@ pub(crate) struct Object {
     sql: String,
 }
 
-/// What an ALTER TABLE costs.
+/// The cost of an ALTER TABLE.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Cost {
     pub steps: u64,
     /// The most expensive object, such as `trigger t`.
-    most: String,
+    costliest: String,
 }
 
 /// A view, a table, a CTE or one statement of a trigger.
@@ -57,11 +57,11 @@ struct Part {
     /// Searches of the token list, in eighths, excluding its CTEs.
     searches: u64,
     commas: u64,
-    /// Each `*` that stands for columns.
+    /// The number of `*` wildcards.
     stars: u64,
-    /// What it reads, once for each time.
+    /// The parts that it reads, once per use.
     uses: Vec<usize>,
-    /// It is a table: what uses it does not go through its text.
+    /// The part is a table, whose definition is not resolved again on use.
     is_table: bool,
 }
 
@@ -127,7 +127,7 @@ impl Cost {
             cost.steps = cost.steps.saturating_add(steps);
             if steps > highest {
                 highest = steps;
-                cost.most = format!("{} {}", object.kind, object.name);
+                cost.costliest = format!("{} {}", object.kind, object.name);
             }
         }
         let is_virtual = |object: &Object| {
@@ -146,10 +146,10 @@ impl Cost {
             ErrorKind::Sql,
             "SQL_TOO_LONG",
             format!(
-                "SQLite goes through all triggers, views and tables for this ALTER TABLE, which would take longer than \
-                 a replicated write may, most of it for the {}: drop that first and create it again afterwards, make \
-                 several smaller ones of it, or allow more with PRAGMA quorumlite_write_steps",
-                self.most
+                "SQLite reparses all triggers, views and tables for this ALTER TABLE, which would \
+                 exceed the write budget, most of it for the {}: drop that first and create it \
+                 again afterwards, split it up, or raise PRAGMA quorumlite_write_steps",
+                self.costliest
             ),
         )
     }
@@ -162,7 +162,7 @@ struct Schema {
     names: HashMap<String, usize>,
 }
 
-/// What is known of an [`Object`] by its text alone.
+/// The result of scanning an [`Object`]'s text.
 struct Text {
     words: u64,
     /// The parts that are its statements.
@@ -175,7 +175,7 @@ struct Text {
 enum Clause {
     /// In the list of tables after FROM.
     Tables,
-    /// In a condition between two of them.
+    /// In a join condition.
     Condition,
     Elsewhere,
 }
@@ -192,35 +192,35 @@ struct Level<'a> {
     part: usize,
 }
 
-/// One statement of a text.
+/// The names and scopes of one statement.
 #[derive(Default)]
 struct Names<'a> {
-    /// The levels around each level.
-    around: Vec<Option<usize>>,
-    /// The CTEs, by the level from which on they are known, and their names in lower case.
+    /// The parent of each level.
+    parents: Vec<Option<usize>>,
+    /// The CTEs, by defining level and lower-case name.
     common: HashMap<(usize, String), usize>,
-    /// What is read: by which part, at which level, under which name.
+    /// Each table reference: its part, level and name.
     read: Vec<(usize, usize, &'a str)>,
 }
 
 impl<'a> Names<'a> {
     /// Begins a level within `outer`.
     fn level(&mut self, outer: Option<usize>, part: usize) -> Level<'a> {
-        self.around.push(outer);
-        let id = self.around.len() - 1;
+        self.parents.push(outer);
+        let id = self.parents.len() - 1;
         Level { id, before: "", clause: Clause::Elsewhere, selects: false, part }
     }
 }
 
 impl Schema {
-    /// Goes through the text of `part`.
+    /// Scans the text of `part`.
     fn scan(&mut self, sql: &str, part: usize, altered: &str) -> Text {
         let is_table = self.parts[part].is_table;
         let mut text = Text { words: 0, statements: vec![part], names_altered: false };
         let mut names = Names::default();
         let mut level = names.level(None, part);
         let mut outer: Vec<Level<'_>> = Vec::new();
-        // The last four, the newest first; and the one before the parenthesis that was closed last.
+        // The last four tokens, newest first, and the token before the last closed group.
         let (mut last, mut before_closed) = ([""; 4], "");
         // The last word was the name of a database.
         let mut qualified = false;
@@ -237,7 +237,7 @@ impl Schema {
                     if begins_table {
                         inner.clause = Clause::Tables;
                     }
-                    let name = common_table(last, before_closed).and_then(identifier);
+                    let name = cte_name(last, before_closed).and_then(identifier);
                     if let Some(name) = name.filter(|_| !is_table && !level.selects) {
                         self.parts.push(Part::default());
                         inner.part = self.parts.len() - 1;
@@ -270,7 +270,7 @@ impl Schema {
                     let read = names.read.pop_if(|(.., name)| std::ptr::eq(*name, last[0]));
                     qualified = read.is_some();
                 }
-                "*" if is_list(last[0]) => current.stars += 1,
+                "*" if precedes_wildcard(last[0]) => current.stars += 1,
                 _ if token.starts_with(is_word) => {
                     text.words += 1;
                     text.names_altered = text.names_altered
@@ -312,7 +312,7 @@ impl Schema {
                 if let Some(common) = names.common.get(&key) {
                     break Some(*common);
                 }
-                match names.around.get(key.0).copied().flatten() {
+                match names.parents.get(key.0).copied().flatten() {
                     Some(outer) => key.0 = outer,
                     None => break self.names.get(&key.1).copied(),
                 }
@@ -322,12 +322,12 @@ impl Schema {
     }
 }
 
-/// Words after which no names of tables follow, none of which can be a name itself.
+/// Reserved words that end a list of tables.
 const ENDS_TABLES: [&str; 8] =
     ["SELECT", "WHERE", "SET", "VALUES", "GROUP", "ORDER", "HAVING", "LIMIT"];
 
 /// The name of the CTE whose text begins with the next parenthesis.
-fn common_table<'a>(last: [&'a str; 4], before_closed: &'a str) -> Option<&'a str> {
+fn cte_name<'a>(last: [&'a str; 4], before_closed: &'a str) -> Option<&'a str> {
     let is = |at: usize, word: &str| last[at].eq_ignore_ascii_case(word);
     let name = match () {
         () if is(0, "AS") => last[1],
@@ -338,8 +338,8 @@ fn common_table<'a>(last: [&'a str; 4], before_closed: &'a str) -> Option<&'a st
     Some(if name == ")" { before_closed } else { name })
 }
 
-/// Whether `*` after this stands for columns.
-fn is_list(before: &str) -> bool {
+/// Whether a `*` after this token is a wildcard.
+fn precedes_wildcard(before: &str) -> bool {
     matches!(before, "," | ".") || is_one_of(before, &["SELECT", "DISTINCT", "ALL"])
 }
 
@@ -347,7 +347,7 @@ fn is_word(first: char) -> bool {
     first.is_alphanumeric() || !first.is_ascii() || matches!(first, '_' | '"' | '\'' | '`' | '[')
 }
 
-/// Without recursion: thousands of views may name one another.
+/// Weighs the parts without recursion, since views may be nested thousands deep.
 fn weigh(parts: &[Part]) -> Vec<Weight> {
     let mut weights: Vec<Option<Weight>> = vec![None; parts.len()];
     let mut begun = vec![false; parts.len()];
@@ -403,7 +403,7 @@ mod tests {
         assert_eq!(of("CREATE VIEW w AS SELECT 1 FROM v"), alone + 8 * (32 + (8 + v) / 8) + 96 * v);
         let twice = "CREATE VIEW w AS SELECT 1 FROM v, \"V\"";
         assert_eq!(of(twice), alone + 9 * (32 + (9 + 2 * v) / 8) + 96 * 2 * v);
-        // A column of that name is none, nor is an alias the beginning of something else.
+        // A column with the view's name is not a use, and the alias `with` starts no CTE.
         assert_eq!(of("CREATE VIEW w AS SELECT v FROM t2"), alone + 8 * (32 + 8 / 8));
         let alias = "CREATE VIEW w AS SELECT 1 FROM x AS with, v";
         assert_eq!(of(alias), alone + 11 * (32 + (11 + v) / 8) + 96 * v);
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn common_tables_count_wherever_they_are_used() {
+    fn a_cte_counts_once_per_use() {
         for name in ["c AS", "c(x, y) AS MATERIALIZED", "c AS NOT MATERIALIZED"] {
             let of = |uses: &str| {
                 let sql = format!(
@@ -452,14 +452,14 @@ mod tests {
                 (steps(&[("trigger", "g", &sql)], "t"), words.count() as u64)
             };
             let ((one, words), (nine, more)) = (of("c"), of("c, c, c, c, c, c, c, c, c"));
-            // Once more where it stands.
+            // The definition counts as one more use.
             assert_eq!(one, words * (32 + (words + 6) / 8) + 96 * 2 * 6, "{name}");
             assert_eq!(nine, more * (32 + (more + 9 * 6) / 8) + 96 * 10 * 6, "{name}");
         }
     }
 
     #[test]
-    fn stars_count_as_the_columns_that_they_stand_for() {
+    fn wildcards_count_as_their_columns() {
         let table = "CREATE TABLE x(a, b, c, d, e)";
         let of = |select: &str| {
             let sql = format!("CREATE VIEW v AS SELECT {select} FROM x");

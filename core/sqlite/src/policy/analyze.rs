@@ -11,23 +11,23 @@ use rusqlite::Connection;
 use crate::runtime::internal;
 use crate::sql::{begins_with, distinct_texts, quote, tokens, unquote};
 
-/// Statements after which the statistics in memory may not be those of the file.
+/// Statements after which the cached statistics may differ from the file.
 const CHANGING: &[&str] = &["ALTER", "ANALYZE", "CREATE", "DROP"];
 
 /// Whether `sql` is an ANALYZE of all tables.
-pub(crate) fn is_of_all_tables(sql: &str) -> bool {
+pub(crate) fn covers_all_tables(sql: &str) -> bool {
     let mut words = tokens(sql).filter(|token| *token != ";").skip(1);
     begins_with(sql, &["ANALYZE"])
         && words.next().is_none_or(|name| unquote(name).eq_ignore_ascii_case("main"))
         && words.next().is_none()
 }
 
-/// Analyzes all tables but the state machine's, in the order of their names.
+/// Analyzes all tables except the internal ones, in name order.
 ///
 /// # Errors
-/// As SQLite says.
+/// Any SQLite error.
 pub(crate) fn all_tables(conn: &Connection) -> rusqlite::Result<()> {
-    // Creates the tables of statistics where there is nothing else to analyze.
+    // Create the statistics tables even if there is nothing to analyze.
     conn.execute_batch("ANALYZE main.sqlite_schema")?;
     let mut names = conn.prepare(
         "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0 \
@@ -46,23 +46,23 @@ pub(crate) fn changes(statement: &Statement) -> bool {
     changes_schema(&statement.sql)
 }
 
-/// As [`changes`], of a text.
+/// As [`changes`], for SQL text.
 pub(crate) fn changes_schema(sql: &str) -> bool {
     begins_with(sql, CHANGING)
 }
 
 /// Whether `statement` leaves cached state that a new connection would not have. For example,
 /// SQLite keeps a view's column types after its table is recreated.
-pub(crate) fn outlives(statement: &Statement) -> bool {
-    is_drop(statement) || is_about_statistics(statement)
+pub(crate) fn leaves_cached_state(statement: &Statement) -> bool {
+    is_drop(statement) || touches_statistics(statement)
 }
 
 fn is_drop(statement: &Statement) -> bool {
     begins_with(&statement.sql, &["DROP"])
 }
 
-/// Whether `statement` makes statistics, or touches those that there are.
-pub(crate) fn is_about_statistics(statement: &Statement) -> bool {
+/// Whether `statement` collects statistics or names a statistics table.
+pub(crate) fn touches_statistics(statement: &Statement) -> bool {
     begins_with(&statement.sql, &["ANALYZE"]) || mentions_statistics(&statement.sql)
 }
 
@@ -78,14 +78,14 @@ pub(crate) fn mentions_statistics(sql: &str) -> bool {
 
 /// Flushes the statement cache if `statement` may have changed the schema. Otherwise SQLite would
 /// recompile while stepping, under other limits and at different times on each node.
-pub(crate) fn forget_compiled(conn: &Connection, statement: &Statement) {
+pub(crate) fn flush_if_schema_changed(conn: &Connection, statement: &Statement) {
     if changes(statement) {
         conn.flush_prepared_statement_cache();
     }
 }
 
-/// Whether the schema must be read again after `statements`, which have run or were rolled back. Forgets what was
-/// compiled before them, too.
+/// Whether the schema must be reloaded after `statements` ran or were rolled back. Also flushes the
+/// statement cache if they may have changed the schema.
 pub(crate) fn may_have_changed(
     conn: &Connection,
     statements: &[Statement],
@@ -98,8 +98,8 @@ pub(crate) fn may_have_changed(
     // After `reload`, SQLite no longer knows that the transaction changed the schema. The cached
     // schema then survives a rollback, and some ALTER and CREATE errors rely on it.
     Ok(rolled_back
-        // They may have existed until now.
-        || distinct_texts(statements).any(outlives)
+        // The statistics may have just been dropped.
+        || distinct_texts(statements).any(leaves_cached_state)
         || conn
             .table_exists(Some("main"), "sqlite_stat1")
             .map_err(crate::runtime::error::internal)?)
@@ -135,10 +135,10 @@ pub(crate) fn read_statistics(conn: &Connection) -> Result<bool> {
 
 #[cfg(test)]
 mod tests {
-    use super::is_of_all_tables;
+    use super::covers_all_tables;
 
     #[test]
-    fn analyze_of_all_tables_is_distinguished_from_that_of_one() {
+    fn analyze_of_all_tables_is_recognized() {
         for sql in [
             "analyze",
             " /* a */ ANALYZE ;-- b",
@@ -146,11 +146,11 @@ mod tests {
             "ANALYZE/**/[main] ;",
             "ANALYZE\n\"main\"",
         ] {
-            assert!(is_of_all_tables(sql), "{sql}");
+            assert!(covers_all_tables(sql), "{sql}");
         }
         for sql in ["ANALYZE t", "ANALYZE main.t", "ANALYZE mainly", "SELECT 1", "", "ANALYZE temp"]
         {
-            assert!(!is_of_all_tables(sql), "{sql}");
+            assert!(!covers_all_tables(sql), "{sql}");
         }
     }
 }

@@ -29,7 +29,7 @@ pub(crate) struct UserStatement {
 }
 
 impl UserStatement {
-    /// `keyword` is the word with which the statement begins.
+    /// `keyword` is the statement's first word.
     pub(crate) fn begin(keyword: &str) -> Self {
         let kind = match keyword {
             k if is_one_of(k, &["INSERT", "REPLACE", "UPDATE", "DELETE", "WITH"]) => {
@@ -51,17 +51,17 @@ impl UserStatement {
         context::with(|c| drop((c.denial.take(), c.observations.take())));
     }
 
-    /// Says that compiling has ended and running begins.
+    /// Marks the end of compilation and the start of execution.
     pub(crate) fn step(&self) {
         context::with(|c| c.stage.set(Stage::Step));
     }
 
-    /// Lets statements of our own be compiled until [`UserStatement::resume`].
+    /// Allows internal statements until [`UserStatement::resume`].
     pub(crate) fn pause(&self) {
         context::with(|c| c.stage.set(Stage::Internal));
     }
 
-    /// Goes on with compiling the user's statement.
+    /// Resumes checking the user's statement.
     pub(crate) fn resume(&self) {
         context::with(|c| c.stage.set(Stage::Prepare));
     }
@@ -74,15 +74,15 @@ impl UserStatement {
         })
     }
 
-    /// The tables and views for whose columns the statement asked, in lower case.
-    pub(crate) fn asked_columns(&self) -> Option<BTreeSet<String>> {
+    /// The tables and views whose columns the statement listed, in lower case.
+    pub(crate) fn inspected_tables(&self) -> Option<BTreeSet<String>> {
         context::with(|c| {
             let seen = &mut *c.observations.borrow_mut();
-            Some(std::mem::take(&mut seen.as_mut()?.asked))
+            Some(std::mem::take(&mut seen.as_mut()?.inspected))
         })
     }
 
-    /// The tables of which the statement reads a column that is called like them.
+    /// The tables from which the statement reads a column named after the table.
     pub(crate) fn named_like_tables(&self) -> Option<BTreeSet<String>> {
         context::with(|c| {
             let seen = &mut *c.observations.borrow_mut();
@@ -142,7 +142,7 @@ pub(crate) fn authorize(role: Role, code: c_int, names: [Option<&CStr>; 4]) -> c
     if stage == Stage::Internal {
         return ffi::SQLITE_OK;
     }
-    if !CompileCost::ask(code) {
+    if !CompileCost::count_call(code) {
         return ffi::SQLITE_DENY;
     }
     let [first, second, database, on_behalf_of] = names.map(|name| name.map(CStr::to_string_lossy));
@@ -153,8 +153,8 @@ pub(crate) fn authorize(role: Role, code: c_int, names: [Option<&CStr>; 4]) -> c
         database,
         on_behalf: on_behalf_of.is_some(),
     };
-    // Our tables are left out of a plain ANALYZE: how many rows they hold while a command is
-    // applied depends on how commands were put into transactions.
+    // ANALYZE skips the internal tables, since their row counts during apply depend on how commands
+    // were batched.
     if code == ffi::SQLITE_ANALYZE && starts_with(&request.first, INTERNAL_PREFIX) {
         return ffi::SQLITE_IGNORE;
     }
@@ -203,11 +203,11 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
             // Settings of `temp` are local to the connection.
             if role == Role::Writer
                 && request.database.as_deref() == Some("temp")
-                && !pragmas::is_of_schema(first)
+                && !pragmas::is_schema_pragma(first)
             {
                 return Err(temp());
             }
-            if pragmas::allowed(role, stage, first, has_value) || checks_rows(first) {
+            if pragmas::allowed(role, stage, first, has_value) || is_alter_quick_check(first) {
                 Ok(())
             } else {
                 Err(pragmas::refusal(role, first, has_value))
@@ -223,16 +223,16 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
         | ffi::SQLITE_DROP_TEMP_TABLE
         | ffi::SQLITE_DROP_TEMP_TRIGGER
         | ffi::SQLITE_DROP_TEMP_VIEW => Err(temp()),
-        // Virtual tables compile their own writes even when they are only read (R*Tree does), so
-        // for a reader these are judged by what the whole statement is.
+        // Virtual tables such as R*Tree compile writes even when they are only read. So readers
+        // check whether the whole statement is read-only instead.
         ffi::SQLITE_INSERT | ffi::SQLITE_UPDATE | ffi::SQLITE_DELETE => {
             if role == Role::Reader {
                 return Ok(());
             }
             user_table(first)?;
-            // ANALYZE and DROP write there themselves, and SQLite then plans again. A write of a
-            // user's, also one in a trigger that DROP fires, takes effect when the schema is loaded:
-            // on each node at another time.
+            // ANALYZE and DROP write the statistics themselves, and SQLite then replans. A user's
+            // write, even from a trigger that DROP fires, would take effect at the next schema
+            // load, which differs between nodes.
             if (statement_is(StatementKind::Dml) || request.on_behalf)
                 && starts_with(first, "sqlite_stat")
             {
@@ -272,12 +272,12 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
     }
 }
 
-/// What a session may do to its temporary schema; `None` if the request is about something else.
+/// The rules for a session's temporary schema. `None` for unrelated requests.
 fn temporary_schema(request: &Request<'_>) -> Option<Result<(), Denial>> {
     let is_temporary = request.database.as_deref() == Some("temp");
     Some(match request.code {
         ffi::SQLITE_CREATE_TEMP_TABLE | ffi::SQLITE_CREATE_TEMP_VIEW => new_table(&request.first),
-        // Where `temp.` stands before the name.
+        // The name is qualified with `temp.`.
         ffi::SQLITE_CREATE_TABLE | ffi::SQLITE_CREATE_VIEW if is_temporary => new_table(&request.first),
         ffi::SQLITE_CREATE_TEMP_INDEX
         | ffi::SQLITE_DROP_TEMP_INDEX
@@ -305,7 +305,7 @@ pub(crate) fn check_new_table(name: &str) -> Result<(), Error> {
     new_table(name).map_err(Denial::into_error)
 }
 
-/// Whether a table or view may be made by this name.
+/// Checks the name of a new table or view.
 fn new_table(name: &str) -> Result<(), Denial> {
     let is_function = is_one_of(name, &["json_each", "json_tree", "jsonb_each", "jsonb_tree"])
         || name.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("pragma_"));
@@ -313,15 +313,15 @@ fn new_table(name: &str) -> Result<(), Denial> {
         return Err(Denial(
             "FORBIDDEN_STATEMENT",
             format!(
-                "{name} is a table-valued function of SQLite, and views that name it would go on meaning \
-                 that on some nodes: choose another name"
+                "{name} is a table-valued function of SQLite, and on some nodes views would still \
+                 refer to the function: choose another name"
             ),
         ));
     }
     user_table(name)
 }
 
-/// What changes the schema or the statistics.
+/// The actions that change the schema or the statistics.
 const SCHEMA_CHANGES: &[c_int] = &[
     ffi::SQLITE_CREATE_TABLE,
     ffi::SQLITE_CREATE_INDEX,
@@ -342,12 +342,12 @@ fn user_table(name: &str) -> Result<(), Denial> {
     if starts_with(name, INTERNAL_PREFIX) { Err(internal_table_denial()) } else { Ok(()) }
 }
 
-/// Whether SQLite itself asks for the pragma `name`.
-fn checks_rows(name: &str) -> bool {
+/// Whether the pragma `name` is the check that SQLite runs during ALTER TABLE.
+fn is_alter_quick_check(name: &str) -> bool {
     statement_is(StatementKind::Alter) && name.eq_ignore_ascii_case("quick_check")
 }
 
-/// Tables that show this node's files, not the content. (The others of that kind are taken away: see `modules`.)
+/// Tables that describe this node's files. `modules` removes the others of this kind.
 pub(crate) const LOCAL_TABLES: &[&str] = &["dbstat"];
 
 pub(crate) const TREES: &[&str] = &["json_tree", "jsonb_tree"];
@@ -364,8 +364,8 @@ fn read(role: Role, request: &Request<'_>, table: &str, column: &str) -> Result<
         return Err(Denial(
             "FORBIDDEN_INTERNAL_TABLE",
             format!(
-                "{table}.rootpage is a place in one node's file, which may differ: name the other \
-                 columns instead"
+                "{table}.rootpage is a page number, which may differ between nodes: name the \
+                 other columns instead"
             ),
         ));
     }
@@ -379,14 +379,14 @@ fn read(role: Role, request: &Request<'_>, table: &str, column: &str) -> Result<
         return Err(Denial(
             "FORBIDDEN_FUNCTION",
             format!(
-                "{table}.path has a cost that the write budget cannot bound: use fullkey, or ask with \
-                 query() and write the answer as a parameter"
+                "{table}.path has a cost that the write budget cannot bound: use fullkey, or read \
+                 it with query() and pass the result as a parameter"
             ),
         ));
     }
     if starts_with(table, "pragma_") {
         let name = &table["pragma_".len()..];
-        if !pragmas::allowed(role, Stage::Prepare, name, false) && !checks_rows(name) {
+        if !pragmas::allowed(role, Stage::Prepare, name, false) && !is_alter_quick_check(name) {
             return Err(pragmas::refusal(role, name, false));
         }
     }
@@ -399,7 +399,7 @@ pub(crate) fn local_function(sql: &str) -> Option<Error> {
     let mut called = tokens.windows(3).filter_map(|part| {
         let is_call = part[2] == "("
             && !part[1].starts_with('\'')
-            // A table of that name.
+            // A name after REFERENCES is a table.
             && !part[0].eq_ignore_ascii_case("REFERENCES");
         identifier(part[1]).filter(|_| is_call)
     });
@@ -441,15 +441,15 @@ fn function(role: Role, name: &str) -> Result<(), Denial> {
         return Err(Denial(
             "FORBIDDEN_FUNCTION",
             format!(
-                "{name}() may answer differently on each node: ask with query(), and write the \
-                 answer as a parameter"
+                "{name}() may differ between nodes: call it with query(), and pass the result as \
+                 a parameter"
             ),
         ));
     }
     Ok(())
 }
 
-/// Virtual tables that keep their content in ordinary tables, or show that of one that does.
+/// The modules that store their content in ordinary tables, or read a module that does.
 const MODULES: &[&str] = &["fts5", "fts5vocab", "rtree", "rtree_i32"];
 
 /// FTS3 and FTS4 merge at commit, which differs between nodes, and accept pointers as BLOBs.

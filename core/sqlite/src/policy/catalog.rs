@@ -18,7 +18,7 @@ use crate::runtime::memory;
 use crate::sql;
 use crate::sql::{after_blanks, first_keyword, is_name, offset_in, quote};
 
-/// The names of SQLite's own tables, and those that a query is compiled with.
+/// SQLite's schema tables and their replacements.
 const NAMES: [(&str, &str); 2] =
     [("sqlite_schema", "_quorumlite\u{a7}"), ("sqlite_master", "_quorumlite\u{b6}")];
 const SCHEMA_COLUMNS: &CStr =
@@ -29,7 +29,7 @@ const LIST_ARGUMENT: c_int = 6;
 const DATABASE_COLUMNS: &CStr = c"CREATE TABLE x(seq, name, file)";
 const MODE_COLUMNS: &CStr = c"CREATE TABLE x(journal_mode, schema HIDDEN)";
 
-/// The pragmas that are answered by tables of ours.
+/// The pragmas that the replacement tables answer.
 const PRAGMAS: [(&str, &str); 3] = [
     ("table_list", "SELECT * FROM pragma_table_list"),
     ("database_list", "SELECT * FROM pragma_database_list"),
@@ -47,7 +47,7 @@ pub(crate) fn install(conn: &Connection, in_memory: bool) -> Result<()> {
     conn.create_module(c"pragma_journal_mode", MODULE, Some(Kind::JournalMode { in_memory }))
 }
 
-/// What SQLite calls the journal of a database on a disk, and of one in memory.
+/// The journal mode that SQLite reports for an in-memory or on-disk database.
 pub fn journal_mode(in_memory: bool) -> &'static str {
     if in_memory { "memory" } else { "wal" }
 }
@@ -57,7 +57,7 @@ pub(crate) fn rewrite(sql: &str) -> Cow<'_, str> {
     let rest = after_blanks(sql);
     let keyword = first_keyword(rest);
     if keyword.eq_ignore_ascii_case("PRAGMA") {
-        return Cow::Borrowed(answered(&rest[keyword.len()..]).unwrap_or(sql));
+        return Cow::Borrowed(pragma_replacement(&rest[keyword.len()..]).unwrap_or(sql));
     }
     if !may_name_schema(sql.as_bytes()) {
         return Cow::Borrowed(sql);
@@ -141,7 +141,7 @@ pub(crate) fn rewrite_in_transaction(sql: &str) -> Cow<'_, str> {
 
 /// Restores the original table names in a column name or message.
 pub(crate) fn restored(text: &str) -> Option<String> {
-    // The first byte of what sets our names apart.
+    // The first byte of the non-ASCII suffix of both replacement names.
     let may_be = memchr::memchr(0xc2, text.as_bytes()).is_some();
     if !may_be || !NAMES.iter().any(|(_, ours)| text.contains(ours)) {
         return None;
@@ -150,7 +150,7 @@ pub(crate) fn restored(text: &str) -> Option<String> {
     Some(restored)
 }
 
-/// Whether one of the names is anywhere in the text, in any case.
+/// Whether the text contains a schema table's name, ignoring case.
 fn may_name_schema(sql: &[u8]) -> bool {
     memchr::memchr_iter(b'_', sql).any(|at| {
         let word = at.checked_sub("sqlite".len()).and_then(|begin| sql.get(begin..at + 7));
@@ -161,7 +161,7 @@ fn may_name_schema(sql: &[u8]) -> bool {
 }
 
 /// The replacement query, if `rest` (the text after PRAGMA) reads one of [`PRAGMAS`].
-fn answered(rest: &str) -> Option<&'static str> {
+fn pragma_replacement(rest: &str) -> Option<&'static str> {
     let mut tokens = sql::tokens(rest).filter(|token| *token != ";");
     let mut name = tokens.next()?;
     if is_name(name, "main") {
@@ -179,8 +179,8 @@ fn is_internal(name: &Value) -> bool {
 
 /// The rows of `sql`, run on the connection that a virtual table belongs to.
 fn rows(db: *mut ffi::sqlite3, sql: &str, shown: fn(&[Value]) -> bool) -> Result<Vec<Vec<Value>>> {
-    // SAFETY: a connection outlives its virtual tables, whose methods run on its thread; this handle
-    // of it does not close it.
+    // SAFETY: a connection outlives its virtual tables, whose methods run on its thread. This
+    // borrowed handle does not close it.
     let conn = unsafe { Connection::from_handle(db) }?;
     let mut statement = conn.prepare(sql)?;
     let width = statement.column_count();
@@ -199,7 +199,7 @@ fn rows(db: *mut ffi::sqlite3, sql: &str, shown: fn(&[Value]) -> bool) -> Result
 enum Kind {
     Schema,
     TableList,
-    /// Without the path of the file, which is of no use to anybody: only the node may open it.
+    /// Omits the file's path, since only the node may open the file.
     DatabaseList,
     JournalMode {
         in_memory: bool,
@@ -217,10 +217,10 @@ struct Catalog {
 // SAFETY: the pointers belong to the connection that owns this table, and move between threads with it.
 unsafe impl Send for Catalog {}
 
-// SAFETY: it begins with the base that SQLite needs.
+// SAFETY: the struct is `repr(C)` and starts with SQLite's base struct.
 unsafe impl VTab for Catalog {
     type Aux = Kind;
-    type Cursor<'a> = Listing;
+    type Cursor<'a> = CatalogCursor;
 
     fn connect(
         db: &mut VTabConnection,
@@ -243,7 +243,7 @@ unsafe impl VTab for Catalog {
         Ok((Cow::Borrowed(columns), catalog))
     }
 
-    /// The argument of `table_list` is a value for its hidden column, to be there before the rows.
+    /// The argument of `table_list` is a constraint on its hidden column, and must be usable.
     fn best_index(&self, info: &mut IndexInfo) -> Result<bool> {
         let mut argument = None;
         for (i, constraint) in info.constraints().enumerate() {
@@ -265,30 +265,30 @@ unsafe impl VTab for Catalog {
         Ok(true)
     }
 
-    fn open(&self) -> Result<Listing> {
+    fn open(&self) -> Result<CatalogCursor> {
         let base = ffi::sqlite3_vtab_cursor::default();
-        Ok(Listing { base, db: self.db, kind: self.kind, rows: Vec::new(), at: 0 })
+        Ok(CatalogCursor { base, db: self.db, kind: self.kind, rows: Vec::new(), at: 0 })
     }
 }
 
 /// A cursor over buffered rows.
 #[repr(C)]
-struct Listing {
+struct CatalogCursor {
     /// SQLite requires this field to be first.
     base: ffi::sqlite3_vtab_cursor,
     db: *mut ffi::sqlite3,
     kind: Kind,
-    /// With the rowid behind the columns.
+    /// Each row ends with its rowid.
     rows: Vec<Vec<Value>>,
     at: usize,
 }
 
-impl Listing {
+impl CatalogCursor {
     fn tables(&self, argument: Option<String>) -> Result<Vec<Vec<Value>>> {
         let mut sql = "PRAGMA table_list".to_string();
         if let Some(name) = &argument {
             if name.contains('\0') {
-                // No text of SQL can name it, and no table has such a name.
+                // SQL text cannot contain NUL, so no table has this name.
                 return Ok(Vec::new());
             }
             sql += &format!("({})", quote(name));
@@ -305,8 +305,8 @@ impl Listing {
     }
 }
 
-// SAFETY: it begins with the base that SQLite needs.
-unsafe impl VTabCursor for Listing {
+// SAFETY: the struct is `repr(C)` and starts with SQLite's base struct.
+unsafe impl VTabCursor for CatalogCursor {
     fn filter(&mut self, _: c_int, _: Option<&CStr>, arguments: &Filters<'_>) -> Result<()> {
         let main = || Value::Text("main".to_string());
         self.at = 0;
@@ -318,12 +318,12 @@ unsafe impl VTabCursor for Listing {
             )?,
             Kind::TableList => {
                 // Reading a text may allocate for its terminator, and that must not be refused.
-                let argument = memory::granted(|| {
+                let argument = memory::without_limit(|| {
                     arguments.iter().next().map(|value| value.as_str().unwrap_or("").to_string())
                 });
                 self.tables(argument)?
             }
-            // With their rowids, as the others.
+            // These rows also end with their rowid.
             Kind::DatabaseList => vec![vec![0.into(), main(), String::new().into(), 1.into()]],
             Kind::JournalMode { in_memory } => {
                 vec![vec![journal_mode(in_memory).to_string().into(), main(), 1.into()]]

@@ -1,8 +1,8 @@
-//! Column names that SQLite draws at random.
+//! Detects column names that SQLite generates at random.
 //!
-//! Where columns of a subquery, a view or CREATE TABLE AS have the same name, SQLite appends `:1` to
-//! `:4`, and from then on a number of its process-wide generator (sqlite3ColumnsFromExprList). Such a
-//! name must reach neither the schema, nor a row, nor a result.
+//! SQLite appends `:1` to `:4` to duplicate column names in a subquery, a view or CREATE TABLE AS,
+//! and after that a number from its process-wide generator (sqlite3ColumnsFromExprList). Such a
+//! name must not reach the schema, a row or a result.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::Connection;
@@ -12,7 +12,7 @@ use crate::runtime::error::{Failure, is_deterministic};
 use crate::runtime::internal;
 
 /// A random name needs at least this many columns.
-const FEWEST: usize = 5;
+const MIN_COLUMNS: usize = 5;
 
 /// Refuses the statement if a random name may be in its result or its writes. The names differ
 /// between nodes, but the refusal does not.
@@ -33,7 +33,7 @@ pub(crate) fn check(
             return Ok(Some(refusal(&format!("the new table {table}"))));
         }
     }
-    let Some(asked) = user.asked_columns().filter(|asked| !asked.is_empty()) else {
+    let Some(asked) = user.inspected_tables().filter(|asked| !asked.is_empty()) else {
         return Ok(None);
     };
     for view in views(conn).map_err(Failure::Node)? {
@@ -61,10 +61,9 @@ fn columns_of(conn: &Connection, table: &str) -> Result<Vec<String>, Failure> {
     })
 }
 
-/// Whether one of `names` was drawn: `x:1`, `x:2`, `x:3` and `x:4` are taken, and there is another
-/// `x:N`.
+/// Whether one of `names` is random: `x:1` to `x:4` all exist, and so does another `x:N`.
 fn has_random_name(names: &[String]) -> bool {
-    if names.len() < FEWEST {
+    if names.len() < MIN_COLUMNS {
         return false;
     }
     let numbered = |name: &str| {

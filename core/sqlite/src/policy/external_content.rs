@@ -17,11 +17,11 @@ use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error, internal};
 use crate::sql::{identifier, quote, tokens};
 
-/// What compiling it may take, in bytes: less than a statement is charged for.
+/// The memory limit for compiling a content query, in bytes. Below what a statement is charged for.
 const MAX_BYTES: i64 = 1 << 20;
 const MAX_AUTHORIZER_CALLS: usize = 2000;
 
-/// An index, with what FTS5 reads from its content.
+/// A full-text index and its content query.
 struct Index {
     name: String,
     select: String,
@@ -54,20 +54,20 @@ pub(crate) fn check(conn: &Connection) -> Result<(), Failure> {
 
 fn check_one(conn: &Connection, index: &Index) -> Result<(), Failure> {
     let user = UserStatement::begin("SELECT");
-    let (bytes, asked) = {
-        let (_free, memory_limit) = (Budget::free(), MemoryLimit::compiling());
+    let (bytes, calls) = {
+        let (_free, memory_limit) = (Budget::suspend(), MemoryLimit::compiling());
         let compile_cost = CompileCost::begin("");
-        // Where it does not compile, nobody can use it.
+        // Ignore errors: a query that does not compile cannot be used.
         _ = conn.prepare(&index.select);
-        (memory_limit.most(), compile_cost.asked())
+        (memory_limit.peak(), compile_cost.calls())
     };
     if let Some(denial) = user.denial() {
         return Err(Failure::Statement(denial.context(of(index))));
     }
-    if !budget::charge(STEPS_PER_AUTHORIZER_CALL * asked as u64) {
+    if !budget::charge(STEPS_PER_AUTHORIZER_CALL * calls as u64) {
         return Err(Failure::Statement(too_long()));
     }
-    if bytes > MAX_BYTES || asked > MAX_AUTHORIZER_CALLS {
+    if bytes > MAX_BYTES || calls > MAX_AUTHORIZER_CALLS {
         return Err(Failure::Statement(too_complex(index)));
     }
     if fts_state::exposes_connection_state(conn, &user).map_err(Failure::Node)? {
@@ -75,8 +75,8 @@ fn check_one(conn: &Connection, index: &Index) -> Result<(), Failure> {
             ErrorKind::Forbidden,
             "FORBIDDEN_STATEMENT",
             format!(
-                "{} would be the column of another index that is called like it, which says what one node \
-                 has searched: name the columns with the texts",
+                "{} would read the hidden column named after another index, which differs between \
+                 nodes: select only the text columns",
                 of(index)
             ),
         )));
@@ -98,7 +98,7 @@ fn indexes(conn: &Connection) -> Result<Vec<Index>> {
             s.query_map([&name], |row| row.get(0))?.collect()
         }) {
             Ok(columns) => columns,
-            // Nobody can use this index either.
+            // An index that fails to open cannot be used.
             Err(error) if is_deterministic(&error) => continue,
             Err(error) => return Err(error),
         };
@@ -116,8 +116,8 @@ fn indexes(conn: &Connection) -> Result<Vec<Index>> {
     Ok(indexes)
 }
 
-/// The table or view that has the texts, and its column with the numbers of the rows. FTS5 knows its options by their
-/// beginnings, too: <https://www.sqlite.org/fts5.html#external_content_tables>.
+/// The content table or view, and its rowid column. FTS5 also accepts prefixes of option names:
+/// <https://www.sqlite.org/fts5.html#external_content_tables>.
 fn content(sql: &str) -> Option<(String, String)> {
     let tokens: Vec<&str> = tokens(sql).collect();
     let option = |is_it: &dyn Fn(&str) -> bool| {
@@ -140,7 +140,7 @@ fn too_complex(index: &Index) -> Error {
         ErrorKind::Sql,
         "SQL_TOO_COMPLEX",
         format!(
-            "{} takes too much to compile: let it be a table, or a view of few tables that names no large views",
+            "{} is too complex to compile: use a table, or a view with few tables and no large views",
             of(index)
         ),
     )
@@ -151,7 +151,7 @@ mod tests {
     use super::content;
 
     #[test]
-    fn the_content_is_found_however_it_is_written() {
+    fn content_options_are_parsed() {
         let of =
             |options: &str| content(&format!("CREATE VIRTUAL TABLE f USING fts5(a, {options})"));
         let some = |content: &str, rowid: &str| Some((content.to_string(), rowid.to_string()));

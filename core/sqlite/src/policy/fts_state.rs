@@ -39,7 +39,7 @@ pub(crate) fn exposes_connection_state(conn: &Connection, user: &UserStatement) 
     found
 }
 
-/// Call this before a statement of a write begins to run, on a connection with no other in progress.
+/// Call this before each statement of a write, while no other statement is active.
 ///
 /// # Errors
 /// A local failure.
@@ -49,7 +49,7 @@ pub(crate) fn begin(conn: &Connection, user: &UserStatement) -> Result<(), Failu
         let in_transaction = !conn.is_autocommit();
         read_options(conn)?;
         if in_transaction && conn.is_autocommit() {
-            // SQLite has rolled everything back, and would commit what comes now by itself.
+            // SQLite rolled back the transaction, and would autocommit the next statement.
             return Err(Failure::Node(transaction_lost()));
         }
         context::with(|c| c.fts_connected.set(false));

@@ -7,19 +7,19 @@ use rusqlite::{Connection, OptionalExtension};
 use crate::runtime::internal;
 use crate::sql::{has_keyword, tokens};
 
-/// The longest definition of a table with virtual columns, in bytes: each may take some hundred bytes of the
-/// stack, of which a read has 1 MiB at least.
-const LONGEST: usize = 8 << 10;
+/// The maximum length of a table definition with virtual columns, in bytes. Each byte may need some
+/// hundred bytes of stack, and a read has at least 1 MiB.
+const MAX_DEFINITION_BYTES: usize = 8 << 10;
 
-/// Refuses to make such a table: SQLite tries it at once.
+/// Refuses an oversized definition before SQLite compiles it.
 ///
 /// # Errors
 /// `Sql` (`SQL_TOO_COMPLEX`).
 pub(crate) fn check_text(sql: &str) -> Result<()> {
-    if sql.len() <= LONGEST {
+    if sql.len() <= MAX_DEFINITION_BYTES {
         return Ok(());
     }
-    // Only a table may have its columns listed; one that is made of a SELECT begins with AS.
+    // Check only tables with a column list, not CREATE TABLE AS.
     let mut rest =
         tokens(sql).skip_while(|token| *token != "(" && !token.eq_ignore_ascii_case("AS"));
     let lists_columns = has_keyword(sql, "TABLE");
@@ -35,7 +35,7 @@ pub(crate) fn check_text(sql: &str) -> Result<()> {
     if computed > stored { Err(refusal("the table")) } else { Ok(()) }
 }
 
-/// Looks through the schema after it was changed: columns may have been added one by one.
+/// Checks the schema after a change, since columns can be added one at a time.
 ///
 /// # Errors
 /// A local failure. A refusal is returned as `Some`.
@@ -43,7 +43,7 @@ pub(crate) fn check(conn: &Connection) -> Result<Option<Error>> {
     let sql = "SELECT name FROM sqlite_schema AS t WHERE type = 'table' AND rootpage > 0 AND octet_length(sql) > ?1 \
                AND EXISTS (SELECT 1 FROM pragma_table_xinfo(t.name) WHERE hidden = 2) LIMIT 1";
     let found: Option<String> =
-        internal::with(conn, sql, |s| s.query_row([LONGEST as i64], |row| row.get(0)).optional())?;
+        internal::with(conn, sql, |s| s.query_row([MAX_DEFINITION_BYTES as i64], |row| row.get(0)).optional())?;
     Ok(found.map(|table| refusal(&table)))
 }
 
@@ -52,8 +52,8 @@ fn refusal(table: &str) -> Error {
         ErrorKind::Sql,
         "SQL_TOO_COMPLEX",
         format!(
-            "{table} has virtual columns and a definition of more than {LONGEST} bytes: to compute them may \
-             take more of the stack than there is. Make them STORED, or compute some in a view"
+            "{table} has virtual columns and a definition of more than {MAX_DEFINITION_BYTES} bytes: \
+             computing them could overflow the stack. Make them STORED, or compute some in a view"
         ),
     )
 }

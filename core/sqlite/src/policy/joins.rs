@@ -22,19 +22,19 @@ const AFTER_TABLES: &[&str] = &[
     "INTERSECT",
 ];
 
-/// What stands in one pair of parentheses, or outside of all.
+/// The scanner's state at one level of parentheses.
 #[derive(Debug, Default)]
 struct Level {
     is_select: bool,
-    /// Its tables are being named.
+    /// The scanner is in a list of tables.
     lists_tables: bool,
     /// The next word is a table, or the schema of one.
     expects_table: bool,
     /// The previous word was a table.
     had_table: bool,
-    /// A table of which not all columns may be read.
+    /// A listed table that has node-specific columns.
     local: Option<String>,
-    /// USING or NATURAL stands between its tables.
+    /// The list contains USING or NATURAL.
     joins: bool,
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn check(sql: &str) -> Result<(), Error> {
         Some(name) => Err(Denial(
             "FORBIDDEN_INTERNAL_TABLE",
             format!(
-                "a write may not join {name} with USING or NATURAL: say ON, and name the columns"
+                "a write may not join {name} with USING or NATURAL: use ON, and name the columns"
             ),
         )
         .into_error()),
@@ -72,7 +72,7 @@ fn joined(sql: &str) -> Option<String> {
         let had_table = std::mem::take(&mut level.had_table);
         let found = match token {
             "(" => {
-                // Tables may stand in parentheses, as a SELECT does.
+                // Parentheses may hold a list of tables or a SELECT.
                 let inner =
                     Level { lists_tables: is_table, expects_table: is_table, ..Level::default() };
                 outer.push(std::mem::replace(&mut level, inner));
@@ -121,7 +121,7 @@ fn joined(sql: &str) -> Option<String> {
             return found;
         }
     }
-    // Where parentheses are missing SQLite says so.
+    // SQLite reports unbalanced parentheses itself.
     level.joined()
 }
 
@@ -138,7 +138,7 @@ mod tests {
     use super::joined;
 
     #[test]
-    fn only_a_table_that_is_joined_so_is_found() {
+    fn implicit_joins_on_local_tables_are_detected() {
         for (sql, expected) in [
             ("SELECT 1 FROM sqlite_schema JOIN n USING(rootpage)", true),
             ("SELECT 1 FROM sqlite_schema window JOIN n USING(rootpage)", true),

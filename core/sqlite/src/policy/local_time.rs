@@ -9,10 +9,10 @@ use crate::sql::{after_blanks, first_keyword, is_name, unquote};
 /// The functions that take the modifier.
 const FUNCTIONS: &[&str] = &["date", "time", "datetime", "julianday", "unixepoch", "strftime"];
 
-/// Whether `sql` creates something that asks for local time. A view may: queries may read it.
+/// Whether `sql` puts local time into the schema. Views are exempt, since queries may use it.
 ///
-/// `utc` may stand there after `'now'`: it does nothing to a time that is UTC already.
-pub(crate) fn is_kept(sql: &str) -> bool {
+/// `utc` is allowed after `'now'`, because it does not change a time that is already UTC.
+pub(crate) fn is_in_definition(sql: &str) -> bool {
     let keyword = first_keyword(sql);
     let is = |word: &str, other: &str| word.eq_ignore_ascii_case(other);
     if !is(keyword, "CREATE") && !is(keyword, "ALTER") {
@@ -25,7 +25,7 @@ pub(crate) fn is_kept(sql: &str) -> bool {
         return false;
     }
     let mut before = "";
-    // The calls that the token is in.
+    // The calls that enclose the token.
     let mut open: Vec<Call> = Vec::new();
     for token in tokens {
         match token {
@@ -51,7 +51,7 @@ pub(crate) fn is_kept(sql: &str) -> bool {
     false
 }
 
-/// What the arguments belong to.
+/// The kind of function being called.
 enum Call {
     /// A function that takes the modifiers.
     OfTime,
@@ -71,10 +71,10 @@ pub(crate) fn refusal() -> Error {
 
 #[cfg(test)]
 mod tests {
-    use super::is_kept;
+    use super::is_in_definition;
 
     #[test]
-    fn local_time_is_found_where_a_schema_keeps_it() {
+    fn local_time_in_the_schema_is_detected() {
         for sql in [
             "CREATE TABLE t(a DEFAULT (datetime('now','localtime')))",
             "create table t(a, b as (date ( a , /* 1, */ ' LocalTime ' )))",
@@ -86,7 +86,7 @@ mod tests {
             "/* x */ CREATE TEMP TRIGGER r AFTER INSERT ON t BEGIN UPDATE t SET a = julianday(('now'), \
              'localtime'); END",
         ] {
-            assert!(is_kept(sql), "{sql}");
+            assert!(is_in_definition(sql), "{sql}");
         }
         for sql in [
             "CREATE TABLE t(a DEFAULT 'localtime', b DEFAULT (datetime('now', 'utc')))",
@@ -100,7 +100,7 @@ mod tests {
             "CREATE",
             "",
         ] {
-            assert!(!is_kept(sql), "{sql}");
+            assert!(!is_in_definition(sql), "{sql}");
         }
     }
 }

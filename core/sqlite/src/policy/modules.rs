@@ -14,25 +14,26 @@ use crate::functions;
 use crate::runtime::error;
 use crate::sql::{after_blanks, first_keyword, has_keyword, identifier, tokens};
 
-/// What is kept; `json_each` and its like, and the table-valued pragmas, come when they are named.
-const KEPT: [&CStr; 5] = [c"fts5", c"fts5vocab", c"rtree", c"rtree_i32", c"dbstat"];
+/// The allowed modules. SQLite registers `json_each` and similar tables, and table-valued pragmas,
+/// on first use.
+const ALLOWED_MODULES: [&CStr; 5] = [c"fts5", c"fts5vocab", c"rtree", c"rtree_i32", c"dbstat"];
 
-/// Those that are built in (<https://www.sqlite.org/datatype3.html#collation>).
+/// The built-in collations (<https://www.sqlite.org/datatype3.html#collation>).
 const COLLATIONS: [&str; 3] = ["BINARY", "NOCASE", "RTRIM"];
 
-/// Refuses options that do not go together.
+/// Refuses incompatible FTS5 options.
 ///
 /// # Errors
-/// `Forbidden` for a full-text index of which SQLite says at every write that it is damaged, and for one whose texts
-/// nobody could change any more.
+/// `Forbidden` if every write to the index would report corruption, or if its content table would
+/// become read-only.
 pub(crate) fn check_text(sql: &str) -> quorumlite_base::error::Result<()> {
     if let Some(table) = own_content(sql) {
         return Err(Error::new(
             ErrorKind::Forbidden,
             "FORBIDDEN_STATEMENT",
             format!(
-                "{table} is what the index itself would call a table of its own, which only it may write: give the \
-                 table with the texts another name"
+                "{table} is reserved for the index's shadow table, which only the index may \
+                 write: give the content table another name"
             ),
         ));
     }
@@ -47,9 +48,9 @@ pub(crate) fn check_text(sql: &str) -> quorumlite_base::error::Result<()> {
     ))
 }
 
-/// The table that holds the texts of a full-text index, where it is named as the index names its own.
+/// The external content table of a full-text index, if it is named like the index's shadow table.
 fn own_content(sql: &str) -> Option<String> {
-    let tokens: Vec<&str> = makes_virtual_table(sql).then(|| tokens(sql).collect())?;
+    let tokens: Vec<&str> = creates_virtual_table(sql).then(|| tokens(sql).collect())?;
     let using = tokens.iter().position(|token| token.eq_ignore_ascii_case("USING"))?;
     let index = identifier(tokens.get(using.checked_sub(1)?)?)?;
     let content = tokens
@@ -58,8 +59,8 @@ fn own_content(sql: &str) -> Option<String> {
     identifier(content[2]).filter(|name| name.eq_ignore_ascii_case(&format!("{index}_content")))
 }
 
-/// Whether `sql` makes a virtual table.
-pub(crate) fn makes_virtual_table(sql: &str) -> bool {
+/// Whether `sql` creates a virtual table.
+pub(crate) fn creates_virtual_table(sql: &str) -> bool {
     let keyword = first_keyword(sql);
     keyword.eq_ignore_ascii_case("CREATE")
         && first_keyword(&after_blanks(sql)[keyword.len()..]).eq_ignore_ascii_case("VIRTUAL")
@@ -67,7 +68,7 @@ pub(crate) fn makes_virtual_table(sql: &str) -> bool {
 
 /// Removes all other modules and collations, and `fts3_tokenizer()`, which exposes pointers.
 pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
-    let mut kept: Vec<*const c_char> = KEPT.iter().map(|name| name.as_ptr()).collect();
+    let mut kept: Vec<*const c_char> = ALLOWED_MODULES.iter().map(|name| name.as_ptr()).collect();
     kept.push(ptr::null());
     // SAFETY: the handle is open, and the list of terminated names ends with null.
     error::check(unsafe { ffi::sqlite3_drop_modules(conn.handle(), kept.as_mut_ptr()) })?;
@@ -77,9 +78,9 @@ pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     remove_collations(conn)
 }
 
-/// Every node has the same collations, whatever its application brings along.
+/// Removes the application's collations, so that all nodes have the same ones.
 fn remove_collations(conn: &Connection) -> quorumlite_base::error::Result<()> {
-    // Not from the table of that name, for which SQLite would read the database.
+    // The table-valued form of this pragma would read the database.
     let names = conn.prepare("PRAGMA collation_list").and_then(|mut list| {
         list.query_map([], |row| row.get("name"))?.collect::<rusqlite::Result<Vec<String>>>()
     });
@@ -89,7 +90,8 @@ fn remove_collations(conn: &Connection) -> quorumlite_base::error::Result<()> {
         }
         let Ok(name) = CString::new(name) else { continue };
         for encoding in [ffi::SQLITE_UTF8, ffi::SQLITE_UTF16LE, ffi::SQLITE_UTF16BE] {
-            // SAFETY: the handle is open, the name is terminated; no function at all removes the one there.
+            // SAFETY: the handle is open and the name is terminated. A null function removes the
+            // collation.
             error::check(unsafe {
                 ffi::sqlite3_create_collation_v2(
                     conn.handle(),
@@ -105,10 +107,10 @@ fn remove_collations(conn: &Connection) -> quorumlite_base::error::Result<()> {
     Ok(())
 }
 
-/// The functions that a connection has, as "name arguments encoding", with a mark at SQLite's own.
+/// A connection's functions as "name arguments encoding", with ` *` after built-in ones.
 pub(crate) fn functions(conn: &Connection) -> rusqlite::Result<HashSet<String>> {
     let mut list = conn.prepare("PRAGMA function_list")?;
-    // Once, not for each of hundreds of rows: every node that opens comes here.
+    // Look up the columns once: there are hundreds of rows, and this runs at every start.
     let at = |column| list.column_index(column);
     let (name, encoding, arguments, builtin) =
         (at("name")?, at("enc")?, at("narg")?, at("builtin")?);
@@ -120,8 +122,8 @@ pub(crate) fn functions(conn: &Connection) -> rusqlite::Result<HashSet<String>> 
     list.query_map([], describe)?.collect()
 }
 
-/// Refuses a connection whose functions are not `known` ones, of which peers were told, or whose collations are not
-/// SQLite's own: on other nodes its statements would do something else.
+/// Refuses a connection whose functions differ from `known`, which the fingerprint covers, or whose
+/// built-in collations were overridden. Its results would differ from other nodes'.
 ///
 /// # Errors
 /// `Config` (`CONFIG_SQL_FUNCTIONS`).
@@ -138,14 +140,14 @@ pub(crate) fn check(
         None if conn.query_row(collations, [], |row| row.get(0)).map_err(error::internal)? => {
             return Ok(());
         }
-        None => "a collation of SQLite's".to_owned(),
+        None => "a built-in collation".to_owned(),
     };
     Err(Error::config(
         "CONFIG_SQL_FUNCTIONS",
         format!(
-            "this process gives {what} another meaning on every connection (sqlite3_auto_extension), and other \
-             nodes would compute other rows: do not, or for functions of other names, before the first node is opened \
-             and on all nodes"
+            "this process defines {what} on every connection (sqlite3_auto_extension), so results \
+             would differ between nodes: do not override built-ins, and register new functions on \
+             all nodes before the first node is opened"
         ),
     ))
 }

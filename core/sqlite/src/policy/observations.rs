@@ -8,10 +8,10 @@ use crate::runtime::budget;
 use crate::runtime::context::Observations;
 use crate::sql::is_one_of;
 
-/// What it costs to ask for the columns, keys or indexes of a table, in steps: SQLite compiles a statement for it.
-const ASKED: u64 = 250;
+/// The steps charged for listing a table's columns, keys or indexes, which compiles a statement.
+const SCHEMA_PRAGMA_STEPS: u64 = 250;
 /// The cost in steps of each byte of a stored name.
-const KEPT: u64 = 4;
+const STEPS_PER_NAME_BYTE: u64 = 4;
 
 impl Observations {
     pub(crate) fn note(&mut self, request: &Request<'_>) {
@@ -28,17 +28,17 @@ impl Observations {
             {
                 self.named_like_tables.insert(request.first.to_string());
             }
-            ffi::SQLITE_PRAGMA if pragmas::is_of_schema(&request.first) => {
+            ffi::SQLITE_PRAGMA if pragmas::is_schema_pragma(&request.first) => {
                 // If this exhausts the budget, the progress handler stops the statement.
-                budget::charge(ASKED);
-                // There is nothing in `temp`, whatever it is asked for.
+                budget::charge(SCHEMA_PRAGMA_STEPS);
+                // The `temp` schema is always empty.
                 if is_one_of(&request.first, pragmas::COLUMN_PRAGMAS)
                     && request.database.as_deref() != Some("temp")
                     && let Some(name) = request.second.as_deref().map(str::to_ascii_lowercase)
-                    && !self.asked.contains(&name)
+                    && !self.inspected.contains(&name)
                 {
-                    budget::charge(name.len() as u64 * KEPT);
-                    self.asked.insert(name);
+                    budget::charge(name.len() as u64 * STEPS_PER_NAME_BYTE);
+                    self.inspected.insert(name);
                 }
             }
             _ => {}

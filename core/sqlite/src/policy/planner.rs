@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 
 use rusqlite::{Connection, ffi};
 
-/// SQLITE_Stat4 of SQLite's `sqliteInt.h`: a bit of what SQLITE_TESTCTRL_OPTIMIZATIONS switches off.
+/// The SQLITE_Stat4 bit of the SQLITE_TESTCTRL_OPTIMIZATIONS mask, from `sqliteInt.h`.
 const STAT4: u64 = 0x800;
 
 /// Makes the planner of `conn` disregard samples.
@@ -16,7 +16,7 @@ pub(crate) fn install(conn: &Connection) {
     switch_off(conn, STAT4);
 }
 
-/// While it exists `conn` collects samples: for ANALYZE, which has nothing to plan.
+/// A guard that enables sampling for ANALYZE, which needs no query plan.
 pub(crate) struct Sampling<'a>(&'a Connection, PhantomData<*const ()>);
 
 impl<'a> Sampling<'a> {

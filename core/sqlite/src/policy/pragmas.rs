@@ -7,23 +7,23 @@ use super::request::Role;
 use crate::runtime::context::Stage;
 use crate::sql::is_one_of;
 
-/// About the schema: the same on each replica, with or without an argument.
+/// Schema pragmas, which are the same on every replica, with or without an argument.
 const SCHEMA_PRAGMAS: &[&str] =
     &["table_info", "table_xinfo", "index_list", "index_info", "index_xinfo", "foreign_key_list"];
 
-/// Those of them that name columns.
+/// The schema pragmas that list columns.
 pub(crate) const COLUMN_PRAGMAS: &[&str] = &["table_info", "table_xinfo"];
 
-/// Settings that are part of the content: read or set by commands.
+/// Settings stored in the database. Commands may read and set them.
 const CONTENT_PRAGMAS: &[&str] = &["user_version", "application_id"];
 
-/// Long, or about this node: for reads, with or without an argument.
+/// Slow or node-specific checks. Allowed in reads, with or without an argument.
 const CHECK_PRAGMAS: &[&str] = &["integrity_check", "quick_check"];
 
-/// In an order that depends on how a connection came to know its tables, unless one is named.
+/// Pragmas whose row order depends on the connection's history, unless a table is given.
 const UNORDERED_PRAGMAS: &[&str] = &["foreign_key_check", "table_list"];
 
-/// About this node or connection: for reads, and only to look.
+/// Pragmas about this node or connection. Reads may query them but not set them.
 pub(crate) const LOCAL_PRAGMAS: &[&str] = &[
     "application_id",
     "auto_vacuum",
@@ -45,8 +45,8 @@ pub(crate) const LOCAL_PRAGMAS: &[&str] = &[
     "user_version",
 ];
 
-/// Whether the pragma `name` only tells what the schema has.
-pub(crate) fn is_of_schema(name: &str) -> bool {
+/// Whether the pragma `name` only describes the schema.
+pub(crate) fn is_schema_pragma(name: &str) -> bool {
     is_one_of(name, SCHEMA_PRAGMAS)
 }
 
@@ -64,8 +64,8 @@ pub(crate) fn allowed(role: Role, stage: Stage, name: &str, has_value: bool) -> 
         Role::Writer => {
             is_one_of(name, CONTENT_PRAGMAS)
                 || name.eq_ignore_ascii_case("defer_foreign_keys")
-                // FTS and R*Tree ask for the page size, the same everywhere; FTS5 asks for the data
-                // version while it runs, to know whether its cache is current.
+                // FTS and R*Tree read the page size, which is the same on all nodes. FTS5 reads the
+                // data version at run time to validate its cache.
                 || (!has_value && is_one_of(name, &["page_size", "encoding"]))
                 || (has_value && is_one_of(name, UNORDERED_PRAGMAS))
                 || (!has_value && stage == Stage::Step && name.eq_ignore_ascii_case("data_version"))
@@ -88,8 +88,7 @@ const FIXED_PRAGMAS: &[(&[&str], &str)] = &[
     ),
     (
         &["wal_autocheckpoint", "wal_checkpoint", "journal_size_limit"],
-        "always on: the node moves SQLite's log into the database by itself. Leave the statement \
-         out",
+        "always on: the node checkpoints automatically. Leave the statement out",
     ),
     (
         &["auto_vacuum", "incremental_vacuum", "page_size", "encoding"],
@@ -98,7 +97,7 @@ const FIXED_PRAGMAS: &[(&[&str], &str)] = &[
     ),
     (
         &["optimize", "analysis_limit"],
-        "it would look at what one node has read: run ANALYZE with execute(), which is replicated",
+        "it depends on one node's query history: run ANALYZE with execute(), which is replicated",
     ),
     (
         &["query_only", "read_uncommitted"],
@@ -121,7 +120,7 @@ const FIXED_PRAGMAS: &[(&[&str], &str)] = &[
     ),
     (
         &["recursive_triggers", "case_sensitive_like", "legacy_alter_table", "trusted_schema"],
-        "how SQL is read is the same on every node, and fixed. Leave the statement out",
+        "SQL semantics are fixed and the same on every node. Leave the statement out",
     ),
     (
         &["writable_schema"],
@@ -132,22 +131,21 @@ const FIXED_PRAGMAS: &[(&[&str], &str)] = &[
 /// The refusal of the pragma `name`.
 pub(crate) fn refusal(role: Role, name: &str, has_value: bool) -> Denial {
     let fixed = FIXED_PRAGMAS.iter().find(|(names, _)| is_one_of(name, names));
-    let can_be_asked = is_one_of(name, CHECK_PRAGMAS) || is_one_of(name, LOCAL_PRAGMAS);
+    let is_queryable = is_one_of(name, CHECK_PRAGMAS) || is_one_of(name, LOCAL_PRAGMAS);
     let advice = match (role, fixed) {
         (Role::Reader, _) if is_one_of(name, CONTENT_PRAGMAS) => {
             "query() only reads: set it with execute()"
         }
         (Role::Writer, _) if is_one_of(name, UNORDERED_PRAGMAS) => {
-            "its rows come in an order that may differ on each node: ask with query(), or read \
-             sqlite_schema"
+            "its row order may differ between nodes: use query(), or read sqlite_schema"
         }
-        (Role::Writer, _) if !has_value && can_be_asked => "it is about one node: ask with query()",
+        (Role::Writer, _) if !has_value && is_queryable => "it is node-specific: read it with query()",
         (_, Some((_, advice))) => advice,
         (Role::Writer, None) if is_one_of(name, CHECK_PRAGMAS) => {
-            "it is about one node: ask with query()"
+            "it is node-specific: read it with query()"
         }
         (_, None) => {
-            "the settings of the database and its connections are the node's own, equal on every \
+            "the node manages database and connection settings, which must match on every \
              replica: leave the statement out"
         }
     };

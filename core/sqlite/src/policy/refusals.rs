@@ -25,7 +25,7 @@ pub(crate) fn write_denial() -> Denial {
     )
 }
 
-/// The refusal of VACUUM, of which the authorizer is not told.
+/// The refusal of VACUUM, which the authorizer does not see.
 pub(crate) fn vacuum() -> Error {
     Denial(
         "FORBIDDEN_VACUUM",
@@ -45,7 +45,7 @@ pub(crate) fn explain_in_write() -> Error {
     .into_error()
 }
 
-/// The refusal of BEGIN and its like.
+/// The refusal of transaction control statements.
 pub(crate) fn transaction_control() -> Error {
     transaction_control_denial().into_error()
 }
@@ -53,9 +53,9 @@ pub(crate) fn transaction_control() -> Error {
 pub(crate) fn transaction_control_denial() -> Denial {
     Denial(
         "FORBIDDEN_TRANSACTION_CONTROL",
-        "BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not for statements of their own: every \
-         write is a transaction, execute_batch() applies a list of statements as one, all or \
-         nothing, and transaction() reads and decides in between"
+        "BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed here: every write is a \
+         transaction, execute_batch() applies several statements atomically, and transaction() \
+         starts an interactive transaction"
             .into(),
     )
 }
@@ -97,7 +97,7 @@ pub(crate) fn temp() -> Denial {
     Denial(
         "FORBIDDEN_TEMP",
         "temporary tables, views and triggers are not replicated: create an ordinary one, or use \
-         WITH. Tables and views may be temporary in a session (node.session()), which they then belong to"
+         WITH. A session (node.session()) can have its own temporary tables and views"
             .into(),
     )
 }

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::ffi::c_int;
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// Applies commands: only what gives the same result on each replica.
+    /// Applies commands. Only deterministic statements are allowed.
     Writer,
     /// Answers queries. Writes are refused.
     Reader,

@@ -5,7 +5,7 @@ use rusqlite::Connection;
 
 use crate::runtime::internal;
 
-/// Whether there are virtual tables, other than those that SQLite makes up.
+/// Whether there are virtual tables, not counting eponymous ones.
 pub(crate) fn has_virtual_tables(conn: &Connection) -> Result<bool> {
     let sql = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
     internal::with(conn, sql, |s| s.exists([]))
@@ -17,7 +17,7 @@ pub(crate) fn has_references(conn: &Connection) -> Result<bool> {
     internal::with(conn, sql, |s| s.exists([]))
 }
 
-/// Whether a trigger, a view or another part of the schema may ask for `changes()`.
+/// Whether a trigger, a view or another schema object may call `changes()`.
 pub(crate) fn uses_changes(conn: &Connection) -> Result<bool> {
     let sql = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%changes%'";
     internal::with(conn, sql, |s| s.exists([]))

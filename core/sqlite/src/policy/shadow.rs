@@ -10,8 +10,8 @@ use rusqlite::{Connection, OptionalExtension};
 use crate::runtime::internal;
 use crate::sql::first_keyword;
 
-/// What the names of such tables end with (xShadowName of FTS5 and R*Tree).
-const ENDS: [&str; 8] =
+/// The suffixes of shadow table names (xShadowName of FTS5 and R*Tree).
+const SUFFIXES: [&str; 8] =
     ["_config", "_content", "_data", "_docsize", "_idx", "_node", "_parent", "_rowid"];
 const SHADOWS: &str = "WITH shadow(name) AS MATERIALIZED (
     SELECT v.name || s.column1
@@ -25,7 +25,7 @@ const TAKEN: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND roo
 
 /// Whether `sql` may affect a shadow table. Scanning a large schema after every statement would be
 /// too slow.
-pub(crate) fn may_concern(sql: &str) -> bool {
+pub(crate) fn may_affect(sql: &str) -> bool {
     let keyword = first_keyword(sql);
     let is = |word: &str| keyword.eq_ignore_ascii_case(word);
     if !is("CREATE") && !is("ALTER") {
@@ -33,10 +33,10 @@ pub(crate) fn may_concern(sql: &str) -> bool {
     }
     let sql = sql.to_ascii_lowercase();
     let names = |word: &str| memmem::find(sql.as_bytes(), word.as_bytes()).is_some();
-    ENDS.into_iter().chain(["virtual", "rename"]).any(names)
+    SUFFIXES.into_iter().chain(["virtual", "rename"]).any(names)
 }
 
-/// Looks through the schema after it was changed.
+/// Checks the schema after a change.
 ///
 /// # Errors
 /// A local failure. A refusal is returned as `Some`.
@@ -52,8 +52,8 @@ pub(crate) fn check(conn: &Connection) -> Result<Option<Error>> {
             ErrorKind::Forbidden,
             "FORBIDDEN_INTERNAL_TABLE",
             format!(
-                "a virtual table cannot be called {name}: the tables in which it keeps its content would have \
-                 names that are reserved, such as {name}_data. Choose another name"
+                "a virtual table cannot be called {name}: its shadow tables would have reserved \
+                 names, such as {name}_data. Choose another name"
             ),
         )));
     }
@@ -76,8 +76,8 @@ pub(crate) fn check(conn: &Connection) -> Result<Option<Error>> {
             ErrorKind::Forbidden,
             "FORBIDDEN_SHADOW_TABLE",
             format!(
-                "the {what} would depend on {table}, in which a virtual table keeps its content: \
-                 put it on a table of your own"
+                "the {what} would depend on {table}, the shadow table of a virtual table: put it \
+                 on a table of your own"
             ),
         )
     }))

@@ -1,5 +1,5 @@
-//! Which tables a statement reads and writes, as SQLite's authorizer is told: also through views, triggers and
-//! foreign keys.
+//! Records the tables that a statement reads and writes, as reported to the authorizer. This
+//! includes access through views, triggers and foreign keys.
 
 use std::ffi::c_int;
 use std::marker::PhantomData;
@@ -18,10 +18,10 @@ impl TableRecorder {
         TableRecorder(PhantomData)
     }
 
-    /// What was touched; `None` if nothing was compiled.
+    /// The recorded tables, or `None` if nothing was compiled.
     pub(crate) fn end(self) -> Option<Tables> {
         context::with(|c| c.tables.take())
-            .filter(|recorded| recorded.asked)
+            .filter(|recorded| recorded.authorized)
             .map(|recorded| recorded.tables)
     }
 }
@@ -36,8 +36,8 @@ impl Drop for TableRecorder {
 pub(crate) fn note(code: c_int, table: &str) {
     context::with(|c| {
         let recorded = &mut *c.tables.borrow_mut();
-        let Some(RecordedTables { tables, asked }) = recorded else { return };
-        *asked = true;
+        let Some(RecordedTables { tables, authorized }) = recorded else { return };
+        *authorized = true;
         let names = match code {
             ffi::SQLITE_READ => &mut tables.read,
             ffi::SQLITE_INSERT | ffi::SQLITE_UPDATE | ffi::SQLITE_DELETE => &mut tables.written,

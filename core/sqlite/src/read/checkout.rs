@@ -23,7 +23,7 @@ use crate::state::settings::Switches;
 /// Lets cancellation interrupt the connection's current read, but never a later one.
 struct InterruptGuard {
     handle: Arc<Mutex<Option<Arc<InterruptHandle>>>>,
-    _listening: ListenerGuard,
+    _listener: ListenerGuard,
 }
 
 impl InterruptGuard {
@@ -32,7 +32,7 @@ impl InterruptGuard {
         let interrupt_guard = handle.clone();
         // The lock ensures that no interrupt arrives after the handle is removed.
         let fire = move || interrupt_guard.lock().iter().for_each(|handle| handle.interrupt());
-        InterruptGuard { handle, _listening: cancel.listen(Arc::new(fire)) }
+        InterruptGuard { handle, _listener: cancel.listen(Arc::new(fire)) }
     }
 }
 
@@ -43,7 +43,7 @@ impl Drop for InterruptGuard {
 }
 
 impl Readers {
-    /// Waits until no gate holds reads back and gives a connection.
+    /// Waits until no gate blocks reads, then checks out a connection.
     pub(crate) fn checkout(
         &self,
         deadline: Instant,
@@ -124,7 +124,7 @@ impl Readers {
         })
     }
 
-    /// Takes back what [`PooledConnection::keep`] gave; `None` if it was closed.
+    /// Returns a connection from [`PooledConnection::keep`]. Pass `None` if it was closed.
     pub(crate) fn release(&self, reader: Option<Reader>) {
         let running_read = RunningRead { shared: &self.0, has_connection: true };
         if let Some(reader) = reader {
@@ -133,7 +133,7 @@ impl Readers {
     }
 }
 
-/// A connection, while one read has it.
+/// A connection checked out for one read.
 pub(crate) struct PooledConnection<'a> {
     interrupt_guard: Option<InterruptGuard>,
     pub(crate) reader: Reader,
@@ -153,40 +153,40 @@ impl PooledConnection<'_> {
         running_read.check_in(reader);
     }
 
-    /// Keeps the connection beyond this call, until [`Readers::release`] is given it.
+    /// Keeps the connection until it is passed to [`Readers::release`].
     pub(crate) fn keep(self) -> Reader {
         let PooledConnection { reader, interrupt_guard, running_read, .. } = self;
         drop(interrupt_guard);
-        // It stays in the count.
+        // The read still counts as running.
         std::mem::forget(running_read);
         reader
     }
 
-    /// Ends a read that failed. None: a gate interrupted it, and it may begin again.
+    /// Ends a failed read. Returns `None` if a gate interrupted it and it may restart.
     pub(crate) fn failed(self, failure: Failure) -> Option<Error> {
         let error = match failure {
             Failure::Statement(error) => {
                 self.check_in();
                 return Some(error);
             }
-            // The connection may be in a state that others must not see, so it is closed.
+            // The connection's state is unknown, so it is closed.
             Failure::Node(error) => error,
         };
         if error.code() == "SQLITE_INTERRUPT" {
-            return self.why();
+            return self.interrupt_reason();
         }
         let busy = error.code().starts_with("SQLITE_BUSY");
         Some(error.with_retryable(busy))
     }
 
-    /// Why the read was interrupted, where it was not a gate.
-    pub(crate) fn why(&self) -> Option<Error> {
-        self.cancel.why().or_else(|| (env::now() >= self.deadline.get()).then(timeout))
+    /// The cancellation or timeout that interrupted the read, if any.
+    pub(crate) fn interrupt_reason(&self) -> Option<Error> {
+        self.cancel.reason().or_else(|| (env::now() >= self.deadline.get()).then(timeout))
     }
 
-    /// Sets another deadline.
-    pub(crate) fn until(&self, deadline: Instant) {
+    /// Replaces the deadline.
+    pub(crate) fn set_deadline(&self, deadline: Instant) {
         self.deadline.set(deadline);
-        ActiveRead::until(deadline);
+        ActiveRead::set_deadline(deadline);
     }
 }

@@ -9,12 +9,11 @@ use quorumlite_base::env;
 use crate::read::pool::{LongRead, Shared};
 use crate::read::readers::Readers;
 
-/// How long a read that must end may take to notice.
+/// How long to wait for an interrupted read to stop.
 const END_WAIT: Duration = Duration::from_secs(5);
 
 impl Readers {
-    /// Holds new reads back and returns when no read is running. They wait, up to their deadlines,
-    /// while the guard lives.
+    /// Blocks new reads until the guard is dropped, and waits for running ones to finish.
     #[cfg(test)]
     pub(crate) fn gate(&self) -> ReaderGate {
         let mut pool = self.0.pool.lock();
@@ -24,9 +23,8 @@ impl Readers {
         ReaderGate(self.0.clone())
     }
 
-    /// As [`Readers::gate`], for at most `wait`: after that the running reads are interrupted (they
-    /// begin again when the gate is gone), or, without `interrupt`, this gives up. `None`: some read
-    /// still runs, and reads go on as if nothing had been.
+    /// As [`Readers::gate`], waiting at most `wait`. With `interrupt`, running reads are then
+    /// interrupted, and restart after the gate. Returns `None` if a read is still running.
     pub(crate) fn gate_within(&self, wait: Duration, interrupt: bool) -> Option<ReaderGate> {
         let mut pool = self.0.pool.lock();
         let now = env::now();
@@ -40,7 +38,7 @@ impl Readers {
             _ => wait,
         };
         pool.gates += 1;
-        // From here on dropping the guard undoes what was done, on every way out.
+        // Dropping the guard reopens the gate on every return path.
         let gate = ReaderGate(self.0.clone());
         self.0.changed.wait_while_for(&mut pool, |pool| pool.running > 0, wait);
         if pool.running > 0 && interrupt {
@@ -56,22 +54,20 @@ impl Readers {
         drained.then_some(gate)
     }
 
-    /// Whether a transaction or a stream is open that a gate would have to end.
-    pub fn is_held(&self) -> bool {
+    /// Whether a gate would have to evict an open transaction or stream.
+    pub fn has_long_reads(&self) -> bool {
         let now = env::now();
         self.0.pool.lock().streams.iter().any(|held| is_long(held, now))
     }
 
-    /// Closes the connections that nobody uses: all of them, under a gate. Call this before the
-    /// file is replaced.
+    /// Closes idle connections, which under a gate is all. Call this before replacing the file.
     pub(crate) fn close_idle(&self) {
         // Closing takes time; do it after the lock is released.
         let _idle = std::mem::take(&mut self.0.pool.lock().idle);
         self.0.temporary.disconnect();
     }
 
-    /// Refuses all later calls with `Error::closed`, ends the reads that are running with the
-    /// same, and waits a while until they have.
+    /// Fails running and later reads with `Error::closed`, and waits up to 5 s for them to stop.
     pub fn close(&self) {
         let mut pool = self.0.pool.lock();
         pool.closed = true;
@@ -83,11 +79,11 @@ impl Readers {
         let mut pool = self.0.pool.lock();
         self.0.changed.wait_while_for(&mut pool, |pool| pool.running > 0, END_WAIT);
         if pool.running > 0 {
-            tracing::warn!(reads = pool.running, "closing does not wait for reads any longer");
+            tracing::warn!(reads = pool.running, "closing with reads still running");
         }
-        let is_quiet = pool.running == 0;
+        let is_idle = pool.running == 0;
         drop(pool);
-        self.0.temporary.close(is_quiet);
+        self.0.temporary.close(is_idle);
     }
 }
 
@@ -95,8 +91,8 @@ fn is_long(held: &LongRead, now: Instant) -> bool {
     held.short_until.is_none_or(|until| until < now)
 }
 
-/// While it exists no read runs; see [`Readers::gate`].
-#[must_use = "reads go on when the gate is dropped"]
+/// Blocks all reads until dropped; see [`Readers::gate`].
+#[must_use = "reads resume when the gate is dropped"]
 pub(crate) struct ReaderGate(Arc<Shared>);
 
 impl Drop for ReaderGate {

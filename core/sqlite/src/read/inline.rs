@@ -24,12 +24,12 @@ use crate::runtime::limits::MAX_INLINE_BYTES;
 const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
 const STEPS: u64 = 4000;
 
-/// A third of such a read is getting its page from the system. So a few connections keep up to 16 MiB of pages in place of
-/// SQLite's 2 MB, until the next write.
+/// Fetching a page from the operating system takes a third of an inline read. So a few connections
+/// cache up to 16 MiB instead of SQLite's 2 MB, until the next write.
 const LARGE_CACHE: &str = "PRAGMA cache_size = -16384";
 
 impl Readers {
-    /// As [`Readers::read`], on a thread that must not wait. `None` if it would have to, and where the read fails.
+    /// As [`Readers::read`], without blocking. Returns `None` if the read would block or fails.
     pub fn try_read_inline(
         &self,
         statement: &Statement,
@@ -83,7 +83,7 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    /// With so many idle connections.
+    /// A pool with `idle` idle connections.
     fn readers(dir: &tempfile::TempDir, idle: usize) -> (Readers, rusqlite::Connection) {
         let path = dir.path().join("quick.replica");
         let writer = open_writer(&path).unwrap();
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_few_connections_have_a_large_cache_and_one_that_is_closed_passes_it_on() {
+    fn large_caches_are_limited_and_released_on_close() {
         let dir = tempfile::tempdir().unwrap();
         let (readers, _writer) = readers(&dir, LARGE_CACHES + 1);
         let enlarged = |reader: &mut Reader| {
@@ -116,13 +116,13 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_gets_the_connection_that_it_had() {
+    fn a_thread_reuses_its_last_connection() {
         let dir = tempfile::tempdir().unwrap();
         let (readers, _writer) = readers(&dir, 2);
         let mine = take(&readers).keep();
         let handle = mine.handle.clone();
         let other = std::thread::scope(|s| s.spawn(|| take(&readers).keep()).join().unwrap());
-        // The other one lies on top.
+        // The other thread's connection is the most recently used.
         [mine, other].into_iter().for_each(|reader| readers.release(Some(reader)));
         assert!(Arc::ptr_eq(&take(&readers).reader.handle, &handle));
     }

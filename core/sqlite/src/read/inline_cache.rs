@@ -30,7 +30,7 @@ impl InlineCache {
     }
 
     /// Records how long a read has taken.
-    pub(crate) fn took(&self, statement: &Statement, time: Duration) {
+    pub(crate) fn record(&self, statement: &Statement, time: Duration) {
         let (slot, hash) = self.slot(&statement.sql);
         slot.store(if time <= INLINE_THRESHOLD { hash } else { 0 }, Ordering::Relaxed);
     }

@@ -57,7 +57,7 @@ impl PermitQueue {
         (taken as u64, self.waiting.load(Ordering::Relaxed))
     }
 
-    /// As [`PermitQueue::permit`], on a thread that waits.
+    /// As [`PermitQueue::permit`], but blocking.
     #[cfg(test)]
     pub(crate) fn wait(&self) -> Option<Permit> {
         let permit = env::park_until(self.permits.clone().acquire_owned(), None, || false).ok()?;

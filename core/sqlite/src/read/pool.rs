@@ -20,7 +20,7 @@ use crate::read::admission::Admission;
 use crate::read::inline_cache::InlineCache;
 use crate::read::permits::PermitQueue;
 use crate::read::reader::Reader;
-use crate::read::temporary::tables::AllTemporary;
+use crate::read::temporary::tables::TemporaryRegistry;
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::error;
 use crate::runtime::limits::PROGRESS_INSTRUCTIONS;
@@ -29,38 +29,38 @@ use crate::state::settings::Switches;
 use crate::vfs::file_names::FileNames;
 
 /// A transaction younger than this is likely to end while a gate waits.
-const SHORT: Duration = Duration::from_millis(20);
-/// How long fewer connections are kept after one could not be opened, and by how many: the log and the
-/// connections to other nodes need descriptors, too.
-const SHORTAGE: Duration = Duration::from_secs(60);
-const SPARE: usize = 4;
+const SHORT_TRANSACTION: Duration = Duration::from_millis(20);
+/// How long the pool shrinks after a failure to open, and by how many connections. The log and peer
+/// connections also need descriptors.
+const BACKOFF_TIME: Duration = Duration::from_secs(60);
+const BACKOFF_CONNECTIONS: usize = 4;
 /// The free descriptors required to open another connection: its own and a reserve. SQLite keeps a
 /// closed connection's main descriptor while others are open.
-const FREE: usize = 2 + 4;
-/// How often a read that waits looks whether it must end.
+const MIN_FREE_DESCRIPTORS: usize = 2 + 4;
+/// How often a waiting read checks for cancellation.
 const WAIT_SLICE: Duration = Duration::from_millis(50);
 
 pub(crate) struct Shared {
     pub(crate) path: PathBuf,
-    /// The log index that the latest commit of the writer has reached, published after it.
+    /// The applied index, published after each commit.
     pub(crate) applied: Arc<AtomicU64>,
-    /// The [`Switches`] of the content, by their bits.
+    /// The bits of the replicated [`Switches`].
     pub(crate) switches: AtomicU8,
     /// Counts committed changes of the statistics, which the schema version does not reflect.
     pub(crate) statistics: AtomicU64,
-    /// Set while a gate asks the running reads to end.
+    /// Set while a gate interrupts the running reads.
     pub(crate) interrupt: Arc<AtomicBool>,
-    /// Ends everything.
+    /// Cancels all reads on close.
     pub(crate) closing: Cancel,
     pub(crate) pool: Mutex<Pool>,
-    /// `running` fell to 0, the last gate went, or the pool was closed.
+    /// Notified when `running` reaches 0, the last gate is dropped, or the pool closes.
     pub(crate) changed: Condvar,
-    /// A connection is free, or was closed.
+    /// Notified when a connection is returned or closed.
     pub(crate) returned: Condvar,
     pub(crate) max_idle: usize,
     /// Serializes opening, so that the check for free descriptors is accurate.
     pub(crate) opening: Mutex<()>,
-    /// The files that connections must find.
+    /// The identity of the files that new connections must open.
     pub(crate) names: OnceLock<Arc<FileNames>>,
     pub(crate) inline_cache: InlineCache,
     /// The connections that may have a large page cache.
@@ -68,7 +68,7 @@ pub(crate) struct Shared {
     pub(crate) admission: Admission,
     pub(crate) dirty_pages: TotalDirtyPages,
     /// The connections that sessions have for their temporary tables.
-    pub(crate) temporary: AllTemporary,
+    pub(crate) temporary: TemporaryRegistry,
 }
 
 #[derive(Default)]
@@ -78,7 +78,7 @@ pub(crate) struct Pool {
     pub(crate) running: usize,
     /// How many of those have a connection.
     pub(crate) checked_out: usize,
-    /// The most that had one at once since the last gate.
+    /// The maximum of `checked_out` since the last gate.
     pub(crate) peak_checked_out: usize,
     /// The streams and snapshots that a gate may have to wake.
     pub(crate) streams: Vec<LongRead>,
@@ -93,25 +93,25 @@ pub(crate) struct LongRead {
     pub(crate) id: u64,
     /// Makes it check whether it must end.
     pub(crate) wake: Arc<dyn Fn() + Send + Sync>,
-    /// Until then it may end by itself.
+    /// Until this time, waiting for the read to finish is worthwhile.
     pub(crate) short_until: Option<Instant>,
     /// Set for transactions.
     used: Option<LastUsed>,
 }
 
-/// When a statement of a transaction has ended last; none while a stream reads its state.
+/// When a transaction's last statement finished; `None` while a stream reads its snapshot.
 pub(crate) type LastUsed = Arc<Mutex<Option<Instant>>>;
 
-/// One more connection could not be opened.
+/// The back-off after a failure to open a connection.
 #[derive(Clone, Copy)]
 pub(crate) struct Shortage {
-    /// How many there may be for a while.
-    most: usize,
+    /// The temporary limit on the pool size.
+    max_size: usize,
     since: Instant,
 }
 
 impl Shared {
-    /// Whether a connection that was opened just now has found the files that it must.
+    /// Checks that a new connection opened the expected files.
     pub(crate) fn check_names(&self) -> quorumlite_base::error::Result<()> {
         self.names.get().map_or(Ok(()), |names| names.check())
     }
@@ -128,7 +128,7 @@ impl Shared {
         open: impl FnOnce(&Path) -> quorumlite_base::error::Result<Connection>,
     ) -> quorumlite_base::error::Result<Reader> {
         let opening = self.opening.lock();
-        if !only && !MemoryFolder::holds(&self.path) && !descriptors::are_free(FREE) {
+        if !only && !MemoryFolder::is_memory_path(&self.path) && !descriptors::are_free(MIN_FREE_DESCRIPTORS) {
             return Err(too_many_files("opening one more connection to the database"));
         }
         let mut conn = open(&self.path)?;
@@ -148,7 +148,7 @@ impl Shared {
         })
     }
 
-    /// Waits for a moment, or until `on` is notified.
+    /// Waits until `on` is notified, for at most [`WAIT_SLICE`].
     pub(crate) fn wait(
         &self,
         on: &Condvar,
@@ -160,7 +160,7 @@ impl Shared {
         if cancel.has_check() {
             pool.unlocked(|| cancel.run_check());
         }
-        match cancel.why() {
+        match cancel.reason() {
             Some(error) => Err(error),
             None if env::now() >= deadline => Err(timeout()),
             None => Ok(()),
@@ -174,7 +174,7 @@ impl Shared {
 
     /// As [`Shared::add_stream`], for a transaction, which is likely to be short.
     pub(crate) fn add_snapshot(&self, wake: Arc<dyn Fn() + Send + Sync>, used: LastUsed) -> u64 {
-        self.register(wake, Some((env::now() + SHORT, used)))
+        self.register(wake, Some((env::now() + SHORT_TRANSACTION, used)))
     }
 
     fn register(
@@ -220,10 +220,10 @@ impl Pool {
         if self.closed {
             return Err(Error::closed());
         }
-        cancel.why().map_or(Ok(self.gates == 0), Err)
+        cancel.reason().map_or(Ok(self.gates == 0), Err)
     }
 
-    /// An idle connection, the last one used if it does not matter which.
+    /// Takes the most recently used idle connection, preferring one that matches `speculative`.
     fn idle(&mut self, speculative: bool) -> Option<Reader> {
         let fits = |reader: &Reader| reader.speculative.is_some() == speculative;
         match self.idle.iter().rposition(fits) {
@@ -232,21 +232,21 @@ impl Pool {
         }
     }
 
-    /// Takes out the connections that were not needed since the last gate, but for `kept`.
+    /// Removes the connections not needed since the last gate, keeping at least `kept`.
     pub(crate) fn take_surplus(&mut self, kept: usize) -> Vec<Reader> {
         let needed = std::mem::replace(&mut self.peak_checked_out, self.checked_out).max(kept);
         let surplus = self.idle.len().saturating_sub(needed);
-        // Those that were used least recently.
+        // The least recently used come first.
         self.idle.drain(..surplus).collect()
     }
 
-    /// How many connections there may be.
-    fn most(&self) -> usize {
-        self.shortage.filter(|s| env::since(s.since) < SHORTAGE).map_or(usize::MAX, |s| s.most)
+    /// The current limit on the pool size.
+    fn max_size(&self) -> usize {
+        self.shortage.filter(|s| env::since(s.since) < BACKOFF_TIME).map_or(usize::MAX, |s| s.max_size)
     }
 }
 
-/// Whether another connection could be opened if there were fewer: descriptors or memory lack.
+/// Whether `error` may be due to a lack of descriptors or memory.
 fn is_shortage(error: &Error) -> bool {
     ["TOO_MANY_OPEN_FILES", "SQLITE_CANTOPEN", "SQLITE_NOMEM", "SQLITE_IOERR"]
         .iter()
@@ -257,7 +257,7 @@ pub(crate) fn timeout() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT",
-        "the read did not end before its deadline: ask for less at once, or allow it more time",
+        "the read did not finish before its deadline: read less data, or increase the timeout",
     )
 }
 
@@ -276,11 +276,11 @@ impl<'a> RunningRead<'a> {
         deadline: Instant,
         cancel: &Cancel,
     ) -> quorumlite_base::error::Result<(Reader, RunningRead<'a>)> {
-        let mut lacking: Option<Error> = None;
+        let mut open_error: Option<Error> = None;
         loop {
             let idle = pool.idle(speculative);
             let only = idle.is_none() && pool.checked_out == 0;
-            if idle.is_some() || pool.checked_out < pool.most() {
+            if idle.is_some() || pool.checked_out < pool.max_size() {
                 pool.checked_out += 1;
                 pool.peak_checked_out = pool.peak_checked_out.max(pool.checked_out);
                 self.has_connection = true;
@@ -296,9 +296,9 @@ impl<'a> RunningRead<'a> {
                     drop(pool);
                     return Err(error);
                 }
-                let most = pool.checked_out.saturating_sub(SPARE).max(1).min(pool.most());
-                pool.shortage = Some(Shortage { most, since: env::now() });
-                lacking = Some(error);
+                let max_size = pool.checked_out.saturating_sub(BACKOFF_CONNECTIONS).max(1).min(pool.max_size());
+                pool.shortage = Some(Shortage { max_size, since: env::now() });
+                open_error = Some(error);
                 if !pool.idle.is_empty() || pool.checked_out == 0 {
                     continue;
                 }
@@ -306,7 +306,7 @@ impl<'a> RunningRead<'a> {
             let waited = self.shared.wait(&self.shared.returned, &mut pool, deadline, cancel);
             if let Err(ended) = waited {
                 drop(pool);
-                return Err(match lacking {
+                return Err(match open_error {
                     Some(error) if ended.code() == "TIMEOUT" => {
                         error.context("no other read has ended")
                     }
@@ -319,7 +319,7 @@ impl<'a> RunningRead<'a> {
     /// Ends the read and returns its connection to the pool, or closes it if the pool is full.
     pub(crate) fn check_in(self, reader: Reader) {
         let mut pool = self.shared.pool.lock();
-        let kept = pool.idle.len() + pool.checked_out <= pool.most();
+        let kept = pool.idle.len() + pool.checked_out <= pool.max_size();
         // Keep as many as the recent peak, since opening costs more than a read.
         if !pool.closed && kept && pool.idle.len() < pool.peak_checked_out.max(self.shared.max_idle)
         {

@@ -10,7 +10,7 @@ use crate::read::permits::Permit;
 use crate::speculative::executor::SpeculativeExecutor;
 use crate::state::settings::Switches;
 
-/// A connection, and what interrupts it.
+/// A read connection with its interrupt handle.
 pub(crate) struct Reader {
     /// Dropped first, since it reads the snapshot that `conn` holds.
     pub(crate) speculative: Option<Box<SpeculativeExecutor>>,
@@ -20,7 +20,7 @@ pub(crate) struct Reader {
     pub(crate) switches: Switches,
     /// The thread of its last inline read, for CPU cache affinity.
     pub(crate) thread: Option<ThreadId>,
-    /// Where it has a large page cache.
+    /// Held while the connection has a large page cache.
     pub(crate) large_cache: Option<Permit>,
 }
 

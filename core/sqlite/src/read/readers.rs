@@ -31,13 +31,11 @@ use crate::speculative::dirty_pages::TotalDirtyPages;
 use crate::state::settings::Switches;
 use crate::vfs::file_names::FileNames;
 
-/// How many reads, and how many streams, run at once: several for each core, so that quick ones pass
-/// those that take long.
+/// Concurrent reads (and streams) per core. Having several lets fast reads overtake slow ones.
 const PERMITS_PER_CORE: usize = 4;
 const MIN_PERMITS: usize = 16;
 
-/// Answers queries on the calling thread, each on a connection of its own from a pool. Clones share
-/// the pool.
+/// Runs queries on the calling thread, each on a pooled connection. Clones share the pool.
 #[derive(Clone)]
 pub struct Readers(pub(crate) Arc<Shared>);
 
@@ -45,14 +43,14 @@ impl Readers {
     /// A pool for the database at `path`; connections are opened when they are needed. `applied` is
     /// the applied log index that the writer publishes after each commit.
     pub fn new(path: &Path, applied: Arc<AtomicU64>) -> Readers {
-        // Once: on Linux the answer is put together from several files.
+        // Cached, because Linux reads several files for this.
         static CORES: OnceLock<usize> = OnceLock::new();
         let cores = fork::once(&CORES, || available_parallelism().map_or(4, usize::from));
         let permits = (PERMITS_PER_CORE * cores).max(MIN_PERMITS);
         Readers::with_permits(path, applied, permits)
     }
 
-    /// As [`Readers::new`], with another number of reads, and of streams, at once.
+    /// As [`Readers::new`], with an explicit concurrency limit.
     pub(crate) fn with_permits(path: &Path, applied: Arc<AtomicU64>, permits: usize) -> Readers {
         Readers(Arc::new(Shared {
             path: path.to_path_buf(),
@@ -75,24 +73,24 @@ impl Readers {
         }))
     }
 
-    /// Refuses connections that would find other files than `names`: those of another node, maybe.
+    /// Rejects connections that open files other than `names`, such as another node's.
     pub(crate) fn require_files(&self, names: Arc<FileNames>) {
         // Only set once.
         let _ = self.0.names.set(names);
     }
 
-    /// The writer has committed other statistics of the planner.
-    pub(crate) fn has_new_statistics(&self) {
+    /// Records that the writer committed new planner statistics.
+    pub(crate) fn statistics_changed(&self) {
         self.0.statistics.fetch_add(1, Ordering::Release);
     }
 
-    /// Whether the content has foreign keys checked.
+    /// Whether the database enforces foreign keys.
     pub fn checks_foreign_keys(&self) -> bool {
         Switches(self.0.switches.load(Ordering::Acquire)).foreign_keys()
     }
 
-    /// Reads that begin from now on have these switches.
-    pub(crate) fn switch(&self, switches: Switches) {
+    /// Sets the switches for later reads.
+    pub(crate) fn set_switches(&self, switches: Switches) {
         self.0.switches.store(switches.0, Ordering::Release);
     }
 
@@ -114,9 +112,9 @@ impl Readers {
             return permit.await;
         }
         loop {
-            match env::timeout(IDLE, &mut permit).await {
+            match env::timeout(EVICT_AFTER, &mut permit).await {
                 Ok(permit) => return permit,
-                Err(_) => self.0.evict_oldest_snapshot(IDLE),
+                Err(_) => self.0.evict_oldest_snapshot(EVICT_AFTER),
             }
         }
     }
@@ -124,17 +122,15 @@ impl Readers {
     /// The numbers of running and of waiting reads, including streams.
     pub fn load(&self) -> (u64, u64) {
         let (running, waiting) = self.0.admission.queue(ReadKind::Query).load();
-        let (open, coming) = self.0.admission.queue(ReadKind::Stream).load();
-        (running + open, waiting + coming)
+        let (open, queued) = self.0.admission.queue(ReadKind::Stream).load();
+        (running + open, waiting + queued)
     }
 
-    /// Runs one statement that reads. The log index that comes with the rows is one that the read
-    /// has certainly seen: it may have seen more.
+    /// Runs a query. Returns its rows and a lower bound on the log index that it saw.
     ///
     /// # Errors
-    /// `Timeout` once `deadline` has passed, cancellation once it ended, `Forbidden` for
-    /// statements that write, `Busy` if a checkpoint had to end the read twice, `Closed`, and what
-    /// SQLite says.
+    /// `Timeout` after `deadline`, cancellation, `Forbidden` for writes, `Busy` if checkpoints
+    /// interrupted the read twice, `Closed`, and SQLite's errors.
     pub fn read(
         &self,
         statement: &Statement,
@@ -145,7 +141,7 @@ impl Readers {
         let begun = env::now();
         let answer =
             self.read_by(|conn| execute::read(conn, statement), deadline, cancel, permit)?;
-        self.0.inline_cache.took(statement, env::since(begun));
+        self.0.inline_cache.record(statement, env::since(begun));
         Ok(answer)
     }
 
@@ -222,10 +218,10 @@ impl Readers {
     /// As [`Readers::admit`], but blocking.
     #[cfg(test)]
     pub(crate) fn wait_for_permit(&self) -> Permit {
-        self.0.admission.queue(ReadKind::Query).wait().expect("nobody closes the queue")
+        self.0.admission.queue(ReadKind::Query).wait().expect("the queue is never closed")
     }
 
-    /// As [`Readers::read`], for tests that need no more.
+    /// As [`Readers::read`], without cancellation.
     #[cfg(test)]
     pub(crate) fn query(&self, statement: &Statement, deadline: Instant) -> Result<(Rows, u64)> {
         self.read(statement, deadline, &Cancel::new(), self.wait_for_permit())
@@ -244,12 +240,12 @@ impl Readers {
     ) -> Result<T> {
         let pooled = self.checkout(deadline, cancel)?;
         let result = work(&pooled.reader.conn);
-        let why = pooled.why();
+        let reason = pooled.interrupt_reason();
         if result.is_ok() && pooled.reader.conn.is_autocommit() {
             pooled.check_in();
         }
         result.map_err(|error| match error.code() {
-            "SQLITE_INTERRUPT" => why.unwrap_or(error),
+            "SQLITE_INTERRUPT" => reason.unwrap_or(error),
             _ => error,
         })
     }
@@ -260,7 +256,7 @@ impl Readers {
         self.0.pool.lock().running
     }
 
-    /// How many connections wait for work.
+    /// The number of idle connections.
     #[cfg(test)]
     pub(crate) fn idle(&self) -> usize {
         self.0.pool.lock().idle.len()
@@ -271,11 +267,10 @@ pub(crate) fn interrupted() -> Error {
     Error::new(
         ErrorKind::Busy,
         "BUSY_READ_INTERRUPTED",
-        "the read took so long that SQLite's write-ahead log grew too large meanwhile, and was ended \
-         to let a checkpoint complete, more than once: ask for less at once, or try again when less \
-         is written",
+        "the read was interrupted more than once to checkpoint SQLite's write-ahead log, which \
+         grew too large: read less data, or retry when there are fewer writes",
     )
 }
 
 /// How long a transaction waits for a permit before an idle one is evicted.
-const IDLE: Duration = Duration::from_secs(1);
+const EVICT_AFTER: Duration = Duration::from_secs(1);

@@ -34,24 +34,24 @@ use crate::runtime::internal::node_error;
 use crate::speculative::executor::{SpeculativeExecutor, SpeculativeOutcome};
 use crate::state::keys::Key;
 use crate::vfs::overlay;
-use crate::vfs::wal_index::LogState;
+use crate::vfs::wal_index::WalState;
 
 /// Released when dropped.
 pub struct Snapshot(Arc<SnapshotInner>);
 
 struct SnapshotInner {
     readers: Readers,
-    /// A log index that the state includes for certain.
+    /// A lower bound on the snapshot's log index.
     index: u64,
     registered: u64,
     used: LastUsed,
     cancel: Cancel,
     state: Mutex<State>,
     /// The WAL state that the transaction reads.
-    log: OnceLock<LogState>,
+    log: OnceLock<WalState>,
     shared_readers: Mutex<SnapshotReaders>,
     cancel_readers: Cancel,
-    _listening: ListenerGuard,
+    _listener: ListenerGuard,
 }
 
 /// The streams that read a snapshot on their own connections.
@@ -66,18 +66,18 @@ struct SnapshotReaders {
 pub struct SnapshotReader(Arc<SnapshotInner>);
 
 enum State {
-    /// It is being taken.
-    Begins,
-    SnapshotInner(Box<PinnedConnection>),
+    /// The snapshot is being taken.
+    Starting,
+    Active(Box<PinnedConnection>),
     Ended(Error),
 }
 
 /// The resources that a snapshot holds.
 struct PinnedConnection {
     reader: Reader,
-    /// Others may have the connection afterwards.
+    /// The connection may return to the pool.
     is_reusable: bool,
-    /// Free once the connection is.
+    /// Released after the connection.
     permit: Permit,
 }
 
@@ -85,8 +85,8 @@ impl Readers {
     /// Call this before a transaction writes.
     ///
     /// # Errors
-    /// `Busy` (`BUSY_TRANSACTIONS_MEMORY`) if those on this node have changed too much already.
-    pub fn check_changed(&self) -> Result<()> {
+    /// `Busy` (`BUSY_TRANSACTIONS_MEMORY`) if this node's transactions have too many dirty pages.
+    pub fn check_dirty_pages(&self) -> Result<()> {
         self.0.dirty_pages.check()
     }
 
@@ -123,7 +123,7 @@ impl Readers {
 
     fn register(&self, cancel: &Cancel) -> Arc<SnapshotInner> {
         let cancel = Cancel::child([cancel, &self.0.closing]);
-        // Loaded before the state is taken, which is at least as new.
+        // Load this first, so that the snapshot is at least as new.
         let index = self.0.applied.load(Ordering::Acquire);
         let used = LastUsed::new(Mutex::new(Some(env::now())));
         Arc::new_cyclic(|held: &Weak<SnapshotInner>| {
@@ -139,9 +139,9 @@ impl Readers {
                 // Register before taking a connection, so that a gate always finds its holder.
                 registered: self.0.add_snapshot(wake.clone(), used.clone()),
                 used: used.clone(),
-                _listening: cancel.listen(wake),
+                _listener: cancel.listen(wake),
                 cancel: cancel.clone(),
-                state: Mutex::new(State::Begins),
+                state: Mutex::new(State::Starting),
                 log: OnceLock::new(),
                 shared_readers: Mutex::default(),
                 cancel_readers: Cancel::new(),
@@ -158,10 +158,10 @@ impl Readers {
     ) -> Result<Snapshot> {
         match self.begin(&mut pooled.reader, speculative) {
             Ok(log) => {
-                // Nobody else has set it.
+                // This is the only place that sets it.
                 _ = held.log.set(log);
                 let pinned = PinnedConnection { reader: pooled.keep(), is_reusable: true, permit };
-                *held.state.lock() = State::SnapshotInner(Box::new(pinned));
+                *held.state.lock() = State::Active(Box::new(pinned));
             }
             Err(error) => {
                 return Err(pooled.failed(Failure::Node(error)).unwrap_or_else(evicted));
@@ -172,16 +172,16 @@ impl Readers {
     }
 
     /// Begins the read transaction and returns its WAL state.
-    fn begin(&self, reader: &mut Reader, speculative: bool) -> Result<LogState> {
+    fn begin(&self, reader: &mut Reader, speculative: bool) -> Result<WalState> {
         // Load this first, so that the snapshot's statistics are at least as new.
         let statistics = self.0.statistics.load(Ordering::Acquire);
         let log = loop {
-            let before = LogState::of(&reader.conn)?;
+            let before = WalState::of(&reader.conn)?;
             internal::run(&reader.conn, "BEGIN")?;
-            // The first read takes the state.
+            // The first read takes the snapshot.
             internal::with(&reader.conn, "SELECT 1 FROM sqlite_schema LIMIT 1", |s| s.exists([]))?;
             // Use the later state: frames checkpointed by now may be overwritten in the WAL.
-            let after = LogState::of(&reader.conn)?;
+            let after = WalState::of(&reader.conn)?;
             if speculative || after.is_same(&before) {
                 break after;
             }
@@ -201,7 +201,7 @@ impl Readers {
                 SpeculativeExecutor::open(
                     &self.0.path,
                     &reader.conn,
-                    self.0.dirty_pages.one(),
+                    self.0.dirty_pages.new_share(),
                     must_end,
                 )?
                 .into(),
@@ -216,7 +216,7 @@ impl Readers {
 }
 
 impl Snapshot {
-    /// A log index that the state includes for certain.
+    /// A lower bound on the snapshot's log index.
     pub fn index(&self) -> u64 {
         self.0.index
     }
@@ -233,7 +233,7 @@ impl Snapshot {
         })?
     }
 
-    /// Why a transaction with this key need not begin: it has committed before.
+    /// The error to report if a transaction with this idempotency key has already committed.
     ///
     /// # Errors
     /// As [`Snapshot::read`].
@@ -268,16 +268,16 @@ impl Snapshot {
         })
     }
 
-    /// Whether [`Snapshot::run`] is sure to end at once, and may be called on this thread.
+    /// Whether [`Snapshot::run`] is known to finish immediately, and so may run inline.
     pub fn is_brief(&self, statement: &Statement) -> bool {
         let state = self.0.state.try_lock().filter(|_| !ActiveRead::is_active());
-        matches!(state.as_deref(), Some(State::SnapshotInner(pinned)) if pinned.reader.is_brief(statement))
+        matches!(state.as_deref(), Some(State::Active(pinned)) if pinned.reader.is_brief(statement))
     }
 
     /// A statement's parameters and columns.
     ///
     /// # Errors
-    /// As [`Snapshot::run`], and that of the statement, after which the transaction goes on.
+    /// As [`Snapshot::run`], or the statement's own error, which leaves the transaction open.
     pub fn describe(
         &self,
         sql: &str,
@@ -338,7 +338,7 @@ impl Snapshot {
         &self,
         deadline: Instant,
         cancel: &Cancel,
-        work: impl FnOnce(&Shared, &Reader, &LogState) -> Result<T, Failure>,
+        work: impl FnOnce(&Shared, &Reader, &WalState) -> Result<T, Failure>,
     ) -> Result<T> {
         let log = self.0.log.get().ok_or_else(evicted)?;
         self.0.with(deadline, cancel, |reader| match work(&self.0.readers.0, reader, log) {
@@ -361,14 +361,14 @@ impl Snapshot {
         Ok(SnapshotReader(self.0.clone()))
     }
 
-    /// Cancels all [`SnapshotReader`]s with `why`.
-    pub fn cancel_readers(&self, why: Error) {
-        self.0.cancel_readers.fail(why);
+    /// Cancels all [`SnapshotReader`]s with `reason`.
+    pub fn cancel_readers(&self, reason: Error) {
+        self.0.cancel_readers.fail(reason);
     }
 
-    /// Releases the snapshot. Later calls fail with `why`.
-    pub fn end(&self, why: Error) {
-        let pinned = self.0.state.lock().end(why);
+    /// Releases the snapshot. Later calls fail with `reason`.
+    pub fn end(&self, reason: Error) {
+        let pinned = self.0.state.lock().end(reason);
         self.0.end(pinned);
     }
 }
@@ -381,18 +381,18 @@ impl Drop for Snapshot {
 }
 
 impl SnapshotReader {
-    /// A connection that reads the state and nothing newer.
+    /// Opens another connection on the snapshot.
     ///
     /// # Errors
     /// As [`Snapshot::read`].
     pub(crate) fn connect(&self, deadline: Instant, cancel: &Cancel) -> Result<Connection> {
         let held = &*self.0;
         let log = held.log.get().ok_or_else(evicted)?;
-        // Where it fails, the transaction goes on.
+        // A failure to connect leaves the transaction open.
         held.with(deadline, cancel, |reader| Ok(held.connect(reader, log)))?
     }
 
-    /// A log index that the state includes for certain.
+    /// A lower bound on the snapshot's log index.
     pub(crate) fn index(&self) -> u64 {
         self.0.index
     }
@@ -421,11 +421,11 @@ impl Drop for SnapshotReader {
 
 impl State {
     /// Returns the pinned connection, if there is one.
-    fn end(&mut self, why: Error) -> Option<Box<PinnedConnection>> {
-        match std::mem::replace(self, State::Ended(why)) {
-            State::SnapshotInner(pinned) => Some(pinned),
-            State::Begins => None,
-            // The first reason counts.
+    fn end(&mut self, reason: Error) -> Option<Box<PinnedConnection>> {
+        match std::mem::replace(self, State::Ended(reason)) {
+            State::Active(pinned) => Some(pinned),
+            State::Starting => None,
+            // Keep the first reason.
             ended @ State::Ended(_) => {
                 *self = ended;
                 None
@@ -435,7 +435,7 @@ impl State {
 }
 
 impl SnapshotInner {
-    /// Calls `work` with the connection. Whatever it fails with ends the transaction.
+    /// Calls `work` with the connection. Any error ends the transaction.
     fn with<T>(
         &self,
         deadline: Instant,
@@ -444,9 +444,9 @@ impl SnapshotInner {
     ) -> Result<T> {
         let mut state = self.state.lock();
         let reader = match &mut *state {
-            State::SnapshotInner(pinned) => &mut pinned.reader,
+            State::Active(pinned) => &mut pinned.reader,
             State::Ended(error) => return Err(error.clone()),
-            State::Begins => return Err(evicted()),
+            State::Starting => return Err(evicted()),
         };
         let cancel = Cancel::child([cancel, &self.cancel]);
         let running = ActiveRead::begin(deadline, &cancel);
@@ -463,12 +463,12 @@ impl SnapshotInner {
             }
             Err(Failure::Statement(error)) => error,
             Err(Failure::Node(error)) if error.code() == "SQLITE_INTERRUPT" => {
-                let late = || (env::now() >= deadline).then(late);
-                cancel.why().or_else(late).unwrap_or_else(evicted)
+                let timed_out = || (env::now() >= deadline).then(timed_out);
+                cancel.reason().or_else(timed_out).unwrap_or_else(evicted)
             }
             Err(Failure::Node(error)) => error,
         };
-        // Others must not see the connections as they are now.
+        // The connections' state is unknown, so they are not reused.
         let pinned = state.end(error.clone());
         drop(state);
         self.end(pinned.map(|pinned| Box::new(PinnedConnection { is_reusable: false, ..*pinned })));
@@ -487,20 +487,20 @@ impl SnapshotInner {
     fn evict(&self) {
         fence(Ordering::SeqCst);
         let Some(mut state) = self.state.try_lock() else { return };
-        let why = self.cancel.why().unwrap_or_else(evicted);
-        let pinned = state.end(why);
+        let reason = self.cancel.reason().unwrap_or_else(evicted);
+        let pinned = state.end(reason);
         drop(state);
         self.end(pinned);
     }
 
-    fn connect(&self, reader: &Reader, log: &LogState) -> Result<Connection> {
+    fn connect(&self, reader: &Reader, log: &WalState) -> Result<Connection> {
         let prepare =
             |conn: &mut Connection| overlay::index_of(conn)?.copy_state(&reader.conn, log);
-        let beside =
+        let opened =
             self.readers.0.connect_by(false, |path| open_snapshot_reader(path, prepare))?;
-        reader.switches.apply_to(&beside.conn)?;
-        analyze::reload(&beside.conn)?;
-        Ok(beside.conn)
+        reader.switches.apply_to(&opened.conn)?;
+        analyze::reload(&opened.conn)?;
+        Ok(opened.conn)
     }
 
     /// Releases an ended snapshot's connection once it has no readers.
@@ -513,8 +513,8 @@ impl SnapshotInner {
         }
         shared_readers.pinned = Some(pinned);
         drop(shared_readers);
-        if let State::Ended(why) = &*self.state.lock() {
-            self.cancel_readers.fail(why.clone());
+        if let State::Ended(reason) = &*self.state.lock() {
+            self.cancel_readers.fail(reason.clone());
         }
     }
 
@@ -525,7 +525,7 @@ impl SnapshotInner {
             let speculative =
                 speculative.as_deref_mut().map_or(Ok(()), SpeculativeExecutor::roll_back);
             if let Err(error) = speculative.and_then(|()| internal::run(conn, "ROLLBACK")) {
-                tracing::warn!(%error, "a connection is closed, as its transaction does not end");
+                tracing::warn!(%error, "closing a connection whose rollback failed");
                 reader = None;
             }
         }
@@ -543,16 +543,16 @@ impl Drop for SnapshotInner {
     }
 }
 
-fn late() -> Error {
+fn timed_out() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT",
-        "a statement of the transaction did not end before its deadline, and rolled it back: let it do less \
-         at once, or allow it more time",
+        "a statement did not finish before its deadline, so the transaction was rolled back: do \
+         less work per statement, or increase the timeout",
     )
 }
 
-/// A checkpoint, a copy for another node, or too many other transactions could not wait any longer.
+/// The error after eviction by a checkpoint, a page image or waiting transactions.
 fn evicted() -> Error {
     Error::new(
         ErrorKind::Conflict,

@@ -26,32 +26,32 @@ use crate::read::snapshot::SnapshotReader;
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::error::Failure;
 
-/// A batch ends at so many rows, or so many bytes...
+/// The row and byte limits of a batch.
 const BATCH_ROWS: usize = 1000;
 const BATCH_BYTES: usize = 1 << 20;
-/// ...or when the consumer would wait for longer than this.
+/// A batch also ends after this time.
 const BATCH_TIME: Duration = Duration::from_millis(100);
-/// While the consumer takes its time there is no deadline.
+/// Suspends the deadline while waiting for the consumer.
 const NO_DEADLINE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 #[derive(Debug, Clone, Copy)]
 pub struct StreamTimeouts {
     /// The limit per batch. The first includes waiting for a permit.
     pub batch: Duration,
-    /// How long the consumer may leave a batch that is ready.
+    /// How long a finished batch may wait for the consumer.
     pub idle: Duration,
 }
 
-/// Rows, and a log index that the read has certainly seen.
+/// Rows, and a lower bound on the log index that the read saw.
 type Batch = (Rows, u64);
 
 /// The rows of one read, batch by batch. Dropping it ends the read.
 pub struct RowSource {
     batches: mpsc::Receiver<Batch>,
     end: Arc<End>,
-    /// Came while the read was opened.
+    /// The batch received while opening the stream.
     first: Option<Rows>,
-    /// No rows, with their columns.
+    /// The columns, without rows.
     head: Rows,
     index: u64,
     ended: bool,
@@ -94,13 +94,13 @@ impl Readers {
             cancel: cancel.clone(),
             batches: sender,
             end: end.clone(),
-            _place: permit,
+            _permit: permit,
         };
         let work = move || {
             producer.run(deadline);
             drop(kept);
         };
-        threads::spawn("quorumlite-stream", work).map_err(|e| no_thread(&e))?;
+        threads::spawn("quorumlite-stream", work).map_err(|e| spawn_failed(&e))?;
         let mut ended = false;
         let first = match batches.recv().await {
             Some(batch) => Some(batch),
@@ -109,7 +109,7 @@ impl Readers {
                 take_end(&end)?
             }
         };
-        let (rows, index) = first.ok_or_else(ended_badly)?;
+        let (rows, index) = first.ok_or_else(missing_result)?;
         let head = rows.like(Vec::new());
         let first = (!rows.is_empty()).then_some(rows);
         Ok(RowSource { batches, end, first, head, index, ended, cancel, _on_drop: on_drop })
@@ -117,22 +117,22 @@ impl Readers {
 }
 
 impl RowSource {
-    /// No rows, with the columns of those that come.
+    /// The columns, without rows.
     pub fn head(&self) -> &Rows {
         &self.head
     }
 
-    /// A log index that the read has certainly seen.
+    /// A lower bound on the log index that the read sees.
     pub fn index(&self) -> u64 {
         self.index
     }
 
-    /// What ends the read.
+    /// The read's cancellation token.
     pub fn cancel(&self) -> &Cancel {
         &self.cancel
     }
 
-    /// The next batch, never empty; none at the end, and after an error.
+    /// The next non-empty batch; `None` at the end and after an error.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Rows>>> {
         if let Some(first) = self.first.take() {
             return Poll::Ready(Some(Ok(first)));
@@ -153,10 +153,10 @@ impl RowSource {
 }
 
 fn take_end(end: &End) -> Result<Option<Batch>> {
-    end.lock().take().unwrap_or_else(|| Err(ended_badly()))
+    end.lock().take().unwrap_or_else(|| Err(missing_result()))
 }
 
-fn ended_badly() -> Error {
+fn missing_result() -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "INTERNAL",
@@ -165,12 +165,12 @@ fn ended_badly() -> Error {
     .with_retryable(false)
 }
 
-fn no_thread(e: &std::io::Error) -> Error {
+fn spawn_failed(e: &std::io::Error) -> Error {
     Error::new(
         ErrorKind::Busy,
         "BUSY_STREAMS",
         format!(
-            "the system gives no thread for another stream ({e}): close some, or raise its limit"
+            "the system cannot start another stream thread ({e}): close some, or raise its limit"
         ),
     )
 }
@@ -206,10 +206,10 @@ struct Producer {
     cancel: Cancel,
     batches: mpsc::Sender<Batch>,
     end: Arc<End>,
-    _place: Permit,
+    _permit: Permit,
 }
 
-/// What was read and not handed over.
+/// Rows not yet sent to the consumer.
 struct PendingBatch {
     rows: Vec<Vec<Value>>,
     bytes: usize,
@@ -241,14 +241,14 @@ impl Producer {
     fn run(self, deadline: Instant) {
         let end = self.produce(deadline);
         *self.end.lock() = Some(end);
-        // Only now may the consumer see that nothing more comes.
+        // Close the channel only after storing the final result.
         drop(self.batches);
     }
 
     fn produce(&self, deadline: Instant) -> Result<Option<Batch>> {
         let thread = std::thread::current();
         let wake = Arc::new(move || thread.unpark());
-        let _listening = self.cancel.listen(wake.clone());
+        let _listener = self.cancel.listen(wake.clone());
         match &self.snapshot_reader {
             Some(snapshot_reader) => self.produce_for(snapshot_reader, deadline),
             None => self.produce_from_pool(&wake, deadline),
@@ -260,14 +260,14 @@ impl Producer {
         wake: &Arc<impl Fn() + Send + Sync + 'static>,
         mut deadline: Instant,
     ) -> Result<Option<Batch>> {
-        let (mut handed_over, mut interrupted_once) = (false, false);
+        let (mut has_sent, mut interrupted_once) = (false, false);
         loop {
             let registered = LongRead(&self.readers, self.readers.0.add_stream(wake.clone()));
             let pooled = self.readers.checkout(deadline, &self.cancel)?;
             // Loaded before the read begins: its snapshot is at least as new.
             let index = self.readers.0.applied.load(Ordering::Acquire);
-            let until = |at| pooled.until(at);
-            match self.read(&pooled.reader.conn, index, &until, &mut handed_over) {
+            let until = |at| pooled.set_deadline(at);
+            match self.read(&pooled.reader.conn, index, &until, &mut has_sent) {
                 Ok(last) => {
                     pooled.check_in();
                     drop(registered);
@@ -276,7 +276,7 @@ impl Producer {
                 Err(failure) => match pooled.failed(failure) {
                     Some(error) => return Err(error),
                     // A restart would mix rows from two snapshots.
-                    None if handed_over || interrupted_once => return Err(interrupted()),
+                    None if has_sent || interrupted_once => return Err(interrupted()),
                     None => interrupted_once = true,
                 },
             }
@@ -284,7 +284,7 @@ impl Producer {
         }
     }
 
-    /// Reads the state of a transaction, which cannot begin again with another one.
+    /// Reads a transaction's snapshot. Such a read cannot restart on a newer one.
     fn produce_for(
         &self,
         snapshot_reader: &SnapshotReader,
@@ -295,26 +295,26 @@ impl Producer {
         let deadline = Cell::new(deadline);
         let until = |at| {
             deadline.set(at);
-            ActiveRead::until(at);
+            ActiveRead::set_deadline(at);
         };
         let result = self.read(&conn, snapshot_reader.index(), &until, &mut false);
         drop(running);
         result.map_err(|failure| match failure.into_error() {
             error if error.code() == "SQLITE_INTERRUPT" => {
-                let late = || (env::now() >= deadline.get()).then(timeout);
-                self.cancel.why().or_else(late).unwrap_or_else(interrupted)
+                let timed_out = || (env::now() >= deadline.get()).then(timeout);
+                self.cancel.reason().or_else(timed_out).unwrap_or_else(interrupted)
             }
             error => error,
         })
     }
 
-    /// Reads to the end, and gives the rows that were not handed over. `until` sets the deadline of what SQLite does.
+    /// Reads to the end and returns the unsent rows. `until` sets SQLite's deadline.
     fn read(
         &self,
         conn: &Connection,
         index: u64,
         until: &dyn Fn(Instant),
-        handed_over: &mut bool,
+        has_sent: &mut bool,
     ) -> Result<Option<Batch>, Failure> {
         let mut pending = PendingBatch::new();
         let mut head: Option<Rows> = None;
@@ -328,18 +328,18 @@ impl Producer {
                 }
                 let rows = std::mem::take(&mut pending.rows);
                 let rows = head.as_ref().map(|head| head.like(rows)).unwrap_or_default();
-                self.hand_over(until, (rows, index))?;
+                self.send(until, (rows, index))?;
                 pending = PendingBatch::new();
-                *handed_over = true;
+                *has_sent = true;
             }
             Ok(())
         })?;
         let last = head.unwrap_or_else(|| head_of(columns)).like(pending.rows);
-        Ok((!*handed_over || !last.is_empty()).then_some((last, index)))
+        Ok((!*has_sent || !last.is_empty()).then_some((last, index)))
     }
 
-    /// Waits until the consumer has taken the batch before this one.
-    fn hand_over(&self, until: &dyn Fn(Instant), batch: Batch) -> Result<(), Failure> {
+    /// Sends `batch` once the consumer has taken the previous one.
+    fn send(&self, until: &dyn Fn(Instant), batch: Batch) -> Result<(), Failure> {
         until(env::now() + NO_DEADLINE);
         let must_end = || self.readers.0.interrupt.load(Ordering::Relaxed) || self.cancel.ended();
         let idle_deadline = env::now().checked_add(self.timeouts.idle);

@@ -42,7 +42,7 @@ pub struct TemporaryCall {
     /// The session's override, if any.
     pub foreign_keys: Option<bool>,
     pub lossy: bool,
-    /// Within a transaction: how many savepoints that has.
+    /// The number of open savepoints; `None` outside a transaction.
     pub depth: Option<usize>,
     /// The transaction has changed the replicated schema.
     pub changed_schema: bool,
@@ -52,9 +52,9 @@ pub struct TemporaryCall {
 pub struct TemporaryOutcome {
     /// After an error none of the statements has an effect.
     pub results: Result<Vec<ExecuteResult>>,
-    /// The error is one that takes a transaction along, such as that of INSERT OR ROLLBACK.
+    /// The error rolls back the whole transaction, as with INSERT OR ROLLBACK.
     pub ends_transaction: bool,
-    /// Queries of the replicated tables on which all this depends, for the transaction to record.
+    /// The proxy reads of replicated tables, for the transaction to record.
     pub reads: BTreeSet<String>,
 }
 
@@ -87,11 +87,10 @@ impl Readers {
 }
 
 impl TemporaryTables {
-    /// Executes `call`, with the replicated tables as `snapshot` has them. `written`: what its transaction has done to
-    /// them since.
+    /// Executes `call` on `snapshot`. `written` lists the transaction's replicated writes so far.
     ///
     /// # Errors
-    /// What has ended the snapshot; none of the statements has an effect then.
+    /// The reason why the snapshot ended. No statement has an effect then.
     pub fn run(
         &self,
         call: &TemporaryCall,
@@ -101,14 +100,14 @@ impl TemporaryTables {
         cancel: &Cancel,
     ) -> Result<TemporaryOutcome> {
         self.connected(snapshot, deadline, cancel, |content, host| {
-            let mut run = Run { call, host, written, reads: BTreeSet::new(), was_undone: false };
+            let mut run = Run { call, host, written, reads: BTreeSet::new(), was_rolled_back: false };
             let results = match with_deep_stack(|| run.all(content)).map_err(error::failure)? {
                 Ok(results) => Ok(results),
                 Err(Failure::Statement(error)) => Err(error),
                 Err(node) => return Err(node),
             };
             let is_constraint = results.as_ref().is_err_and(|e| e.kind() == ErrorKind::Constraint);
-            let ends_transaction = run.was_undone && is_constraint;
+            let ends_transaction = run.was_rolled_back && is_constraint;
             Ok(TemporaryOutcome { results, ends_transaction, reads: run.reads })
         })
     }
@@ -157,15 +156,15 @@ impl TemporaryTables {
     }
 }
 
-/// A call while it is executed.
+/// The state of a running call.
 struct Run<'a> {
     call: &'a TemporaryCall,
-    /// A connection that knows no temporary names.
+    /// A connection without temporary objects.
     host: &'a Connection,
     written: &'a [Statement],
     reads: BTreeSet<String>,
-    /// SQLite has rolled back by itself.
-    was_undone: bool,
+    /// SQLite rolled back automatically.
+    was_rolled_back: bool,
 }
 
 impl Run<'_> {
@@ -200,14 +199,14 @@ impl Run<'_> {
                 content.names = names;
             }
         } else if conn.is_autocommit() {
-            self.was_undone = true;
+            self.was_rolled_back = true;
         } else if let Err(error) = internal::batch(conn, "ROLLBACK") {
             content.lose(error);
         }
         results
     }
 
-    /// `changed`: the names, once they are not those from `before` any more.
+    /// Runs the statements. Stores the new names in `changed` after a schema change.
     fn each(
         &mut self,
         conn: &Connection,
@@ -237,7 +236,7 @@ impl Run<'_> {
         Ok(results)
     }
 
-    /// Refuses what would be answered wrongly here, and notes what a transaction reads by it.
+    /// Rejects a statement that would give a wrong result here, and records its proxy reads.
     fn admit(&mut self, conn: &Connection, scope: Scope, sql: &str) -> Result<(), Failure> {
         check(scope, sql, self.call.changed_schema)?;
         if scope == Scope::Temporary || self.call.depth.is_none() {
@@ -259,7 +258,7 @@ impl Run<'_> {
     ) -> Result<ExecuteResult, Failure> {
         // SAFETY: the handle is open.
         unsafe { ffi::sqlite3_set_last_insert_rowid(conn.handle(), 0) };
-        disk_full::forget();
+        disk_full::clear();
         let _counting = counted.begin();
         let run = || execute::read(conn, statement);
         let (rows, callback_effect) =
@@ -306,23 +305,23 @@ fn connection(pages: &Pages) -> Result<&Connection, Failure> {
     }
 }
 
-/// The refusal of a write that other nodes could not repeat.
+/// The error for a write that other nodes could not repeat.
 fn in_replicated_write() -> Error {
     Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_TEMP_IN_WRITE",
-        "a write to what is replicated runs on every node, and only this session has its temporary tables and views: it \
-         cannot read them, nor be in one batch with statements about them. Read the rows first and pass them as parameters, \
-         or send the statements one by one",
+        "a replicated write cannot read this session's temporary tables or views, or share a batch \
+         with statements that use them. Read the rows first and pass them as parameters, or send \
+         the statements one by one",
     )
 }
 
-/// The refusal of a statement that would not see what its transaction has written.
+/// The error for a statement that would miss its transaction's writes.
 fn after_replicated_write() -> Error {
     Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_TEMP_AFTER_WRITE",
-        "a statement with temporary tables or views cannot read what the open transaction may have changed of the replicated \
-         tables or of their schema: commit first, or send it before those writes",
+        "a statement with temporary tables or views cannot read replicated tables or schema that \
+         the open transaction may have changed: commit first, or run it before those writes",
     )
 }

@@ -25,23 +25,23 @@ const SIZE_CLASSES: [SizeClass; 4] = [
 const LARGE: usize = SIZE_CLASSES.len() - 1;
 
 /// Allocations of at least this size are charged as copies. That includes R*Tree nodes.
-const COPIED_FROM: c_int = 256;
+const MIN_COPY_BYTES: c_int = 256;
 
 /// Copying this many bytes costs as much as scanning one.
-const COPIED: c_int = 2;
+const COPY_COST_DIVISOR: c_int = 2;
 
 /// One byte of a small allocation costs as much as scanning this many.
-const FILLED: c_int = 4;
+const SMALL_COST_FACTOR: c_int = 4;
 
 /// Small allocations are free up to this total, since a connection's free lists serve some of them.
-const NOT_CHARGED: i64 = 1 << 20;
+const FREE_SMALL_BYTES: i64 = 1 << 20;
 
 /// Allocation fails when less stack than this (in bytes), or less than half of the initial stack,
 /// is left. That bounds SQLite's recursion, whose cleanup goes up to 1.7 times as deep. Writes have
 /// enough stack never to reach it.
 pub(crate) const STACK_LEFT: usize = 256 << 10;
 
-/// The account of allocations that count nowhere.
+/// The account ID of untracked allocations.
 pub(crate) const UNTRACKED: u32 = 0;
 
 #[derive(Clone, Copy)]
@@ -51,8 +51,8 @@ pub(crate) struct Account {
     /// All allocations count in the largest class.
     pub(crate) compiles: bool,
     pub(crate) held: [i64; SIZE_CLASSES.len()],
-    /// The most that was held at once while the last statement ran.
-    pub(crate) most: [i64; SIZE_CLASSES.len()],
+    /// The peak of `held` during the last statement.
+    pub(crate) peak: [i64; SIZE_CLASSES.len()],
     pub(crate) refused: bool,
     /// See [`STACK_LEFT`].
     pub(crate) stack_left: usize,
@@ -63,7 +63,7 @@ impl Account {
         id: UNTRACKED,
         compiles: false,
         held: [0; SIZE_CLASSES.len()],
-        most: [0; SIZE_CLASSES.len()],
+        peak: [0; SIZE_CLASSES.len()],
         refused: false,
         stack_left: STACK_LEFT,
     };
@@ -73,10 +73,10 @@ impl Account {
         classes.iter().position(|class| bytes < class.below).unwrap_or(LARGE)
     }
 
-    /// Whether so much was held that it may have been too much on another node.
+    /// Whether usage was high enough that another node might exceed the limit.
     pub(crate) fn was_near_limit(&self) -> bool {
         self.refused
-            || self.most.iter().zip(&SIZE_CLASSES).any(|(most, class)| *most > class.limit() / 4)
+            || self.peak.iter().zip(&SIZE_CLASSES).any(|(peak, class)| *peak > class.limit() / 4)
     }
 }
 
@@ -90,7 +90,7 @@ pub(crate) enum ActiveAccount {
 
 pub(crate) struct Accounts {
     pub(crate) open: ActiveAccount,
-    /// Nothing is refused.
+    /// Allocations are counted but never refused.
     pub(crate) granted: bool,
     /// For one compilation or read.
     pub(crate) statement: Account,
@@ -111,9 +111,9 @@ impl Accounts {
     pub(crate) fn new_account(&mut self, compiles: bool) -> Account {
         // Connections move between threads, so IDs are unique in the process. Threads take them in blocks.
         const BLOCK: u32 = 256;
-        static TAKEN: AtomicU32 = AtomicU32::new(UNTRACKED);
+        static NEXT_BLOCK: AtomicU32 = AtomicU32::new(UNTRACKED);
         let id = match self.next_id {
-            next if next % BLOCK == 0 => TAKEN.fetch_add(BLOCK, Ordering::Relaxed) + 1,
+            next if next % BLOCK == 0 => NEXT_BLOCK.fetch_add(BLOCK, Ordering::Relaxed) + 1,
             next => next,
         };
         self.next_id = id.wrapping_add(1);
@@ -141,7 +141,7 @@ impl Accounts {
         }
         let class = account.class(bytes);
         let more = account.held[class] + i64::from(bytes);
-        account.most[class] = account.most[class].max(more);
+        account.peak[class] = account.peak[class].max(more);
         let may_take = granted
             || more <= SIZE_CLASSES[class].limit()
                 && match cost(bytes, more) {
@@ -177,8 +177,8 @@ fn cost(bytes: c_int, held: i64) -> c_int {
     match bytes {
         _ if PAGER_SIZES.contains(&bytes) => 0,
         JOURNAL_SIZE => bytes / 16,
-        COPIED_FROM.. => bytes / COPIED,
-        _ if held > NOT_CHARGED => bytes * FILLED,
+        MIN_COPY_BYTES.. => bytes / COPY_COST_DIVISOR,
+        _ if held > FREE_SMALL_BYTES => bytes * SMALL_COST_FACTOR,
         _ => 0,
     }
 }

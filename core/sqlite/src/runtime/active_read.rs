@@ -11,33 +11,33 @@ use crate::runtime::context::{CallbackScope, ReadState};
 /// Steps within instructions between two checks; less than a millisecond.
 const STEPS_PER_CHECK: u64 = 20_000;
 /// How often the caller's cancellation callback is polled.
-const ASK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// While it exists, what SQLite does on this thread is one read.
+/// Marks this thread's SQLite calls as one read until dropped.
 pub struct ActiveRead {
     /// The outer read, if a callback started this one.
-    before: Option<ReadState>,
-    before_was_aborted: bool,
+    outer: Option<ReadState>,
+    outer_was_aborted: bool,
 }
 
 enum Check {
     Continue,
     End,
-    Ask(Cancel),
+    Poll(Cancel),
 }
 
 impl ActiveRead {
     pub fn begin(deadline: Instant, cancel: &Cancel) -> ActiveRead {
-        let ask = cancel.has_check().then(|| env::now() + ASK);
-        let read = ReadState { deadline, cancel: cancel.clone(), ask };
+        let next_poll = cancel.has_check().then(|| env::now() + POLL_INTERVAL);
+        let read = ReadState { deadline, cancel: cancel.clone(), next_poll };
         ActiveRead {
-            before: context::with(|c| c.read.replace(Some(read))),
-            before_was_aborted: context::with(|c| c.aborted.take()),
+            outer: context::with(|c| c.read.replace(Some(read))),
+            outer_was_aborted: context::with(|c| c.aborted.take()),
         }
     }
 
-    /// Sets another deadline.
-    pub(crate) fn until(deadline: Instant) {
+    /// Replaces the deadline.
+    pub(crate) fn set_deadline(deadline: Instant) {
         context::with(|c| {
             let read = &mut *c.read.borrow_mut();
             if let Some(read) = read {
@@ -59,16 +59,16 @@ impl ActiveRead {
 
     /// Whether the read of this thread must end.
     pub(crate) fn must_end() -> bool {
-        ActiveRead::is_over() || CallbackScope::interrupts()
+        ActiveRead::poll_ended() || CallbackScope::interrupts()
     }
 
-    /// Whether the read of this thread, if there is one, goes on after `steps` more within one instruction. May run the
-    /// caller's code.
+    /// Counts `steps` within one instruction, and returns whether this thread's read, if any, may
+    /// continue. May run the cancellation callback.
     pub(crate) fn continues_after(steps: u64) -> bool {
         let steps = context::with(|c| c.steps_since_check.get()).saturating_add(steps);
         let is_due = steps >= STEPS_PER_CHECK;
         context::with(|c| c.steps_since_check.set(if is_due { 0 } else { steps }));
-        if is_due && ActiveRead::is_over() {
+        if is_due && ActiveRead::poll_ended() {
             context::with(|c| c.aborted.set(true));
         }
         !context::with(|c| c.aborted.get())
@@ -80,13 +80,13 @@ impl ActiveRead {
         context::with(|c| c.aborted.get())
     }
 
-    fn is_over() -> bool {
+    fn poll_ended() -> bool {
         match context::with(|c| {
             c.read.borrow_mut().as_mut().map_or(Check::Continue, ReadState::check)
         }) {
             Check::Continue => false,
             Check::End => true,
-            Check::Ask(cancel) => {
+            Check::Poll(cancel) => {
                 cancel.run_check();
                 cancel.ended()
             }
@@ -96,8 +96,8 @@ impl ActiveRead {
 
 impl Drop for ActiveRead {
     fn drop(&mut self) {
-        context::with(|c| c.read.replace(self.before.take()));
-        context::with(|c| c.aborted.set(self.before_was_aborted));
+        context::with(|c| c.read.replace(self.outer.take()));
+        context::with(|c| c.aborted.set(self.outer_was_aborted));
     }
 }
 
@@ -107,10 +107,10 @@ impl ReadState {
         if now >= self.deadline || self.cancel.ended() {
             return Check::End;
         }
-        match &mut self.ask {
+        match &mut self.next_poll {
             Some(at) if now >= *at => {
-                *at = now + ASK;
-                Check::Ask(self.cancel.clone())
+                *at = now + POLL_INTERVAL;
+                Check::Poll(self.cancel.clone())
             }
             _ => Check::Continue,
         }

@@ -16,7 +16,7 @@ use crate::runtime::{accounts, context, memory};
 #[repr(C, align(8))]
 struct Header {
     bytes: c_int,
-    /// The account that it was taken from.
+    /// The account that was charged.
     account: u32,
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn install() {
         // SAFETY: all fields of both may be null.
         let (mut methods, mut cache): (ffi::sqlite3_mem_methods, ffi::sqlite3_pcache_methods2) =
             unsafe { (std::mem::zeroed(), std::mem::zeroed()) };
-        // SAFETY: both take the place for the methods.
+        // SAFETY: each option takes a pointer to the structure that it fills.
         let codes = unsafe {
             [
                 ffi::sqlite3_config(ffi::SQLITE_CONFIG_GETMALLOC, &raw mut methods),
@@ -65,8 +65,8 @@ pub(crate) fn install() {
         let is_installed = codes == [ffi::SQLITE_OK; 2];
         if !is_installed {
             tracing::warn!(
-                "this process has used SQLite before Quorumlite: what a statement takes of its memory is \
-                 not bounded. Open the node first"
+                "statement memory limits are disabled because this process used SQLite before \
+                 Quorumlite: open the node first"
             );
         }
         is_installed.then_some(original)
@@ -97,14 +97,14 @@ unsafe extern "C" fn fetch_page(
     context::with(|c| {
         let calls = &c.untracked_depth;
         calls.set(calls.get() + 1);
-        // SAFETY: as SQLite calls us.
+        // SAFETY: the arguments come from SQLite.
         let page = unsafe { original(cache, key, create) };
         calls.set(calls.get() - 1);
         page
     })
 }
 
-/// The account that `bytes` are taken from; `None` if it refuses them.
+/// Charges `bytes` and returns the account ID; `None` if refused.
 fn take(bytes: c_int) -> Option<u32> {
     if context::with(|c| c.untracked_depth.get()) > 0 {
         Some(accounts::UNTRACKED)
@@ -126,7 +126,7 @@ unsafe extern "C" fn allocate(bytes: c_int) -> *mut c_void {
     unsafe {
         let header = System.alloc(layout).cast::<Header>();
         if header.is_null() {
-            memory::lack();
+            memory::mark_exhausted();
             memory::refund(bytes, account);
             return std::ptr::null_mut();
         }
@@ -153,7 +153,7 @@ unsafe extern "C" fn release(allocation: *mut c_void) {
 /// Counts both allocations while one may be copied into the other.
 unsafe extern "C" fn resize(allocation: *mut c_void, bytes: c_int) -> *mut c_void {
     if allocation.is_null() {
-        // SAFETY: as SQLite calls us.
+        // SAFETY: the arguments come from SQLite.
         return unsafe { allocate(bytes) };
     }
     // SAFETY: as in `release`; an allocation that cannot be resized stays as it is.
@@ -166,7 +166,7 @@ unsafe extern "C" fn resize(allocation: *mut c_void, bytes: c_int) -> *mut c_voi
         let Some(account) = take(bytes) else { return std::ptr::null_mut() };
         let resized = System.realloc(header.cast(), old, new.size()).cast::<Header>();
         if resized.is_null() {
-            memory::lack();
+            memory::mark_exhausted();
             memory::refund(bytes, account);
             return std::ptr::null_mut();
         }
@@ -196,12 +196,12 @@ mod tests {
 
     const FIRST: &str = "QUORUMLITE_TEST_FIRST_USE";
 
-    /// What a process may do first with SQLite.
+    /// The ways in which a process may first use SQLite.
     fn first_uses() -> [(&'static str, fn()); 2] {
         [("greet a peer", || _ = build::fingerprint()), ("open a database", || _ = disk::name())]
     }
 
-    /// Is run by the next test, in processes that have not used SQLite yet.
+    /// The next test runs this in fresh processes.
     #[test]
     fn child_that_uses_sqlite_for_the_first_time() {
         let Ok(first) = std::env::var(FIRST) else { return };
@@ -210,9 +210,9 @@ mod tests {
         act();
         let conn = Connection::open_in_memory().unwrap();
         let memory_limit = MemoryLimit::running(false);
-        let much =
+        let sql =
             "SELECT json_array(hex(v), hex(v), hex(v)) FROM (SELECT zeroblob(50000000) AS v)";
-        assert!(conn.query_row(much, [], |row| row.get::<_, String>(0)).is_err());
+        assert!(conn.query_row(sql, [], |row| row.get::<_, String>(0)).is_err());
         assert!(memory_limit.was_refused());
     }
 
@@ -224,17 +224,17 @@ mod tests {
                 .env(FIRST, first)
                 .output()
                 .unwrap();
-            let said = String::from_utf8_lossy(&child.stdout);
-            assert!(child.status.success() && said.contains("1 passed"), "{first}: {said}");
+            let stdout = String::from_utf8_lossy(&child.stdout);
+            assert!(child.status.success() && stdout.contains("1 passed"), "{first}: {stdout}");
         }
     }
 
-    /// Else a value moves, and is refused, at another size on each system.
+    /// Otherwise values would be reallocated, and refused, at platform-dependent sizes.
     #[test]
     fn an_allocation_has_the_requested_size() {
         super::install();
         for bytes in [1, 100, 113, 5000, 1 << 20] {
-            // SAFETY: the allocations are used by nobody, and one that was resized is gone.
+            // SAFETY: the allocations are not shared, and the old pointer is not used again.
             unsafe {
                 let allocation = ffi::sqlite3_malloc(bytes);
                 assert_eq!(ffi::sqlite3_msize(allocation), bytes as u64);

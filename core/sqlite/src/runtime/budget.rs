@@ -31,8 +31,7 @@ pub(crate) struct Budget {
     _scope: Scoped<Option<BudgetState>>,
 }
 
-/// Makes the statements that `conn` runs under a [`Budget`] stop when they have used it, or when
-/// `must_end` says so.
+/// Interrupts statements on `conn` when their [`Budget`] runs out or `must_end` returns true.
 pub(crate) fn install(
     conn: &mut Connection,
     mut must_end: impl FnMut() -> bool + Send + 'static,
@@ -41,7 +40,7 @@ pub(crate) fn install(
     conn.progress_handler(INSTRUCTIONS_PER_TICK, Some(must_end)).map_err(error::internal)
 }
 
-/// Takes steps from the budget of this thread, if there is one; false if it has too few.
+/// Charges this thread's budget, if any. Returns false if it is exceeded.
 pub(crate) fn charge(steps: u64) -> bool {
     let Some(mut state) = context::with(|c| c.budget.get()) else { return true };
     #[cfg(all(test, not(debug_assertions)))]
@@ -54,11 +53,11 @@ pub(crate) fn charge(steps: u64) -> bool {
 }
 
 /// Charges for work within one instruction. False if the budget is exhausted or the read has ended.
-pub(crate) fn pay(steps: u64) -> bool {
+pub(crate) fn charge_work(steps: u64) -> bool {
     charge(steps) && ActiveRead::continues_after(steps)
 }
 
-/// Takes what looking at so many bytes costs; false if the budget has too little.
+/// Charges for scanning `bytes`. Returns false if the budget is exceeded.
 pub(crate) fn charge_bytes(bytes: i32) -> bool {
     charge(u64::try_from(bytes).unwrap_or(0) / BYTES_PER_STEP)
 }
@@ -71,8 +70,7 @@ pub(crate) fn mark_near_limit() {
 }
 
 impl Budget {
-    /// Begins to charge a command, which may use `steps`. `decisive`: it is not run again where it comes near
-    /// to a bound.
+    /// Starts a command's budget of `steps`. A `decisive` run is not repeated near a limit.
     pub(crate) fn begin(steps: u64, decisive: bool) -> Self {
         #[cfg(test)]
         let steps = context::with(|c| c.injected_budget.get()).unwrap_or(steps);
@@ -83,7 +81,7 @@ impl Budget {
 
     /// Resets the instruction count of `statement`, which would otherwise depend on the statement
     /// cache.
-    pub(crate) fn of(statement: &Statement<'_>) {
+    pub(crate) fn reset_steps(statement: &Statement<'_>) {
         statement.reset_status(StatementStatus::VmStep);
     }
 
@@ -108,17 +106,17 @@ impl Budget {
     }
 
     /// Suspends charging, for compilation and internal statements.
-    pub(crate) fn free() -> Self {
+    pub(crate) fn suspend() -> Self {
         Budget { _scope: context::scoped(|c| &c.budget, None) }
     }
 
-    /// Gives the commands of this thread another budget.
+    /// Overrides the budget of this thread's commands.
     #[cfg(test)]
-    pub(crate) fn pretend(steps: Option<u64>) {
+    pub(crate) fn inject(steps: Option<u64>) {
         context::with(|c| c.injected_budget.set(steps));
     }
 
-    /// What this thread has used since the last call.
+    /// The steps charged on this thread since the last call.
     #[cfg(all(test, not(debug_assertions)))]
     pub fn used() -> u64 {
         context::with(|c| c.steps_used.take())
@@ -129,8 +127,8 @@ pub(crate) fn too_long() -> Error {
     Error::new(
         ErrorKind::Sql,
         "SQL_TOO_LONG",
-        "the write takes longer than a replicated one may: split it into several, let it work on \
-         fewer or smaller values, read with query() and write the result, or allow more with PRAGMA \
+        "the write exceeds the step budget for replicated writes: split it into several, use fewer \
+         or smaller values, read with query() and write the result, or allow more with PRAGMA \
          quorumlite_write_steps",
     )
 }

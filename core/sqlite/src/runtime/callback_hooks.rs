@@ -7,7 +7,7 @@ use std::rc::Rc;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::ffi;
 
-use crate::runtime::callback_registry::{Action, Authorization, not_in_writes};
+use crate::runtime::callback_registry::{Action, Authorization, forbidden_in_write};
 use crate::runtime::context::{CallbackScope, Purpose};
 use crate::runtime::limits::{INSTRUCTIONS_PER_TICK, PROGRESS_INSTRUCTIONS};
 use crate::runtime::{callback_registry, context};
@@ -24,40 +24,40 @@ impl CallbackScope {
 
     /// Consults the application's authorizer about an action that the node allows.
     pub(crate) fn authorize(action: &Action<'_>) -> c_int {
-        let Some(calling) = CallbackScope::current() else { return ffi::SQLITE_OK };
-        let Some(authorize) = &calling.all.authorizer else { return ffi::SQLITE_OK };
+        let Some(scope) = CallbackScope::current() else { return ffi::SQLITE_OK };
+        let Some(authorize) = &scope.all.authorizer else { return ffi::SQLITE_OK };
         match invoke(|| Ok(authorize(action))).unwrap_or(Authorization::Deny) {
             Authorization::Allow => return ffi::SQLITE_OK,
-            Authorization::Ignore if calling.purpose != Purpose::SpeculativeWrite => {
-                calling.masked.set(true);
+            Authorization::Ignore if scope.purpose != Purpose::SpeculativeWrite => {
+                scope.masked.set(true);
                 return ffi::SQLITE_IGNORE;
             }
-            Authorization::Ignore => calling.fail(not_in_writes("what the authorizer ignores")),
-            Authorization::Deny => calling.stopped.set(true),
+            Authorization::Ignore => scope.fail(forbidden_in_write("what the authorizer ignores")),
+            Authorization::Deny => scope.stopped.set(true),
         }
         ffi::SQLITE_DENY
     }
 
     /// Called on each progress tick. Returns whether the application's handler interrupts.
     pub(crate) fn interrupts() -> bool {
-        let Some(calling) = CallbackScope::current() else { return false };
-        let Some((every, should_continue)) = &calling.all.progress else { return false };
-        let tick = match calling.purpose {
+        let Some(scope) = CallbackScope::current() else { return false };
+        let Some((every, should_continue)) = &scope.all.progress else { return false };
+        let tick = match scope.purpose {
             Purpose::Read => PROGRESS_INSTRUCTIONS,
             _ => INSTRUCTIONS_PER_TICK,
         };
-        let instructions = calling.instructions.take().saturating_add(tick.unsigned_abs());
+        let instructions = scope.instructions.take().saturating_add(tick.unsigned_abs());
         if instructions < every.get() {
-            calling.instructions.set(instructions);
+            scope.instructions.set(instructions);
             return false;
         }
         invoke(|| if should_continue() { Ok(()) } else { Err(interrupted()) }).is_err()
     }
 
-    /// Lets the statement fail with `error`, for a reason that only this node has.
+    /// Fails the statement with a node-local `error`.
     pub(crate) fn refuse(error: Error) {
-        if let Some(calling) = CallbackScope::current() {
-            calling.fail(error);
+        if let Some(scope) = CallbackScope::current() {
+            scope.fail(error);
         }
     }
 
@@ -67,15 +67,15 @@ impl CallbackScope {
     }
 }
 
-/// Calls the application, unless that has failed already in this statement.
+/// Runs an application callback, unless one has already failed in this statement.
 pub(crate) fn invoke<T>(callback: impl FnOnce() -> Result<T>) -> rusqlite::Result<T> {
     let failed = || rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_ERROR), None);
-    let calling =
+    let scope =
         CallbackScope::current().filter(|c| c.failure.borrow().is_none()).ok_or_else(failed)?;
     let panicked =
-        |_| Err(callback_registry::failure("a callback of the application has panicked"));
+        |_| Err(callback_registry::failure("an application callback panicked"));
     catch_unwind(AssertUnwindSafe(callback)).unwrap_or_else(panicked).map_err(|error| {
-        calling.fail(error);
+        scope.fail(error);
         failed()
     })
 }

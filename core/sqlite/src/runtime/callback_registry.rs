@@ -9,7 +9,7 @@ use quorumlite_base::value::Value;
 
 #[derive(Clone, Default)]
 pub struct CallbackRegistry {
-    /// Of two with the same name and arity the later one counts.
+    /// A later function overrides an earlier one with the same name and arity.
     pub functions: Vec<Function>,
     pub collations: Vec<(String, Arc<Compare>)>,
     pub authorizer: Option<Arc<Authorize>>,
@@ -17,7 +17,7 @@ pub struct CallbackRegistry {
 }
 
 impl CallbackRegistry {
-    /// What `name` means with so many arguments.
+    /// Resolves `name` for a number of arguments.
     pub(crate) fn function(&self, name: &str, arguments: u8) -> Option<&Function> {
         let of = |arity| {
             self.functions.iter().rfind(|f| f.arity == arity && f.name.eq_ignore_ascii_case(name))
@@ -49,8 +49,8 @@ pub enum Body {
     Aggregate { begin: Arc<Begin>, window: bool, also_empty: bool },
 }
 
-/// The state of an aggregate function for one group of rows (<https://www.sqlite.org/windowfunctions.html#udfwinfunc>). An
-/// error is that of the statement.
+/// The state of an aggregate function for one group of rows
+/// (<https://www.sqlite.org/windowfunctions.html#udfwinfunc>). An error fails the statement.
 pub trait Aggregate: Send {
     /// Adds a row.
     fn step(&mut self, arguments: Vec<Value>) -> Result<()>;
@@ -69,23 +69,23 @@ pub trait Aggregate: Send {
     }
 }
 
-/// What an authorizer is asked about (<https://www.sqlite.org/c3ref/c_alter_table.html>).
+/// An action to authorize (<https://www.sqlite.org/c3ref/c_alter_table.html>).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Action<'a> {
     /// SQLite's action code.
     pub code: i32,
-    /// What they name depends on the code: a table and its column, for example.
+    /// The arguments, which depend on the code: for example a table and a column.
     pub names: [Option<&'a str>; 2],
-    /// `main`, where it concerns a database.
+    /// The database name, such as `main`, if applicable.
     pub database: Option<&'a str>,
-    /// The trigger or view that does it.
+    /// The trigger or view that causes the action.
     pub on_behalf_of: Option<&'a str>,
 }
 
-/// The answer of an authorizer.
+/// An authorizer's decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Authorization {
-    /// It may be done, unless the node itself refuses it.
+    /// Allows the action, unless the node itself forbids it.
     Allow,
     /// The statement fails with `SQLITE_AUTH`.
     Deny,
@@ -93,13 +93,13 @@ pub enum Authorization {
     Ignore,
 }
 
-pub fn not_in_writes(what: &str) -> Error {
+pub fn forbidden_in_write(what: &str) -> Error {
     Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_CALLBACK",
         format!(
-            "{what} is known to this connection only, and a write runs on every node: use it in a SELECT, \
-             and write what that gives as parameters"
+            "{what} is known to this connection only, and a write runs on every node: use it in a \
+             SELECT, and pass the result to the write as parameters"
         ),
     )
 }

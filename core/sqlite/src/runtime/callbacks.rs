@@ -10,7 +10,7 @@ use quorumlite_base::value::Value;
 
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::callback_registry;
-pub use crate::runtime::callback_registry::{Action, Aggregate, Authorization, not_in_writes};
+pub use crate::runtime::callback_registry::{Action, Aggregate, Authorization, forbidden_in_write};
 use crate::runtime::callback_registry::{Body, CallbackRegistry, Function};
 
 /// User-defined functions, collations, an authorizer and a progress handler, for
@@ -48,8 +48,8 @@ impl Callbacks {
         self.with(|all| all.functions.push(Function { name: name.into(), arity, body }))
     }
 
-    /// Adds an aggregate function; `begin` is called for the first row of each group, and one without rows is NULL.
-    /// `window`: it may be used with OVER.
+    /// Adds an aggregate function. `begin` is called at the first row of each group; an empty group
+    /// gives NULL. `window` allows use with OVER.
     #[must_use]
     pub fn aggregate(
         self,
@@ -62,7 +62,7 @@ impl Callbacks {
         self.with(|all| all.functions.push(Function { name: name.into(), arity, body }))
     }
 
-    /// As [`Callbacks::aggregate`], but a group without rows is begun and finalized like any other, as `count()` gives 0.
+    /// As [`Callbacks::aggregate`], but also begins and finalizes empty groups, like `count()`.
     #[must_use]
     pub fn fold(
         self,
@@ -107,7 +107,7 @@ impl Callbacks {
         self.with(|all| all.progress = Some((instructions, Arc::new(should_continue))))
     }
 
-    /// For a callback that waits for something: whether its statement was cancelled, or has passed its deadline.
+    /// Whether the current statement was cancelled or timed out. Blocking callbacks should poll it.
     pub fn must_end() -> bool {
         ActiveRead::has_ended()
     }
@@ -129,13 +129,13 @@ impl Callbacks {
 
     /// Whether there is an authorizer or a progress handler.
     #[doc(hidden)]
-    pub fn watches(&self) -> bool {
+    pub fn has_hooks(&self) -> bool {
         self.0.as_ref().is_some_and(|all| all.authorizer.is_some() || all.progress.is_some())
     }
 
     /// The callback that `error` reports as missing.
     #[doc(hidden)]
-    pub fn missed_by(&self, error: &Error) -> Option<Missing> {
+    pub fn missing_callback(&self, error: &Error) -> Option<Missing> {
         let all = self.0.as_ref().filter(|_| error.code().starts_with("SQLITE_ERROR"))?;
         if let Some(name) = missing_function(error) {
             let found = all.functions.iter().find(|f| f.name.eq_ignore_ascii_case(name))?;
@@ -148,33 +148,33 @@ impl Callbacks {
 
     /// The lower-case name of the function that `error` reports as missing, if writes may call it.
     #[doc(hidden)]
-    pub fn for_writes(&self, error: &Error) -> Option<String> {
-        let Missing::Function(name) = self.missed_by(error)? else { return None };
+    pub fn missing_write_function(&self, error: &Error) -> Option<String> {
+        let Missing::Function(name) = self.missing_callback(error)? else { return None };
         let all = self.0.as_ref()?;
-        let mut meanings = (0..=u8::MAX).filter_map(|arguments| all.function(&name, arguments));
-        let may = meanings.any(|f| matches!(f.body, Body::Scalar { deterministic: true, .. }));
+        let mut overloads = (0..=u8::MAX).filter_map(|arguments| all.function(&name, arguments));
+        let may = overloads.any(|f| matches!(f.body, Body::Scalar { deterministic: true, .. }));
         may.then_some(name)
     }
 
     /// Explains the error of a write that used a callback not allowed in writes.
     #[doc(hidden)]
     pub fn explain(&self, error: Error) -> Error {
-        match self.missed_by(&error) {
+        match self.missing_callback(&error) {
             Some(Missing::Function(name)) => not_deterministic(&name),
-            Some(Missing::Collation(name)) => not_in_writes(&format!("the collation {name}")),
+            Some(Missing::Collation(name)) => forbidden_in_write(&format!("the collation {name}")),
             None => error,
         }
     }
 }
 
-/// By its name in lower case.
+/// A missing callback, by lower-case name.
 #[derive(PartialEq)]
 pub enum Missing {
     Function(String),
     Collation(String),
 }
 
-/// The function that `error` says SQLite does not know: one that a statement calls, or an index or a DEFAULT.
+/// The function that `error` reports as missing from a statement, an index or a DEFAULT.
 pub(crate) fn missing_function(error: &Error) -> Option<&str> {
     let after = |words| error.message().split_once(words).map(|(_, name)| name);
     let name =
@@ -183,10 +183,10 @@ pub(crate) fn missing_function(error: &Error) -> Option<&str> {
 }
 
 pub(crate) fn not_deterministic(name: &str) -> Error {
-    let error = not_in_writes(&format!("the function {name}()"));
+    let error = forbidden_in_write(&format!("the function {name}()"));
     let message = format!(
-        "{}; or declare it deterministic, if it is a scalar function with a plain name that always gives the same \
-         for the same arguments",
+        "{}; or declare it deterministic, if it is a scalar function with a plain name whose \
+         result depends only on its arguments",
         error.message()
     );
     error.with_message(message)

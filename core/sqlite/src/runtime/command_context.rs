@@ -4,19 +4,18 @@ use crate::runtime::context;
 use crate::runtime::context::{CommandState, Scoped};
 use crate::runtime::generator::Generator;
 
-/// What a command brings from the leader so that each replica computes the same from it.
+/// The leader's inputs that make a command deterministic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CommandContext {
     /// Microseconds since 1970-01-01 UTC; what `'now'` means while the command is applied.
     pub timestamp_us: i64,
-    /// Where `random()` and `randomblob()` start.
+    /// The seed of `random()` and `randomblob()`.
     pub seed: u64,
 }
 
-/// Makes `context` the clock and the source of randomness of this thread.
+/// Makes `context` this thread's clock and source of randomness.
 ///
-/// Enter once per command, not once per statement: the generator goes on from one statement to the
-/// next, and starting it again would make them draw the same numbers.
+/// Enter it once per command. Entering per statement would repeat the same random numbers.
 pub(crate) fn enter(context: CommandContext) -> Scoped<Option<CommandState>> {
     let active = CommandState {
         timestamp_us: context.timestamp_us,
@@ -36,8 +35,7 @@ pub(crate) fn timestamp_us() -> Option<i64> {
     context::with(|c| c.command.get()).map(|active| active.timestamp_us)
 }
 
-/// The time of the command being applied and a number that counts up from 0 within it, if there is
-/// one.
+/// The current command's timestamp and the next value of its counter, which starts at 0.
 pub(crate) fn next_ordinal() -> Option<(i64, u64)> {
     let mut active = context::with(|c| c.command.get())?;
     let ordinal = active.ordinals;

@@ -190,7 +190,7 @@ pub(crate) struct BudgetState {
     pub(crate) left: u64,
     /// The budget was overdrawn, not only used up.
     pub(crate) spent: bool,
-    /// Another bound was near that does not follow from the statement alone.
+    /// The command came near another limit, whose usage may differ between nodes.
     pub(crate) near_limit: bool,
     /// This run's result counts even near a limit.
     pub(crate) decisive: bool,
@@ -208,17 +208,17 @@ pub(crate) struct ReadState {
     pub(crate) deadline: Instant,
     pub(crate) cancel: Cancel,
     /// When to poll the cancellation callback next, if there is one.
-    pub(crate) ask: Option<Instant>,
+    pub(crate) next_poll: Option<Instant>,
 }
 
-/// What is done with the statement.
+/// The purpose for which a statement is compiled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// It does not run: only names matter.
+    /// The statement does not run, so only the callbacks' names matter.
     Compile,
     Read,
     SpeculativeQuery,
-    /// Every replica has to do the same with it.
+    /// Every replica must compute the same result.
     SpeculativeWrite,
 }
 
@@ -230,18 +230,18 @@ pub(crate) struct CallbackScope {
     pub(crate) failure: RefCell<Option<Error>>,
     pub(crate) stopped: Cell<bool>,
     pub(crate) masked: Cell<bool>,
-    /// Since the progress handler was called.
+    /// Instructions since the last call of the progress handler.
     pub(crate) instructions: Cell<u32>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Statements of our own: everything is allowed.
+    /// An internal statement: everything is allowed.
     Internal,
     /// A user's statement is being compiled.
     Prepare,
-    /// A user's statement runs; what is compiled now comes from virtual tables, from table-valued
-    /// pragmas, or is that statement again after the schema changed.
+    /// A user's statement is running. Compilation now comes from virtual tables, table-valued
+    /// pragmas, or recompiling after a schema change.
     Step,
 }
 
@@ -251,18 +251,18 @@ pub(crate) struct Observations {
     /// The table that it creates, and whether from a SELECT.
     pub(crate) created: Option<String>,
     pub(crate) selects: bool,
-    /// The tables or views whose columns it asked for, in lower case. A write may ask for each of its rows.
-    pub(crate) asked: BTreeSet<String>,
-    /// The tables of which it reads a column that is called like them.
+    /// The lower-case tables or views whose columns it inspected, possibly once per row.
+    pub(crate) inspected: BTreeSet<String>,
+    /// The tables from which it reads a column with the table's own name.
     pub(crate) named_like_tables: BTreeSet<String>,
 }
 
-/// Names as the schema has them.
+/// The tables that a statement uses, spelled as in the schema.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tables {
-    /// Those of which it reads a column, or that it only counts.
+    /// Tables whose columns it reads or whose rows it counts.
     pub read: BTreeSet<String>,
-    /// Those in which it may insert, change or delete rows; the schema's own where it changes that.
+    /// Tables that it may modify, including the schema table for DDL.
     pub written: BTreeSet<String>,
 }
 
@@ -270,14 +270,14 @@ pub struct Tables {
 pub(crate) struct RecordedTables {
     pub(crate) tables: Tables,
     /// The authorizer ran, which it does not for cached statements.
-    pub(crate) asked: bool,
+    pub(crate) authorized: bool,
 }
 
 #[derive(Clone, Copy)]
 pub(crate) struct CompileCounters {
     pub(crate) left: usize,
     /// The calls beyond those that the text can account for, which come from views.
-    pub(crate) of_views: isize,
+    pub(crate) view_calls: isize,
     pub(crate) selects: usize,
 }
 

@@ -11,7 +11,7 @@ use crate::sql::multiple_statements;
 /// Why a statement did not succeed.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The statement's own fault, the same on every node: it becomes the command's result.
+    /// A deterministic error, which becomes the command's result.
     Statement(Error),
     /// A local failure (disk, memory, a damaged file): it must never become a result, or
     /// replicas would differ. The node has to stop.
@@ -27,7 +27,7 @@ impl Failure {
     }
 }
 
-/// Makes a [`Failure`] of what rusqlite says.
+/// Classifies a rusqlite error.
 pub(crate) fn failure(error: rusqlite::Error) -> Failure {
     use rusqlite::Error as E;
     match error {
@@ -43,7 +43,7 @@ pub(crate) fn failure(error: rusqlite::Error) -> Failure {
             Error::new(
                 ErrorKind::Unavailable,
                 "SQLITE_MISUSE",
-                format!("unexpected answer from SQLite: {other}"),
+                format!("unexpected error from SQLite: {other}"),
             )
             .with_retryable(false),
         ),
@@ -72,7 +72,7 @@ fn from_code(code: i32, message: String) -> Failure {
         return Failure::Node(disk::too_many_files(message).with_sqlite_code(code));
     }
     let kind = kind_of(code);
-    let message = cut(message);
+    let message = truncate_message(message);
     let message = if code & 0xff == ffi::SQLITE_FULL {
         format!("{message}: free space on the disk of the data directory, then open the node again")
     } else {
@@ -90,14 +90,14 @@ fn from_code(code: i32, message: String) -> Failure {
 /// may be buffered.
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
-fn cut(message: String) -> String {
-    match beginning(&message, MAX_MESSAGE_BYTES) {
+fn truncate_message(message: String) -> String {
+    match truncate_utf8(&message, MAX_MESSAGE_BYTES) {
         whole if whole.len() == message.len() => message,
         part => format!("{part}…"),
     }
 }
 
-/// Whether each node with the same content meets `error`, which SQLite gave.
+/// Whether every node with the same data gets this SQLite error.
 pub(crate) fn is_deterministic(error: &Error) -> bool {
     error.sqlite_code().is_some_and(|code| !is_local(code))
 }
@@ -111,18 +111,16 @@ fn kind_of(code: i32) -> ErrorKind {
     }
 }
 
-/// Whether another node with the same content might answer something else.
+/// Whether another node with the same data might get a different result.
 ///
-/// Codes that a statement can provoke on every node alike must not be here: such an entry of the
-/// log would stop the whole cluster, and again after each restart.
+/// Never list a code that a statement can cause on every node: its log entry would stop the whole
+/// cluster, again after each restart.
 ///
-/// `SQLITE_INTERNAL` is not: SQLite gives it in one place only, where its planner contradicts itself
-/// ("internal query planner error"). That follows from the statement and the schema, and writes are planned alike on
-/// all nodes, so as a node's own trouble it would stop all of them. Nothing has run yet, so nothing can differ either.
+/// That excludes `SQLITE_INTERNAL`, whose only source is "internal query planner error". It depends
+/// only on the statement and the schema, and occurs before anything runs.
 fn is_local(code: i32) -> bool {
     match code {
-        // Virtual tables report inconsistent content so (FTS5's integrity-check, for one); the
-        // content is the same everywhere.
+        // These report inconsistent data (as in FTS5's integrity-check), which all nodes share.
         ffi::SQLITE_CORRUPT_VTAB | ffi::SQLITE_CORRUPT_SEQUENCE => return false,
         _ => {}
     }
@@ -146,8 +144,8 @@ fn is_local(code: i32) -> bool {
 
 macro_rules! code_names {
     ($($name:ident),* $(,)?) => {
-        /// The name of an extended result code (<https://www.sqlite.org/rescode.html>); of its
-        /// primary code where a later SQLite made up a new extended one.
+        /// The name of an extended result code (<https://www.sqlite.org/rescode.html>), or of its
+        /// primary code if the extended one is unknown.
         pub(crate) fn code_name(code: i32) -> &'static str {
             match code {
                 $(ffi::$name => stringify!($name),)*
@@ -193,8 +191,8 @@ code_names! {
     SQLITE_WARNING_AUTOINDEX, SQLITE_AUTH_USER, SQLITE_OK_LOAD_PERMANENTLY, SQLITE_OK_SYMLINK,
 }
 
-/// As much of `text` as takes no more than `bytes`.
-pub(crate) fn beginning(text: &str, bytes: usize) -> &str {
+/// The longest prefix of `text` that fits in `bytes`.
+pub(crate) fn truncate_utf8(text: &str, bytes: usize) -> &str {
     let mut end = text.len().min(bytes);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -207,11 +205,11 @@ pub(crate) fn is_corruption(error: &Error) -> bool {
     matches!(error.code(), "SQLITE_CORRUPT" | "SQLITE_CORRUPT_INDEX")
 }
 
-pub(crate) fn bad_image(why: &str) -> Error {
+pub(crate) fn bad_image(reason: &str) -> Error {
     Error::new(
         ErrorKind::Corruption,
         "BAD_IMAGE",
-        format!("the page image of the database is damaged: {why}; it has to be sent again"),
+        format!("the page image of the database is damaged: {reason}; it has to be sent again"),
     )
 }
 
@@ -222,7 +220,7 @@ mod tests {
     use super::{Failure, from_code};
 
     #[test]
-    fn what_sqlites_planner_gets_wrong_does_not_stop_the_node() {
+    fn a_planner_error_does_not_stop_the_node() {
         let message = "internal query planner error".to_string();
         let failure = from_code(ffi::SQLITE_INTERNAL, message);
         assert!(matches!(failure, Failure::Statement(_)), "{failure:?}");

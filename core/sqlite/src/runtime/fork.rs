@@ -6,7 +6,7 @@ use quorumlite_base::host::fork;
 use quorumlite_base::host::fork::Locks;
 use rusqlite::ffi;
 
-/// The static ones that SQLite itself uses.
+/// The static mutexes that SQLite itself uses.
 const MUTEXES: [c_int; 7] = [
     ffi::SQLITE_MUTEX_STATIC_MAIN,
     ffi::SQLITE_MUTEX_STATIC_MEM,
@@ -36,7 +36,7 @@ fn try_all() -> bool {
 
 fn release(held: usize) {
     for id in MUTEXES.into_iter().take(held) {
-        // SAFETY: as above; this thread, or the one that it is a copy of, holds it.
+        // SAFETY: as above; this thread holds the mutex, or inherited it through `fork`.
         unsafe { ffi::sqlite3_mutex_leave(ffi::sqlite3_mutex_alloc(id)) };
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn with<T>(
     text.push_str(INTERNAL_MARK);
     text.push(' ');
     text.push_str(sql);
-    let _unbounded = (Budget::free(), MemoryLimit::unbounded());
+    let _unbounded = (Budget::suspend(), MemoryLimit::unbounded());
     conn.prepare_cached(&text).and_then(|mut s| f(&mut s)).map_err(error::internal)
 }
 
@@ -34,19 +34,19 @@ pub(crate) fn run(conn: &Connection, sql: &str) -> Result<()> {
 
 /// Runs several statements.
 pub(crate) fn batch(conn: &Connection, sql: &str) -> Result<()> {
-    let _unbounded = (Budget::free(), MemoryLimit::unbounded());
+    let _unbounded = (Budget::suspend(), MemoryLimit::unbounded());
     conn.execute_batch(sql).map_err(error::internal)
 }
 
-/// Compiles a statement and does not run it: of some pragmas the parser does all that is wanted.
+/// Compiles a statement without running it. Some pragmas take effect during parsing.
 pub(crate) fn parse(conn: &Connection, sql: &str) -> Result<()> {
-    let _unbounded = (Budget::free(), MemoryLimit::unbounded());
+    let _unbounded = (Budget::suspend(), MemoryLimit::unbounded());
     conn.prepare(sql).map(drop).map_err(error::internal)
 }
 
 /// Resets all active statements. Only call it before ROLLBACK, as virtual tables do not expect it.
 pub(crate) fn reset_statements(conn: &Connection) {
-    // SAFETY: the handle is open, and this thread has it to itself; each statement is one of its own.
+    // SAFETY: the handle is open and exclusive to this thread, and owns each statement.
     unsafe {
         let mut next = ffi::sqlite3_next_stmt(conn.handle(), std::ptr::null_mut());
         while !next.is_null() {
@@ -58,14 +58,14 @@ pub(crate) fn reset_statements(conn: &Connection) {
     }
 }
 
-/// What SQLite tells of an open connection. `what` is one of `SQLITE_DBSTATUS_*`.
+/// Reads a connection's status counter. `what` is one of `SQLITE_DBSTATUS_*`.
 pub(crate) fn status(conn: &Connection, what: c_int) -> Result<c_int> {
     let (mut current, mut highest) = (0, 0);
-    // SAFETY: the handle is that of an open connection, which this thread has to itself.
+    // SAFETY: the handle is open and exclusive to this thread.
     let rc = unsafe { ffi::sqlite3_db_status(conn.handle(), what, &mut current, &mut highest, 0) };
     match rc {
         ffi::SQLITE_OK => Ok(current),
-        _ => Err(node_error("SQLITE_MISUSE", format!("SQLite does not tell its status {what}"))),
+        _ => Err(node_error("SQLITE_MISUSE", format!("cannot read SQLite status {what}"))),
     }
 }
 
@@ -82,8 +82,7 @@ pub(crate) const INTERNAL_MARK: &str = "/* quorumlite */";
 /// The prefix of names that belong to the state machine itself.
 pub(crate) const INTERNAL_PREFIX: &str = "_quorumlite_";
 
-/// Notices that another connection changed the schema. A SELECT does so by itself; a PRAGMA or EXPLAIN
-/// answers from the schema that this connection read last.
+/// Picks up other connections' schema changes. SELECT does that itself; PRAGMA and EXPLAIN do not.
 pub(crate) fn reload_schema(conn: &Connection) -> quorumlite_base::error::Result<()> {
     with(conn, "SELECT 1 FROM sqlite_schema LIMIT 1", |statement| statement.exists([])).map(drop)
 }

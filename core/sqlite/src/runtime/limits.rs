@@ -6,13 +6,12 @@ use quorumlite_base::error::{Error, ErrorKind};
 use rusqlite::ffi;
 use rusqlite::limits::Limit;
 
-/// The most bytes that a value, or a whole row, may have.
+/// The maximum size of a value or a row, in bytes.
 pub(crate) const MAX_VALUE_BYTES: i32 = 16 << 20;
 
 pub(crate) const MAX_ARGUMENTS: u8 = 127;
 
-/// One opcode may work on one value as large as LENGTH, so that also bounds how late a deadline is
-/// noticed.
+/// LENGTH also bounds the duration of one opcode, and so how late a deadline is detected.
 pub(crate) const LIMITS: &[(Limit, i32)] = &[
     (Limit::SQLITE_LIMIT_LENGTH, MAX_VALUE_BYTES),
     (Limit::SQLITE_LIMIT_SQL_LENGTH, 1 << 20),
@@ -35,7 +34,7 @@ pub fn limit(category: i32) -> Option<i32> {
     all.find(|(limit, _)| *limit as i32 == category).map(|(_, value)| *value)
 }
 
-/// How SQLite's messages about a limit begin, and what they leave out.
+/// The prefixes of SQLite's limit errors, each with its limit, unit and advice.
 const MESSAGES: &[(&str, Limit, &str)] = &[
     (
         "string or blob too big",
@@ -63,35 +62,35 @@ const MESSAGES: &[(&str, Limit, &str)] = &[
     ("too many levels of trigger recursion", Limit::SQLITE_LIMIT_TRIGGER_DEPTH, "levels"),
 ];
 
-/// Names the limit, and what to do about it, in an error that only says that there is one.
-pub(crate) fn name_in(error: Error) -> Error {
+/// Adds the limit's value and advice to one of SQLite's limit errors.
+pub(crate) fn add_advice(error: Error) -> Error {
     let message = error.message();
-    let Some((_, limit, of_what)) = MESSAGES.iter().find(|(text, ..)| message.starts_with(text))
+    let Some((_, limit, advice)) = MESSAGES.iter().find(|(text, ..)| message.starts_with(text))
     else {
         return error;
     };
-    let most = LIMITS.iter().find(|(l, _)| *l as i32 == *limit as i32).map_or(0, |(_, most)| *most);
-    error.with_advice(format_args!("at most {most} {of_what}"))
+    let max = LIMITS.iter().find(|(l, _)| *l as i32 == *limit as i32).map_or(0, |(_, max)| *max);
+    error.with_advice(format_args!("at most {max} {advice}"))
 }
 
-/// The most bytes of values that one read may return.
+/// The maximum size of a read's result, in bytes.
 pub(crate) const RESULT_LIMIT: usize = 64 << 20;
 
-/// The most bytes of values that all statements of one command may return. Less than a message
-/// between nodes can carry: the answer of a write that was applied must always arrive.
+/// The maximum size of all results of a command, in bytes. It is below the message size limit, so
+/// that the response to an applied write can always be sent.
 pub(crate) const COMMAND_RESULT_LIMIT: usize = 16 << 20;
 
-/// Texts longer than this are compiled each time: 256 of them would be too much memory.
+/// Longer SQL is not cached, because 256 such statements would use too much memory.
 pub(crate) const CACHED_SQL: usize = 16 << 10;
 
 /// The maximum size of text and parameters for inline execution. Larger values make single
 /// instructions slow.
 pub(crate) const MAX_INLINE_BYTES: usize = 4 << 10;
 
-/// Virtual machine instructions between two looks: few, since one of them may take long.
+/// Instructions between two cancellation checks. Kept low, since one instruction can be slow.
 pub(crate) const PROGRESS_INSTRUCTIONS: i32 = 200;
 
-/// Instructions from one look at the budget to the next.
+/// Instructions between two budget checks.
 pub(crate) const INSTRUCTIONS_PER_TICK: i32 = 1000;
 
 /// The limit on a statement's in-memory temporary files.
@@ -112,9 +111,9 @@ pub(crate) fn quota_error(code: c_int) -> Option<Error> {
         return None;
     }
     let message = format!(
-        "the statement needs more temporary space than a node in memory allows ({} MiB, and {} \
-         MiB for all that run in this process): let it work on fewer rows or columns at once, \
-         give it an index, or open a directory, where this goes to the disk",
+        "the statement needs more temporary space than a node in memory allows ({} MiB per \
+         statement, {} MiB per process): use fewer rows or columns, add an index, or open a \
+         directory so that temporary files go to disk",
         TEMP_BYTES_PER_STATEMENT >> 20,
         TEMP_BYTES_PER_PROCESS >> 20
     );

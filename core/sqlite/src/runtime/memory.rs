@@ -31,7 +31,7 @@ pub(crate) fn take(bytes: c_int) -> Option<u32> {
     context::with(|c| c.accounts.borrow_mut().take(bytes, budget::charge_bytes))
 }
 
-/// Whether the statement that wants `bytes` belongs to a read that has ended.
+/// Whether the allocation belongs to a read that was cancelled or timed out.
 #[cold]
 fn has_ended(bytes: c_int) -> bool {
     let runs = context::with(|c| {
@@ -42,16 +42,16 @@ fn has_ended(bytes: c_int) -> bool {
     runs && !ActiveRead::continues_after(u64::from(bytes.unsigned_abs()) / BYTES_PER_STEP)
 }
 
-/// Gives an allocation back to the account that it was taken from.
+/// Refunds an allocation to the account that was charged.
 pub(crate) fn refund(bytes: c_int, id: u32) {
     if id != UNTRACKED {
         context::with(|c| c.accounts.borrow_mut().refund(bytes, id));
     }
 }
 
-/// Runs `look` without refusing memory. Reading a text may allocate for its terminator, and cannot
+/// Runs `work` without refusing memory. Reading a text may allocate for its terminator, and cannot
 /// report failure.
-pub(crate) fn granted<T>(look: impl FnOnce() -> T) -> T {
+pub(crate) fn without_limit<T>(work: impl FnOnce() -> T) -> T {
     let set = |granted| {
         context::with(|c| {
             let accounts = &mut *c.accounts.borrow_mut();
@@ -59,18 +59,18 @@ pub(crate) fn granted<T>(look: impl FnOnce() -> T) -> T {
         })
     };
     let before = set(true);
-    let seen = look();
+    let result = work();
     set(before);
-    seen
+    result
 }
 
-/// Whether the statement of this thread wanted more than it may have.
+/// Whether this thread's statement exceeded its memory limit.
 pub(crate) fn was_refused() -> bool {
     context::with(|c| c.accounts.borrow_mut().current().is_some_and(|account| account.refused))
 }
 
 /// Records that the system allocator failed.
-pub(crate) fn lack() {
+pub(crate) fn mark_exhausted() {
     context::with(|c| c.out_of_memory.set(true));
 }
 
@@ -93,7 +93,7 @@ impl MemoryLimit {
         Self::open(ActiveAccount::Statement, true)
     }
 
-    /// For running one; `writes`: on the account of the command. What it takes is charged too, where there is a budget.
+    /// For running a statement. Writes use the command's account. Allocations also cost steps.
     pub(crate) fn running(writes: bool) -> Self {
         Self::open(if writes { ActiveAccount::Command } else { ActiveAccount::Statement }, false)
     }
@@ -121,7 +121,7 @@ impl MemoryLimit {
                 }
                 ActiveAccount::Command => {
                     accounts.command.refused = false;
-                    accounts.command.most = accounts.command.held;
+                    accounts.command.peak = accounts.command.held;
                 }
             }
             if let Some(account) = accounts.current() {
@@ -136,10 +136,10 @@ impl MemoryLimit {
         was_refused()
     }
 
-    /// The most that was held at once, in bytes.
-    pub(crate) fn most(&self) -> i64 {
-        let most = |account: &mut Account| account.most.iter().sum();
-        context::with(|c| c.accounts.borrow_mut().current().map_or(0, most))
+    /// The peak usage in bytes, summed over the size classes.
+    pub(crate) fn peak(&self) -> i64 {
+        let peak = |account: &mut Account| account.peak.iter().sum();
+        context::with(|c| c.accounts.borrow_mut().current().map_or(0, peak))
     }
 
     /// Whether a node with different caches might have exceeded the limit.

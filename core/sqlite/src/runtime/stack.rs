@@ -1,8 +1,8 @@
 //! Gives SQLite enough stack on any thread.
 
-/// What SQLite may need of the stack to compile a write: some calls for each trigger that fires another one,
-/// down to the limit of their depth, and up to 91 KB for each of a thousand views or CTEs that hold each other
-/// within deep expressions. Only the pages that are used take memory.
+/// The stack needed to compile a write: a few frames per nested trigger up to the depth limit, and
+/// up to 91 KB for each of a thousand views or CTEs nested in deep expressions. Only touched pages
+/// use memory.
 pub const DEEP_STACK: usize = 128 << 20;
 
 /// Runs `work` with [`DEEP_STACK`] available.
@@ -17,7 +17,7 @@ pub(crate) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> rusqlite::Result<T
     let mut probe = Vec::<u8>::new();
     if probe.try_reserve_exact(DEEP_STACK + (1 << 20)).is_err() {
         let message = format!(
-            "the process has no {} MiB of address space left, which compiling a statement may need for its stack: \
+            "the process lacks {} MiB of address space for the stack that compiles a statement: \
              raise its limit (ulimit -v)",
             DEEP_STACK >> 20
         );
@@ -28,8 +28,7 @@ pub(crate) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> rusqlite::Result<T
     Ok(stacker::grow(DEEP_STACK, work))
 }
 
-/// A read that finds less than this of its thread's stack left, in bytes, gets one of its own. SQLite takes
-/// more where it is not optimized.
+/// A read with fewer bytes of stack left gets a new stack. Unoptimized SQLite needs more.
 const STACK: usize = if cfg!(debug_assertions) { 3 << 20 } else { 1 << 20 };
 
 const NEW_STACK: usize = 4 << 20;

@@ -10,7 +10,7 @@ use rusqlite::{Connection, ffi};
 use crate::exec::connection::{SPECULATIVE_CACHE, SPECULATIVE_PAGES};
 use crate::exec::cursor::StatementOutcome;
 use crate::exec::directives::{Directive, directive};
-use crate::exec::execute::{RELEASE_SAVEPOINT, RETURN_TO_SAVEPOINT, SAVEPOINT, run_in_transaction};
+use crate::exec::execute::{RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction};
 use crate::exec::program::Program;
 use crate::exec::recorded_calls::RecordedCalls;
 use crate::exec::stale_caches::StaleCaches;
@@ -33,23 +33,23 @@ use crate::sql::{begins_with, first_keyword, is_query, only_statement, trim};
 use crate::state::settings;
 use crate::state::settings::{Request, Switches};
 use crate::vfs::overlay;
-use crate::vfs::wal_index::LogState;
+use crate::vfs::wal_index::WalState;
 
 /// The number of texts whose tables are cached; small enough that all stay in the statement cache.
-const REMEMBERED: usize = 128;
+const MAX_CACHED_TEXTS: usize = 128;
 /// A write that has changed more rows is not brief, whatever its program.
-const FEW: u64 = 100;
+const MAX_BRIEF_ROWS: u64 = 100;
 /// Rolls back the current statement.
 const UNDO: &str = "ROLLBACK TO quorumlite_statement";
 
 /// The result of a statement.
 #[derive(Debug)]
 pub struct SpeculativeOutcome {
-    /// Its own error is the same on every replica that is in this state; it has no effect then.
+    /// An error here is the same on every replica in this state, and the statement has no effect.
     pub outcome: Result<StatementOutcome>,
     /// Whether the statement may write. If only reads were allowed, it did not run.
     pub writes: bool,
-    /// What it reads and writes.
+    /// The tables that it reads and writes.
     pub tables: Arc<Tables>,
     /// For a query: the steps that it used.
     pub query_steps: Option<u64>,
@@ -72,7 +72,7 @@ impl SpeculativeOutcome {
     }
 }
 
-/// What is known of a statement that was compiled. SQLite tells only then.
+/// Facts about a statement that SQLite reports only during compilation.
 struct Compiled {
     tables: Arc<Tables>,
     /// Determined on the second use.
@@ -81,17 +81,17 @@ struct Compiled {
 
 pub(crate) struct SpeculativeExecutor {
     conn: Connection,
-    changed: DirtyPages,
-    /// By the text of a statement that was compiled with this schema.
-    touched: foldhash::HashMap<String, Compiled>,
+    dirty_pages: DirtyPages,
+    /// The statements compiled with this schema, by text.
+    compiled_texts: foldhash::HashMap<String, Compiled>,
     /// The schema version, statistics counter and switches that the caches reflect. `None` if they
     /// may hold rolled-back state.
     schema: Option<(i64, u64, Switches)>,
-    /// The state on which that was found, and the steps that a command may use there.
-    state: Option<(LogState, u64)>,
-    undone: StaleCaches,
+    /// The WAL state at which `schema` was checked, and the step budget in that state.
+    state: Option<(WalState, u64)>,
+    stale_caches: StaleCaches,
     /// The transaction overrode the foreign key setting, which compiled statements have built in.
-    switched_keys: bool,
+    overrode_foreign_keys: bool,
     /// There may be virtual tables.
     virtual_tables: bool,
     /// The transaction's remaining steps. It gets half of a command's budget, which leaves replicas
@@ -100,24 +100,24 @@ pub(crate) struct SpeculativeExecutor {
 }
 
 impl SpeculativeExecutor {
-    /// Opens one for the database at `path`, on the state that `reader` holds. `must_end` ends its
-    /// statements, `changed` is how much memory it takes.
+    /// Opens the database at `path` on the snapshot of `reader`. `must_end` interrupts statements,
+    /// and `dirty_pages` tracks the memory of dirty pages.
     pub(crate) fn open(
         path: &Path,
         reader: &Connection,
-        changed: DirtyPages,
+        dirty_pages: DirtyPages,
         must_end: impl FnMut() -> bool + Send + 'static,
     ) -> Result<SpeculativeExecutor> {
         let prepare = |conn: &mut Connection| overlay::index_of(conn)?.copy(reader).map(drop);
         let conn = connection::open_speculative(path, prepare, must_end)?;
         Ok(SpeculativeExecutor {
             conn,
-            changed,
-            touched: Default::default(),
+            dirty_pages,
+            compiled_texts: Default::default(),
             schema: None,
             state: None,
-            undone: StaleCaches::default(),
-            switched_keys: false,
+            stale_caches: StaleCaches::default(),
+            overrode_foreign_keys: false,
             virtual_tables: true,
             steps: 0,
         })
@@ -128,7 +128,7 @@ impl SpeculativeExecutor {
     ///
     /// # Errors
     /// A local failure, after which the connection is unusable.
-    pub(crate) fn begin(&mut self, reader: &Connection, statistics: u64) -> Result<LogState> {
+    pub(crate) fn begin(&mut self, reader: &Connection, statistics: u64) -> Result<WalState> {
         let state = overlay::index_of(&mut self.conn)?.copy(reader)?;
         internal::run(&self.conn, "BEGIN IMMEDIATE")?;
         match (self.schema, &self.state) {
@@ -138,21 +138,21 @@ impl SpeculativeExecutor {
                 switches.apply_to(&self.conn)?
             }
             _ => {
-                self.follow_schema(statistics)?;
+                self.refresh_schema(statistics)?;
                 self.state = Some((state, settings::write_steps(&self.conn)?));
             }
         }
-        self.undone = StaleCaches::default();
-        if std::mem::take(&mut self.switched_keys) {
+        self.stale_caches = StaleCaches::default();
+        if std::mem::take(&mut self.overrode_foreign_keys) {
             self.conn.flush_prepared_statement_cache();
-            self.touched.clear();
+            self.compiled_texts.clear();
         }
         self.steps = self.state.map_or(0, |(_, steps)| steps / 2);
         execute::reset_connection_state(&self.conn, true).map(|()| state)
     }
 
     /// Refreshes the caches for the new snapshot.
-    fn follow_schema(&mut self, statistics: u64) -> Result<()> {
+    fn refresh_schema(&mut self, statistics: u64) -> Result<()> {
         let version = internal::with(&self.conn, "PRAGMA schema_version", |s| {
             s.query_row([], |row| row.get(0))
         })?;
@@ -165,9 +165,9 @@ impl SpeculativeExecutor {
         switches.apply_to(&self.conn)?;
         let schema = Some((version, statistics, switches));
         if std::mem::replace(&mut self.schema, schema) != schema {
-            // New statistics have no version.
+            // New statistics do not change the schema version.
             analyze::reload(&self.conn)?;
-            self.touched.clear();
+            self.compiled_texts.clear();
             self.virtual_tables = schema::has_virtual_tables(&self.conn)?;
         }
         Ok(())
@@ -181,15 +181,15 @@ impl SpeculativeExecutor {
         if !self.conn.is_autocommit() {
             internal::run(&self.conn, "ROLLBACK")?;
         }
-        self.changed.set(0);
+        self.dirty_pages.set(0);
         Ok(())
     }
 
     /// Runs a statement, which may write unless `only_reads`.
     ///
     /// # Errors
-    /// [`Failure::Statement`]: the transaction is over, with this error, and the connection of no use.
-    /// [`Failure::Node`]: so, too, because of this node or because the statement was ended.
+    /// Any error ends the transaction and makes the connection unusable. [`Failure::Node`] means a
+    /// local failure or an interrupt.
     pub(crate) fn run(
         &mut self,
         statement: &Statement,
@@ -202,14 +202,14 @@ impl SpeculativeExecutor {
             return Ok(SpeculativeOutcome::not_run(Ok(StatementOutcome::default()), false));
         }
         let sql = &statement.sql;
-        let forgets = self.undone.is_due(statement);
-        if forgets {
-            self.touched.clear();
+        let clears_caches = self.stale_caches.is_due(statement);
+        if clears_caches {
+            self.compiled_texts.clear();
         }
         let is_compiled =
-            sql.len() <= CACHED_SQL && self.touched.contains_key(sql) && callbacks.is_empty();
-        let is_brief = self.is_brief(statement) && !callbacks.watches();
-        let run = || self.run_here(statement, only_reads, callbacks, forgets, context);
+            sql.len() <= CACHED_SQL && self.compiled_texts.contains_key(sql) && callbacks.is_empty();
+        let is_brief = self.is_brief(statement) && !callbacks.has_hooks();
+        let run = || self.run_on_this_stack(statement, only_reads, callbacks, clears_caches, context);
         // Compilation needs more stack than an arbitrary thread may have.
         if is_compiled || is_brief {
             stack::with_stack(run)
@@ -218,28 +218,28 @@ impl SpeculativeExecutor {
         }
     }
 
-    /// Whether it is known that `statement` ends at once.
+    /// Whether `statement` is known to finish quickly.
     pub(crate) fn is_brief(&self, statement: &Statement) -> bool {
         let is_known = || {
-            self.touched.get(&statement.sql).is_some_and(|known| known.is_brief == Some(true))
+            self.compiled_texts.get(&statement.sql).is_some_and(|known| known.is_brief == Some(true))
                 || matches!(directive(statement), Some(Directive::LastInsertRowid(_)))
         };
         self.schema.is_some() && is_known() && statement.size() <= MAX_INLINE_BYTES
     }
 
-    fn run_here(
+    fn run_on_this_stack(
         &mut self,
         statement: &Statement,
         only_reads: bool,
         callbacks: &Callbacks,
-        forgets: bool,
+        clears_caches: bool,
         context: CommandContext,
     ) -> Result<SpeculativeOutcome, Failure> {
         overlay::was_refused();
         let _context = command_context::enter(context);
         let _budget = Budget::begin(self.steps, true);
-        if forgets {
-            compile::forget_all(&self.conn)?;
+        if clears_caches {
+            compile::clear_caches(&self.conn)?;
         }
         let recorder = TableRecorder::begin();
         let is_query = is_query(&statement.sql);
@@ -247,8 +247,8 @@ impl SpeculativeExecutor {
         if writes && only_reads {
             return Ok(SpeculativeOutcome::not_run(Err(refusals::write_in_query()), writes));
         }
-        let may_leave_something = !is_query || self.virtual_tables;
-        if may_leave_something {
+        let may_leave_changes = !is_query || self.virtual_tables;
+        if may_leave_changes {
             internal::run(&self.conn, "SAVEPOINT quorumlite_statement").map_err(Failure::Node)?;
         }
         let purpose = if is_query { Purpose::SpeculativeQuery } else { Purpose::SpeculativeWrite };
@@ -258,7 +258,7 @@ impl SpeculativeExecutor {
             false => recording::run(conn, statement, virtual_tables, callbacks, UNDO, &mut answers),
         };
         let (outcome, callback_effect) = CallbackScope::run(conn, callbacks, purpose, run);
-        // Without the functions it did not compile.
+        // The earlier check could not compile the statement without its functions.
         let writes = writes || answers.is_some();
         let query_steps = is_query.then(|| self.steps.saturating_sub(Budget::left()));
         self.steps = Budget::left();
@@ -276,67 +276,67 @@ impl SpeculativeExecutor {
             {
                 return Err(Failure::Statement(error));
             }
-            Err(Failure::Statement(error)) if !may_leave_something => Err(error),
+            Err(Failure::Statement(error)) if !may_leave_changes => Err(error),
             Err(Failure::Statement(error)) => {
                 compile::roll_back_to(&self.conn, UNDO).map_err(Failure::Node)?;
                 Err(error)
             }
         };
-        if may_leave_something {
+        if may_leave_changes {
             internal::run(&self.conn, "RELEASE quorumlite_statement").map_err(Failure::Node)?;
         }
         if writes {
             let cached = internal::status(&self.conn, ffi::SQLITE_DBSTATUS_CACHE_USED);
             let cached = usize::try_from(cached.map_err(Failure::Node)?).unwrap_or_default();
-            self.changed.set(cached.saturating_sub(SPECULATIVE_CACHE << 10));
+            self.dirty_pages.set(cached.saturating_sub(SPECULATIVE_CACHE << 10));
         }
         let changes = self.conn.changes();
         let tables = self.tables(&statement.sql, recorder.end());
         self.restore_changes(changes).map_err(Failure::Node)?;
         if callback_effect == CallbackEffect::Masked {
-            compile::forget_all(&self.conn)?;
+            compile::clear_caches(&self.conn)?;
         }
-        if callback_effect != CallbackEffect::None || callbacks.watches() || answers.is_some() {
-            self.touched.clear();
+        if callback_effect != CallbackEffect::None || callbacks.has_hooks() || answers.is_some() {
+            self.compiled_texts.clear();
         }
-        if switches_keys(statement) {
-            self.switched_keys = true;
-            self.touched.clear();
+        if overrides_foreign_keys(statement) {
+            self.overrode_foreign_keys = true;
+            self.compiled_texts.clear();
         }
         if analyze::changes(statement) {
-            self.touched.clear();
-            // It may have made the first one.
+            self.compiled_texts.clear();
+            // The statement may have created the first virtual table.
             self.virtual_tables = true;
             self.schema = None;
         }
         if fts_state::may_set_options(&statement.sql) {
             self.schema = None;
         }
-        self.undone.ran(statement, outcome.is_err());
+        self.stale_caches.ran(statement, outcome.is_err());
         Ok(SpeculativeOutcome { outcome, writes, tables, query_steps, callback_effect, answers })
     }
 
-    /// To compile something on it.
+    /// The connection, for compiling statements.
     pub(crate) fn connection(&self) -> &Connection {
         &self.conn
     }
 
     /// Opens a savepoint.
     pub(crate) fn savepoint(&mut self) -> Result<()> {
-        self.undone.savepoint();
+        self.stale_caches.savepoint();
         internal::run(&self.conn, SAVEPOINT)
     }
 
     /// Rolls back to the last savepoint and releases it.
     pub(crate) fn return_to_savepoint(&mut self) -> Result<(), Failure> {
-        compile::roll_back_to(&self.conn, RETURN_TO_SAVEPOINT).map_err(Failure::Node)?;
-        self.undone.returns();
+        compile::roll_back_to(&self.conn, ROLLBACK_TO_SAVEPOINT).map_err(Failure::Node)?;
+        self.stale_caches.roll_back();
         internal::run(&self.conn, RELEASE_SAVEPOINT).map_err(Failure::Node)
     }
 
     /// Releases the last savepoint.
     pub(crate) fn release_savepoint(&mut self) -> Result<()> {
-        self.undone.release();
+        self.stale_caches.release();
         internal::run(&self.conn, RELEASE_SAVEPOINT)
     }
 
@@ -353,18 +353,18 @@ impl SpeculativeExecutor {
 
     fn tables(&mut self, sql: &str, compiled: Option<Tables>) -> Arc<Tables> {
         if let Some(tables) = compiled {
-            if self.touched.len() >= REMEMBERED {
-                self.touched.clear();
+            if self.compiled_texts.len() >= MAX_CACHED_TEXTS {
+                self.compiled_texts.clear();
             }
             let tables = Arc::new(tables);
-            self.touched
+            self.compiled_texts
                 .insert(sql.to_string(), Compiled { tables: tables.clone(), is_brief: None });
             return tables;
         }
-        let Some(known) = self.touched.get_mut(sql) else { return Arc::default() };
+        let Some(known) = self.compiled_texts.get_mut(sql) else { return Arc::default() };
         let is_brief = || {
             sql.len() <= MAX_INLINE_BYTES
-                && (self.conn.changes() <= FEW || is_query(sql))
+                && (self.conn.changes() <= MAX_BRIEF_ROWS || is_query(sql))
                 && Program::of(&self.conn, sql).is_some_and(|program| program.is_brief)
         };
         known.is_brief.get_or_insert_with(is_brief);
@@ -372,14 +372,14 @@ impl SpeculativeExecutor {
     }
 }
 
-/// Whether what is compiled from here on may lack checks of foreign keys, or have more.
-fn switches_keys(statement: &Statement) -> bool {
+/// Whether `statement` changes the foreign key checks of statements compiled after it.
+fn overrides_foreign_keys(statement: &Statement) -> bool {
     matches!(directive(statement), Some(Directive::ForeignKeys(_)))
         || (begins_with(&statement.sql, &["PRAGMA"])
             && statement.sql.to_ascii_lowercase().contains("defer_foreign_keys"))
 }
 
-/// Whether a statement may write, as far as it compiles.
+/// Whether a statement may write. False if it does not compile.
 fn writes(conn: &Connection, statement: &Statement) -> bool {
     if let Some(Ok(Request::Set(..))) = settings::request(statement) {
         return true;
@@ -389,7 +389,7 @@ fn writes(conn: &Connection, statement: &Statement) -> bool {
     if begins_with(sql, &["ANALYZE"]) {
         return true;
     }
-    // The text that is run.
+    // Compile the same text that will run.
     let sql = &*catalog::rewrite_in_transaction(sql);
     let user = UserStatement::begin(first_keyword(sql));
     let Ok(prepared) = compile::compile(conn, sql, Role::Writer, &user) else { return false };

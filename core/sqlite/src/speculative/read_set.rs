@@ -20,9 +20,9 @@ pub struct ReadSet {
     /// The reads and the preceding writes. They are compiled only once there is a concurrent write.
     texts: Option<[BTreeSet<String>; 2]>,
     callbacks: Callbacks,
-    /// The root pages of their tables, and of all indexes of these: another plan may take another one.
+    /// The root pages of the tables and of all their indexes, since the plan may change.
     pages: BTreeSet<i64>,
-    /// One of them may belong to a virtual table.
+    /// One of the tables may be a shadow table.
     has_shadow_table: bool,
     /// Concurrent statements known to write none of the tables.
     harmless: HashSet<Arc<str>>,
@@ -50,7 +50,7 @@ impl ReadSet {
         ReadSet { texts: Some(texts), callbacks, pages, has_shadow_table: false, harmless, index }
     }
 
-    /// Whether it is sure that none of `writes` changes what `reads` show.
+    /// Whether `writes` are known not to affect the results of `reads`.
     pub(crate) fn is_disjoint(
         conn: &Connection,
         reads: &BTreeSet<String>,
@@ -63,7 +63,7 @@ impl ReadSet {
             || own.find_pages(conn)? && writes.iter().all(|sql| own.is_unaffected_by(conn, sql)))
     }
 
-    /// Up to this log index nobody has written one of its tables.
+    /// The log index up to which none of the tables was written.
     pub fn index(&self) -> u64 {
         self.index
     }
@@ -97,13 +97,13 @@ impl ReadSet {
         };
         // A read that sees a write's rows or counters also depends on that write's reads.
         while let Some(program) = reached.pop() {
-            if program.reads_unseen {
+            if program.reads_virtual_table {
                 return Ok(false);
             }
             program.opened.iter().try_for_each(|page| self.add_table_of(conn, *page))?;
             reached
                 .extend(writes.extract_if(.., |write| {
-                    program.asks_for_counters || self.is_written_by(write)
+                    program.reads_counters || self.is_written_by(write)
                 }));
         }
         Ok(true)
@@ -138,7 +138,7 @@ impl ReadSet {
     }
 
     fn is_written_by(&self, program: &Program) -> bool {
-        program.writes_unseen && self.has_shadow_table || !program.written.is_disjoint(&self.pages)
+        program.writes_virtual_table && self.has_shadow_table || !program.written.is_disjoint(&self.pages)
     }
 
     fn is_unaffected_by(&self, conn: &Connection, sql: &str) -> bool {

@@ -13,13 +13,13 @@ use rusqlite::functions::Context;
 use crate::exec::compile;
 use crate::exec::cursor::StatementOutcome;
 use crate::exec::execute::run_in_transaction;
-use crate::exec::recorded_calls::{ANSWER_SIZE, CallKey, Functions, RecordedCalls, is_free};
+use crate::exec::recorded_calls::{RESULT_OVERHEAD, CallKey, Functions, RecordedCalls, is_free};
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::context::CallbackScope;
 use crate::runtime::error::Failure;
 use crate::sql::{identifier, tokens, verb};
 
-/// The most bytes of answers to one statement; a command has room for them and for the statement.
+/// The maximum bytes of results per statement. A command has space for these and the statement.
 const MAX_BYTES: usize = 15 << 20;
 
 #[derive(Default)]
@@ -28,8 +28,8 @@ struct Recording {
     bytes: usize,
 }
 
-/// Runs a statement that is no query within [`CallbackScope::run`], and within the savepoint to which `undo` returns. `answers`
-/// gets what it has needed, even if it fails.
+/// Runs a statement that is not a query, within [`CallbackScope::run`] and the savepoint that
+/// `undo` rolls back to. `answers` receives the recorded calls, even on failure.
 pub(crate) fn run(
     conn: &Connection,
     statement: &Statement,
@@ -43,10 +43,10 @@ pub(crate) fn run(
     let recording = Arc::new(Mutex::new(Recording::default()));
     while let Err(Failure::Statement(error)) = &outcome
         && !conn.is_autocommit()
-        && let Some(name) = callbacks.for_writes(error).filter(|name| !names.contains(name))
+        && let Some(name) = callbacks.missing_write_function(error).filter(|name| !names.contains(name))
         && is_free(conn, &name).map_err(Failure::Node)?
     {
-        if puts_into_table(&statement.sql, &name) {
+        if used_in_table_definition(&statement.sql, &name) {
             CallbackScope::refuse(not_in_tables(&name));
             break;
         }
@@ -54,7 +54,7 @@ pub(crate) fn run(
         names.push(name);
         let recording = recording.clone();
         let answer = move |name: &str, call_key, context: &Context<'_>| {
-            ask(&recording, name, call_key, context)
+            call_and_record(&recording, name, call_key, context)
         };
         outcome = Functions(&names).run(conn, statement, virtual_tables, answer);
     }
@@ -66,7 +66,7 @@ pub(crate) fn run(
 }
 
 /// The first result for given arguments holds for the whole statement, as it will on the replicas.
-fn ask(
+fn call_and_record(
     recording: &Mutex<Recording>,
     name: &str,
     call_key: CallKey,
@@ -77,15 +77,15 @@ fn ask(
     }
     CallbackScope::compute(name, context, |value| {
         let mut recording = recording.lock();
-        recording.bytes += ANSWER_SIZE + value.size();
+        recording.bytes += RESULT_OVERHEAD + value.size();
         recording.given.insert(call_key, value.clone());
         if recording.bytes > MAX_BYTES { Err(too_many(name)) } else { Ok(()) }
     })
 }
 
-/// Whether `sql` may make a column or a constraint of the function `name`. Each node has to work these out by itself, to
-/// read its rows and to check them.
-fn puts_into_table(sql: &str, name: &str) -> bool {
+/// Whether `sql` may use the function `name` in a column or constraint. Every node must be able to
+/// evaluate those, to read and check its rows.
+fn used_in_table_definition(sql: &str, name: &str) -> bool {
     let tokens: Vec<&str> = tokens(sql).collect();
     let is = |token: &str, word| token.eq_ignore_ascii_case(word);
     let is_table = tokens.get(1).is_some_and(|token| is(token, "TABLE"));
@@ -109,7 +109,7 @@ fn not_in_tables(name: &str) -> Error {
         "FORBIDDEN_CALLBACK",
         format!(
             "the function {name}() is known to this connection only, and every node has to \
-             evaluate generated columns and CHECK constraints by itself: store what it gives in a \
+             evaluate generated columns and CHECK constraints by itself: store its result in a \
              plain column, or call it in a trigger or an index"
         ),
     )
@@ -120,10 +120,10 @@ fn too_many(name: &str) -> Error {
         ErrorKind::Busy,
         "BUSY_COMMAND_TOO_LARGE",
         format!(
-            "what {name}() answers is sent to every node, and one statement may have {} MiB of that, {} bytes for each \
-             number: let it work on fewer rows at once",
+            "the results of {name}() are replicated and exceed the limit of {} MiB per statement \
+             ({} bytes for each number): process fewer rows per statement",
             MAX_BYTES >> 20,
-            ANSWER_SIZE + Value::Integer(0).size(),
+            RESULT_OVERHEAD + Value::Integer(0).size(),
         ),
     )
     .with_retryable(false)

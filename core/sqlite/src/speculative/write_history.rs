@@ -10,13 +10,13 @@ use quorumlite_base::statement::Statement;
 use crate::exec::directives::{Directive, directive};
 use crate::runtime::limits::CACHED_SQL;
 
-/// When the texts have so many bytes, all are forgotten.
+/// The history is cleared when its texts exceed this many bytes.
 const MAX_BYTES: usize = 128 << 10;
 
-/// It is this node's own, and in memory only.
+/// The history is local to the node and kept only in memory.
 #[derive(Debug, Default)]
 pub(crate) struct WriteHistory {
-    /// With the last log index at which each was applied, or tried.
+    /// Each text, with the last log index at which it was applied or attempted.
     texts: HashMap<Arc<str>, u64, FixedState>,
     bytes: usize,
     /// Up to this log index anything may have been written.
@@ -24,7 +24,7 @@ pub(crate) struct WriteHistory {
 }
 
 impl WriteHistory {
-    /// Knows nothing of the log up to `index`.
+    /// An empty history that starts after `index`.
     pub(crate) fn after(index: u64) -> WriteHistory {
         WriteHistory { unknown: index, ..WriteHistory::default() }
     }
@@ -50,7 +50,7 @@ impl WriteHistory {
         }
     }
 
-    /// Those that were applied after `index`; `None` if that is not known.
+    /// The texts applied after `index`, or `None` if the history does not reach that far.
     pub(crate) fn since(&self, index: u64) -> Option<Vec<Arc<str>>> {
         let later = self.texts.iter().filter(|(_, last)| **last > index);
         (self.unknown <= index).then(|| later.map(|(sql, _)| sql.clone()).collect())

@@ -5,7 +5,7 @@ use quorumlite_base::statement::Statement;
 use super::names::{identifier, is_one_of};
 use super::tokenizer::{after_blanks, tokens};
 
-/// What a statement does, as far as its text tells.
+/// A statement's kind, judged by its text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verb {
     Read,
@@ -51,7 +51,7 @@ pub fn dropped_table(sql: &str) -> Option<String> {
     identifier(name)
 }
 
-/// The word with which the statement begins, past blanks, comments and empty statements.
+/// The first word, after whitespace, comments and empty statements.
 pub fn first_keyword(sql: &str) -> &str {
     let rest = after_blanks(sql);
     let end = rest.bytes().position(|b| !b.is_ascii_alphabetic()).unwrap_or(rest.len());
@@ -88,7 +88,7 @@ pub fn mentions(sql: &str, word: &str) -> bool {
     false
 }
 
-/// Whether a statement is nothing but blanks and comments.
+/// Whether a statement has only whitespace and comments.
 pub(crate) fn is_blank(statement: &Statement) -> bool {
     after_blanks(&statement.sql).is_empty() && statement.params.is_empty()
 }
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn statements_are_told_apart_by_their_verb() {
+    fn statements_are_classified_by_verb() {
         for (sql, verb) in [
             ("select 1", Verb::Read),
             ("EXPLAIN DELETE FROM t", Verb::Read),

@@ -5,7 +5,7 @@ use super::names::is_one_of;
 use super::split::split_first;
 use super::tokenizer::tokens;
 
-/// The tokens of one statement that are in no parentheses; `None` if these do not match.
+/// The tokens outside all parentheses; `None` if the parentheses are unbalanced.
 pub fn outermost(sql: &str) -> Option<Vec<&str>> {
     let (mut depth, mut found) = (0_usize, Vec::new());
     for token in tokens(sql) {
@@ -23,8 +23,8 @@ pub fn outermost(sql: &str) -> Option<Vec<&str>> {
 /// unless it is a SELECT that can take a LIMIT and has none.
 pub fn first_row_only(sql: &str) -> Option<String> {
     let (sql, _) = split_first(sql);
-    let hinders = |token: &&str| is_one_of(token, &["LIMIT", "VALUES"]);
-    let takes_it = verb(sql).eq_ignore_ascii_case("SELECT") && !outermost(sql)?.iter().any(hinders);
+    let prevents_limit = |token: &&str| is_one_of(token, &["LIMIT", "VALUES"]);
+    let accepts_limit = verb(sql).eq_ignore_ascii_case("SELECT") && !outermost(sql)?.iter().any(prevents_limit);
     // On a line of its own, as a comment may come last.
-    takes_it.then(|| format!("{sql}\nLIMIT 1"))
+    accepts_limit.then(|| format!("{sql}\nLIMIT 1"))
 }

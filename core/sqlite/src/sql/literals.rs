@@ -8,10 +8,10 @@ use super::classify::begins_with;
 use super::names::{is_one_of, unquote};
 use super::tokenizer::{TokenKind, lex, offset_in, tokens};
 
-/// SQLite takes no more parameters than 32,766.
+/// SQLite's limit is 32,766.
 const MAX_PARAMETERS: usize = 30_000;
 
-/// `sql` with its values as parameters, if it is an INSERT that lists some; else as it is.
+/// Turns the literals of an INSERT … VALUES into parameters. Other SQL is unchanged.
 pub fn parameterized(sql: String) -> Statement {
     match extract_literals(&sql) {
         Some((text, values)) => Statement::new(text, Params::Positional(values)),
@@ -23,7 +23,7 @@ pub fn parameterized(sql: String) -> Statement {
 fn values_of(sql: &str) -> Option<usize> {
     let words = ["VALUES", "SELECT", "WITH", "DEFAULT"];
     let is_one = |token: &&str| is_one_of(token, &words);
-    // A name that is a keyword stands in quotes.
+    // A keyword used as a name would be quoted.
     let word = tokens(sql).take(2_100).find(is_one)?;
     if !word.eq_ignore_ascii_case("VALUES") {
         return None;

@@ -9,10 +9,10 @@ use rusqlite::ffi;
 use super::names::is_one_of;
 use super::tokenizer::{after_blanks, lex, offset_in, tokens};
 
-/// Where in a statement we are.
+/// The position within a statement.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// Nothing but blanks and semicolons so far.
+    /// Only whitespace and semicolons so far.
     Start,
     /// In a statement that ends at the next semicolon.
     Ordinary,
@@ -47,8 +47,7 @@ impl State {
     }
 }
 
-/// The first statement of `sql`, with what comes before it but without its semicolon, and what
-/// follows that semicolon. Takes time in proportion to the length, whatever is in the text.
+/// Splits `sql` at the semicolon that ends its first statement, in linear time.
 pub fn split_first(sql: &str) -> (&str, &str) {
     if memchr::memchr(b';', sql.as_bytes()).is_none() {
         return (sql, "");
@@ -98,7 +97,7 @@ pub(crate) fn only_statement(sql: &str) -> Result<&str, Error> {
             ErrorKind::Sql,
             "SQLITE_ERROR",
             format!(
-                "the statement begins with U+{:04X}, which looks like a blank and is none in SQL: take it out",
+                "the statement begins with U+{:04X}, which is not valid whitespace in SQL: remove it",
                 u32::from(blank)
             ),
         )
@@ -135,7 +134,7 @@ mod tests {
     use super::{complete_statements, split_first};
 
     #[test]
-    fn a_text_is_complete_when_each_statement_has_its_end() {
+    fn complete_statements_need_a_terminator() {
         for (sql, statements) in [
             ("", Some(vec![])),
             (" ;; -- a comment", Some(vec![])),
@@ -181,13 +180,13 @@ mod tests {
         ] {
             let sql = format!("{first};{rest}");
             assert_eq!(split_first(&sql), (first, rest), "{sql}");
-            // rusqlite compiles what SQLite leaves of the text, too, and refuses more than one.
+            // rusqlite also compiles the tail, and rejects multiple statements.
             let first = first.trim_start_matches('\u{feff}');
             conn.prepare(first).unwrap_or_else(|e| panic!("{first}: {e}"));
         }
     }
 
-    /// Lists of expressions with whatever may hold a semicolon, against the end that SQLite finds.
+    /// Compares with SQLite on random expressions whose tokens may contain semicolons.
     #[test]
     fn generated_texts_end_where_sqlite_ends_them() {
         const ATOMS: &[&str] = &[

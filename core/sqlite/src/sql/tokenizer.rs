@@ -86,8 +86,8 @@ pub fn after_blanks(sql: &str) -> &str {
     tokens(sql).find(|token| *token != ";").map_or("", |first| &sql[offset_in(sql, first)..])
 }
 
-/// The length of a parameter's name with its prefix. As SQLite takes it from Tcl, `::` may be in it,
-/// and at its end a part in parentheses: of anything but blanks, quotes and semicolons too.
+/// The length of a parameter name with its prefix. Following Tcl, SQLite allows `::` and a suffix
+/// in parentheses, which may contain quotes and semicolons but no whitespace.
 fn variable(rest: &[u8]) -> usize {
     let mut at = 1;
     let mut letters = 0;
@@ -114,10 +114,10 @@ fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$') || byte >= 0x80
 }
 
-/// What SQLite takes for blanks.
+/// SQLite's whitespace characters.
 const BLANKS: [char; 5] = [' ', '\t', '\n', '\x0c', '\r'];
 
-/// `sql` without the blanks around it.
+/// `sql` without surrounding whitespace.
 pub(crate) fn trim(sql: &str) -> &str {
     sql.trim_matches(BLANKS)
 }

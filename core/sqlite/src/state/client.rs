@@ -18,15 +18,15 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Whether its lowest result is not to be kept: it has seen the answer, or has more than `limit` of them.
+    /// Whether to drop the lowest result, because it is acknowledged or there are over `limit`.
     pub(crate) fn has_too_many(&self, limit: usize) -> bool {
         self.results.first().is_some_and(|(lowest, _)| lowest < self.floor)
             || self.results.len() > limit
     }
 }
 
-/// Where the kept results of a client are, by the sequence of the command. Most come in ascending order, and go at the
-/// lower end.
+/// The positions of a client's stored results, by sequence number. Most are appended at the back
+/// and removed from the front.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Results(VecDeque<(u64, CommandPosition)>);
 
@@ -71,7 +71,7 @@ impl Results {
         self.0.pop_front()
     }
 
-    /// In rising order of the sequences.
+    /// Iterates in ascending sequence order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, CommandPosition)> + '_ {
         self.0.iter().copied()
     }

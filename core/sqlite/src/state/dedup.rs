@@ -42,7 +42,7 @@ pub(crate) struct Limits {
     pub clients: usize,
     /// Results of one client beyond this are dropped, the lowest sequence first.
     pub results_per_client: usize,
-    /// What is kept of idempotency keys.
+    /// The limits for idempotency keys.
     pub keys: KeyLimits,
 }
 
@@ -54,12 +54,12 @@ impl Default for Limits {
 
 /// The result of looking up a request ID.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Known {
-    /// Nothing: apply it.
+pub(crate) enum Lookup {
+    /// The command is new and must be applied.
     New,
-    /// It was applied (or failed) there, and the result is kept.
+    /// The command succeeded or failed at this position, and its result is stored.
     Stored(CommandPosition),
-    /// The client said that it had seen the answer, or the result was dropped: do not apply it.
+    /// The result was acknowledged or dropped. The command must not be applied.
     Expired,
 }
 
@@ -77,11 +77,11 @@ enum Undo {
 struct Pending {
     /// Its records, as in a [`RowMessage`].
     records: Vec<u8>,
-    /// The bytes that these take, without what stands between them.
+    /// The size of the records in bytes, without tags and length prefixes.
     size: usize,
     /// The number of records.
     slots: u32,
-    /// How many of them are kept.
+    /// The number of live records.
     live: u32,
     /// The client of the last record.
     last_client: Option<u128>,
@@ -95,18 +95,18 @@ pub(crate) struct DedupTable {
     clients: HashMap<u128, Client, RandomState>,
     /// The eviction queue, ordered by [`Client::queued`].
     order: BTreeMap<CommandPosition, u128>,
-    /// How many kept results each row of the table holds; never 0.
+    /// The number of live results in each row; never 0.
     rows: BTreeMap<u64, u32>,
     /// Rows of the open transaction that are not in the table yet.
     pending: BTreeMap<u64, Pending>,
-    /// Rows of the table that have no kept result left.
+    /// Rows without live results.
     dead: BTreeSet<u64>,
     /// Rows of the table that are larger than [`LARGE_ROW`].
     large: BTreeSet<u64>,
-    /// The open transaction deletes what is dead.
+    /// The open transaction deletes the dead rows.
     sweeping: bool,
     undo: Vec<Undo>,
-    /// The row that was read last: commands that are repeated come in groups.
+    /// The last row read, cached because retries arrive in groups.
     looked_up: Option<(u64, RowMessage)>,
 }
 
@@ -132,7 +132,7 @@ impl DedupTable {
                 large.insert(index);
             }
             for (slot, (request_id, first_seen)) in (0..).zip(heads.request_ids()) {
-                // A later incarnation makes the earlier records of the client void.
+                // A later incarnation invalidates the client's earlier records.
                 let newest = since.entry(request_id.client).or_insert(first_seen);
                 if first_seen > *newest {
                     *newest = first_seen;
@@ -191,18 +191,18 @@ impl DedupTable {
         self.limits
     }
 
-    /// What is known about a command.
-    pub(crate) fn known(&self, request_id: &RequestId) -> Known {
-        let Some(client) = self.clients.get(&request_id.client) else { return Known::New };
+    /// Looks up a request ID.
+    pub(crate) fn lookup(&self, request_id: &RequestId) -> Lookup {
+        let Some(client) = self.clients.get(&request_id.client) else { return Lookup::New };
         if let Some(position) = client.results.get(request_id.sequence) {
-            return Known::Stored(position);
+            return Lookup::Stored(position);
         }
         let full = client.results.len() >= self.limits.results_per_client;
         let lowest = client.results.first().map_or(0, |(sequence, _)| sequence);
         if request_id.sequence < client.floor || (full && request_id.sequence < lowest) {
-            Known::Expired
+            Lookup::Expired
         } else {
-            Known::New
+            Lookup::New
         }
     }
 
@@ -214,7 +214,7 @@ impl DedupTable {
     ) -> Result<CommandResult> {
         let slot = usize::try_from(position.slot).unwrap_or(usize::MAX);
         let known = self.looked_up.take();
-        // That of the open transaction may have grown since.
+        // A row of the open transaction may have grown since it was cached.
         let known =
             known.filter(|(index, row)| *index == position.index && slot < row.records.len());
         let row = match (known, self.pending.get(&position.index)) {
@@ -231,8 +231,8 @@ impl DedupTable {
             .to_result(position.index))
     }
 
-    /// Records a command that [`DedupTable::known`] called new, and drops what it acknowledges.
-    /// `index` is the entry's log index; entries come in ascending order. `is_transaction`: it was a transaction.
+    /// Records a command that [`DedupTable::lookup`] reported as new, and drops the results that it
+    /// acknowledges. `index` is the entry's log index; entries must come in ascending order.
     pub(crate) fn record(
         &mut self,
         index: u64,
@@ -339,12 +339,12 @@ impl DedupTable {
         Ok(position_in_dedup_table)
     }
 
-    /// Deletes the rows of which nothing is kept.
+    /// Deletes the dead rows.
     fn sweep(&mut self, conn: &Connection) -> Result<()> {
         self.sweeping = true;
         let mut dead = self.dead.iter().copied().peekable();
         while let Some(first) = dead.next() {
-            // One DELETE for as many rows as lie together in the table.
+            // Use one DELETE for each run of adjacent rows.
             let mut last = first;
             while let Some(&next) = dead.peek()
                 && self.rows.range(first..=next).next().is_none()
@@ -362,7 +362,7 @@ impl DedupTable {
         Ok(())
     }
 
-    /// The transaction was committed: its changes stand.
+    /// Finalizes the changes of a committed transaction.
     pub(crate) fn committed(&mut self) {
         let pending = std::mem::take(&mut self.pending);
         let kept = pending.into_iter().map(|(index, pending)| (index, pending.live));
@@ -421,7 +421,7 @@ impl DedupTable {
         }
     }
 
-    /// Every kept result, with whose it is and where; for tests that compare replicas.
+    /// Every stored result with its request ID and position, for comparing replicas.
     #[cfg(test)]
     pub(crate) fn kept(&mut self, conn: &Connection) -> Vec<String> {
         let mut clients: Vec<_> = self.clients.clone().into_iter().collect();
@@ -436,10 +436,10 @@ impl DedupTable {
         all
     }
 
-    /// Whether both remember the same; for tests that compare a rebuilt state with a grown one.
+    /// Whether both tables are equivalent, for comparing a reloaded table with a live one.
     #[cfg(test)]
     pub(crate) fn same_as(&self, other: &DedupTable) -> bool {
-        // A floor below the lowest kept result of a full client has no effect, see `known`.
+        // A floor below the lowest kept result of a full client has no effect, see `lookup`.
         let view = |r: &DedupTable| {
             let mut clients: Vec<_> = r
                 .clients
@@ -464,7 +464,7 @@ impl DedupTable {
     }
 }
 
-/// One result less is kept of the row `index`.
+/// Decrements the live count of row `index`.
 fn drop_result(
     pending: &mut BTreeMap<u64, Pending>,
     rows: &mut BTreeMap<u64, u32>,
@@ -482,12 +482,12 @@ fn drop_result(
     }
 }
 
-/// The answer to a command whose result is no longer known.
+/// The error for a retry whose result is no longer stored.
 pub(crate) fn expired() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "EXPIRED_IDENTITY",
-        "the write came again after its result was dropped: it was applied earlier or never will \
+        "the write was retried after its result was dropped: it was applied earlier or never will \
          be; read the data to find out",
     )
 }

@@ -14,7 +14,7 @@ pub(crate) const TEXT: u8 = 3;
 pub(crate) const BLOB: u8 = 4;
 
 /// The first 128 bits.
-pub(crate) fn half(hash: Sha256) -> [u8; 16] {
+pub(crate) fn finish_128(hash: Sha256) -> [u8; 16] {
     let hash: [u8; 32] = hash.finalize().into();
     std::array::from_fn(|i| hash[i])
 }

@@ -16,18 +16,19 @@ use crate::state::hashing;
 use crate::state::meta::{not_a_replica, to_integer};
 use crate::state::record::{CommandResult, RecordMessage, RequestId};
 
-/// How long a key is kept, in microseconds of the log's time.
+/// How long a key is kept, in microseconds of the replicated clock.
 const RETENTION_US: i64 = 24 * 3600 * 1_000_000;
-/// It is kept for so long even where there are too many; new ones are refused instead.
+/// The retention even when the table is full. New keys are refused instead.
 const MIN_RETENTION_US: i64 = 600 * 1_000_000;
-/// Old keys that one command removes, where there are not too many: no command takes much longer for them.
-const REMOVED_AT_ONCE: u32 = 4;
-/// What a key takes beside its result, in bytes.
+/// The most expired keys that one command removes, which bounds its latency. More are removed if
+/// the table is full.
+const EXPIRED_PER_COMMAND: u32 = 4;
+/// The overhead of a key besides its result, in bytes.
 const KEY_SIZE: usize = 128;
 /// The longest key, in bytes.
 const MAX_KEY_BYTES: usize = 255;
 
-/// How much is kept: the same on every node, always.
+/// The capacity for keys. It must always be the same on all nodes.
 #[derive(Debug, Clone, Copy)]
 pub struct KeyLimits {
     pub keys: i64,
@@ -45,12 +46,12 @@ impl Default for KeyLimits {
 pub struct Key {
     /// The text that the caller chose.
     pub name: [u8; 16],
-    /// The statements and their parameters; zeros for a transaction, which may do something else when it runs
-    /// again.
+    /// The statements and their parameters. Zeros for a transaction, whose retry may run different
+    /// statements.
     pub request: [u8; 16],
 }
 
-/// Makes the tables of keys where they are not there yet; says whether that was so.
+/// Creates the key tables if they are missing, and returns whether it did.
 ///
 /// # Errors
 /// A local failure.
@@ -83,7 +84,7 @@ impl Key {
             hashing::update(&mut hash, hashing::TEXT, sql.as_bytes());
             match params {
                 Params::Positional(values) => hash.update(hashing::hash_row(values)),
-                // As none at all.
+                // Empty named and positional parameters have the same hash.
                 Params::Named(values) if values.is_empty() => hash.update(hashing::hash_row(&[])),
                 Params::Named(values) => {
                     // Some languages pass names in random order, with or without their prefix.
@@ -98,7 +99,7 @@ impl Key {
                 }
             }
         }
-        Ok(Key { request: hashing::half(hash), ..Key::of_transaction(key)? })
+        Ok(Key { request: hashing::finish_128(hash), ..Key::of_transaction(key)? })
     }
 
     /// The key of a transaction.
@@ -110,16 +111,16 @@ impl Key {
             return Err(Error::config(
                 "CONFIG_KEY",
                 format!(
-                    "an idempotency key has 1 to {MAX_KEY_BYTES} bytes, this one {}",
+                    "an idempotency key must have 1 to {MAX_KEY_BYTES} bytes, not {}",
                     key.len()
                 ),
             ));
         }
-        let name = hashing::half(Sha256::new_with_prefix(key.as_bytes()));
+        let name = hashing::finish_128(Sha256::new_with_prefix(key.as_bytes()));
         Ok(Key { name, request: [0; 16] })
     }
 
-    fn is_of_transaction(&self) -> bool {
+    fn is_transaction_key(&self) -> bool {
         self.request == [0; 16]
     }
 
@@ -137,7 +138,7 @@ impl Key {
         if let Some(first) = self.find(conn, now)? {
             return Ok(Some(first));
         }
-        let kept = Stored::load(conn)?;
+        let kept = KeyStats::load(conn)?;
         Ok((kept.exceeds(limits, 1) && kept.is_young(now)).then(|| Err(too_many_keys())))
     }
 
@@ -156,14 +157,14 @@ impl Key {
         if request != self.request {
             return Ok(Some(Err(key_reused(index).with_index(index))));
         }
-        if self.is_of_transaction() {
+        if self.is_transaction_key() {
             return Ok(Some(Err(committed(index).with_index(index))));
         }
         let result = RecordMessage::decode(&result[..]).map_err(|_| damaged())?;
         Ok(Some(result.to_result(index)))
     }
 
-    /// Why a transaction with this key need not begin, as `conn` sees it.
+    /// The error for a new transaction if this key is already used, as `conn` sees it.
     ///
     /// # Errors
     /// A local failure.
@@ -175,26 +176,26 @@ impl Key {
         Ok(self.find(conn, now)?.and_then(Result::err))
     }
 
-    /// Keeps the result of a command that succeeded at `index`, for which [`Key::answer`] had nothing; drops
-    /// what is old. In the transaction of the command.
+    /// Stores the result of a command that succeeded at `index` and removes old keys, in the
+    /// command's transaction. [`Key::answer`] must have returned `None`.
     ///
     /// # Errors
     /// A local failure.
-    pub fn keep(
+    pub fn store(
         &self,
         conn: &Connection,
         limits: KeyLimits,
         (index, now): (u64, i64),
         result: &CommandResult,
     ) -> Result<()> {
-        let bytes = match self.is_of_transaction() {
+        let bytes = match self.is_transaction_key() {
             true => Vec::new(),
             false => {
                 let anonymous = RequestId { client: 0, sequence: 0, acked_below: 0 };
                 RecordMessage::new(&anonymous, None, result, 0, false).encode_to_vec()
             }
         };
-        let before = Stored::load(conn)?;
+        let before = KeyStats::load(conn)?;
         let size = i64::try_from(KEY_SIZE + bytes.len()).unwrap_or(i64::MAX);
         let (number, total) = (before.last + 1, before.total + size);
         let index = to_integer(index)?;
@@ -207,8 +208,8 @@ impl Key {
             s.execute(params![number, self.name, now, total])
         })?;
         for removed in 0.. {
-            let kept = Stored::load(conn)?;
-            let expired = removed < REMOVED_AT_ONCE && kept.age(now) >= RETENTION_US;
+            let kept = KeyStats::load(conn)?;
+            let expired = removed < EXPIRED_PER_COMMAND && kept.age(now) >= RETENTION_US;
             let too_many = kept.exceeds(limits, 0) && !kept.is_young(now);
             if kept.first == number || !(expired || too_many) {
                 break;
@@ -219,20 +220,20 @@ impl Key {
     }
 }
 
-/// What `_quorumlite_key_order` says. The numbers are 0 if it is empty.
+/// A summary of `_quorumlite_key_order`. All zeros if it is empty.
 #[derive(Default)]
-struct Stored {
+struct KeyStats {
     first: i64,
     last: i64,
     oldest_us: i64,
-    /// The sizes of the oldest key and of all that came before it.
+    /// The running total of sizes up to and including the oldest key.
     total_before: i64,
-    /// The sizes of all until now.
+    /// The running total including the newest key.
     total: i64,
 }
 
-impl Stored {
-    fn load(conn: &Connection) -> Result<Stored> {
+impl KeyStats {
+    fn load(conn: &Connection) -> Result<KeyStats> {
         let row = |order: &str| -> Result<Option<(i64, i64, i64)>> {
             let sql = format!(
                 "SELECT number, timestamp_us, total FROM _quorumlite_key_order ORDER BY number {order} LIMIT 1"
@@ -244,24 +245,24 @@ impl Stored {
         let (Some((first, oldest_us, total_before)), Some((last, _, total))) =
             (row("ASC")?, row("DESC")?)
         else {
-            return Ok(Stored::default());
+            return Ok(KeyStats::default());
         };
-        Ok(Stored { first, last, oldest_us, total_before, total })
+        Ok(KeyStats { first, last, oldest_us, total_before, total })
     }
 
-    /// Whether so many `more` would be too many.
+    /// Whether `more` additional keys would exceed the limits.
     fn exceeds(&self, limits: KeyLimits, more: i64) -> bool {
         let keys = if self.last == 0 { 0 } else { self.last - self.first + 1 };
         keys + more > limits.keys || self.total - self.total_before > limits.bytes
     }
 
-    /// How old the oldest key is; less than nothing where the clock was set back since.
+    /// The age of the oldest key. It can be negative if the clock was set back.
     fn age(&self, now: i64) -> i64 {
         now.saturating_sub(self.oldest_us)
     }
 
-    /// Whether the oldest key must be kept in any case. Not one from before the clock was set back: that could be for
-    /// years.
+    /// Whether the oldest key is within the minimum retention. A key with a negative age is not, or
+    /// it could block new keys for years.
     fn is_young(&self, now: i64) -> bool {
         (0..MIN_RETENTION_US).contains(&self.age(now))
     }
@@ -281,8 +282,8 @@ fn key_reused(index: u64) -> Error {
     Error::config(
         "CONFIG_KEY_REUSED",
         format!(
-            "the idempotency key was used before, at log index {index}, for a write with another text or other \
-             parameters, which was applied; this one was not: a key is for one write and its repetitions"
+            "the idempotency key was used before, at log index {index}, for a write with different SQL \
+             or parameters. That write was applied and this one was not: reuse a key only for retries"
         ),
     )
 }
@@ -291,8 +292,8 @@ fn committed(index: u64) -> Error {
     Error::config(
         "CONFIG_KEY_COMMITTED",
         format!(
-            "the transaction with this idempotency key has committed already, at log index {index}: nothing \
-             was done now"
+            "the transaction with this idempotency key has committed already, at log index \
+             {index}: this attempt changed nothing"
         ),
     )
 }
@@ -301,11 +302,11 @@ fn too_many_keys() -> Error {
     Error::new(
         ErrorKind::Busy,
         "BUSY_KEYS",
-        "the cluster keeps as many idempotency keys as it may, and none is older than 10 minutes: write with \
-         fewer of them, or later",
+        "the cluster has reached its limit of idempotency keys, and none is older than 10 \
+         minutes: use fewer keys, or retry later",
     )
 }
 
 fn damaged() -> Error {
-    not_a_replica("what it keeps of an idempotency key is damaged")
+    not_a_replica("a stored idempotency key is damaged")
 }

@@ -14,7 +14,7 @@ use crate::state::record::RowHeads;
 
 /// The layout of the internal tables that this version writes.
 pub(crate) const FORMAT_VERSION: i64 = 1;
-/// Where the feature version was raised: versions that know no feature versions must not open that.
+/// The format once the feature version is raised. Builds without feature versions reject it.
 const WITH_FEATURE_VERSION: i64 = 2;
 
 /// A log ID: an entry's term and index.
@@ -31,13 +31,13 @@ pub struct Position {
 pub struct Applied {
     /// The last entry applied; none in a database that has seen no log.
     pub position: Option<Position>,
-    /// The last membership applied: where it stood in the log, and its bytes, opaque here.
+    /// The log position and opaque bytes of the last applied membership.
     pub membership: Option<(Option<Position>, Bytes)>,
-    /// The time of the last command, in microseconds since 1970 (UTC). Never goes back.
+    /// The last command's time, in microseconds since 1970 (UTC). Only a clock reset lowers it.
     pub timestamp_us: i64,
     /// The entries whose commands were voided before they were applied, in ascending order.
     pub voided: Vec<u64>,
-    /// What entries mean from here on, where that was ever raised.
+    /// The active feature version, if it was ever raised.
     pub raised: Option<Raised>,
 }
 
@@ -46,7 +46,7 @@ pub struct Applied {
 pub struct Raised {
     /// See [`FeatureVersions`](crate::FeatureVersions).
     pub feature_version: u32,
-    /// The last entry that may mean something else; 0 if there is none.
+    /// The last entry that may have an older feature version, or 0 if there is none.
     pub after: u64,
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn store_owner(conn: &Connection, owner: Owner) -> Result<()> {
     put(conn, "owner", owner)
 }
 
-/// This many voided entries are remembered; each was a crash of every replica.
+/// The maximum number of stored voided entries. Each stalled or crashed the cluster.
 const MAX_VOIDED: usize = 1024;
 
 impl Applied {
@@ -80,7 +80,7 @@ impl Applied {
         self.position.map_or(0, |p| p.index)
     }
 
-    /// The feature version in force.
+    /// The active feature version.
     pub fn feature_version(&self) -> u32 {
         self.raised.map_or(FIRST_FEATURE_VERSION, |raised| raised.feature_version)
     }
@@ -103,10 +103,10 @@ impl Applied {
         Ok(())
     }
 
-    /// Whether the database carries the internal tables.
+    /// Whether the database has the internal tables.
     ///
     /// # Errors
-    /// `Corruption` for a database with tables that are not ours: it was never a replica.
+    /// `Corruption` if it has tables but lacks the internal ones, and so is not a replica.
     pub fn exists(conn: &Connection) -> Result<bool> {
         let (ours, all): (i64, i64) = internal::with(
             conn,
@@ -124,7 +124,7 @@ impl Applied {
     /// Reads what [`Applied::store`] wrote.
     ///
     /// # Errors
-    /// `Corruption` if the rows make no sense, `Config` if a later version wrote them.
+    /// `Corruption` if the rows are invalid, `Config` if a later version wrote them.
     pub fn load(conn: &Connection) -> Result<Applied> {
         let version = integer(conn, "format_version")?;
         match version {
@@ -133,8 +133,8 @@ impl Applied {
                 return Err(Error::config(
                     "FORMAT_TOO_NEW",
                     format!(
-                        "the database has format {v}, this version of quorumlite knows up to \
-                         {WITH_FEATURE_VERSION}: upgrade this node"
+                        "the database has format {v}, but this version of quorumlite supports up \
+                         to {WITH_FEATURE_VERSION}: upgrade this node"
                     ),
                 ));
             }
@@ -154,7 +154,7 @@ impl Applied {
             && position.is_none_or(|p| at.index > p.index)
         {
             position = Some(at);
-            // Also where it is earlier: the clock may have been reset.
+            // Use this time even if it is earlier, as the clock may have been reset.
             timestamp_us = time;
         }
         let voided = load_voided(conn)?;
@@ -212,7 +212,7 @@ fn load_raised(conn: &Connection) -> Result<Option<Raised>> {
     let (Some(feature_version), Some(after)) = (feature_version, after) else { return Ok(None) };
     match (feature_version.try_into(), after.try_into()) {
         (Ok(feature_version), Ok(after)) => Ok(Some(Raised { feature_version, after })),
-        _ => Err(not_a_replica("its feature version makes no sense")),
+        _ => Err(not_a_replica("its feature version is invalid")),
     }
 }
 
@@ -225,7 +225,7 @@ fn load_position(conn: &Connection, [term_key, index_key]: [&str; 2]) -> Result<
             (Ok(term), Ok(index)) => Ok(Some(Position { term, index })),
             _ => Err(not_a_replica("a log position in it is negative")),
         },
-        _ => Err(not_a_replica("half of a log position is missing in it")),
+        _ => Err(not_a_replica("a log position in it is incomplete")),
     }
 }
 
@@ -267,13 +267,13 @@ fn get(conn: &Connection, key: &str) -> Result<Option<SqlValue>> {
     })
 }
 
-/// The error of a file that is no replica, or no longer one.
-pub(crate) fn not_a_replica(why: &str) -> Error {
+/// The error for a file that is not a valid replica.
+pub(crate) fn not_a_replica(reason: &str) -> Error {
     Error::new(
         ErrorKind::Corruption,
         "NOT_A_REPLICA",
         format!(
-            "the database file is not a usable quorumlite replica: {why}; remove this node's \
+            "the database file is not a usable quorumlite replica: {reason}; remove this node's \
              directory and let it join again"
         ),
     )
@@ -292,5 +292,5 @@ pub(crate) fn position_in_dedup_table(conn: &Connection) -> Result<Option<(Posit
 }
 
 pub(crate) fn damaged_dedup_row(index: u64) -> Error {
-    not_a_replica(&format!("the record of recent commands of entry {index} is damaged"))
+    not_a_replica(&format!("the deduplication record of entry {index} is damaged"))
 }

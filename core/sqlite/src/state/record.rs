@@ -6,28 +6,28 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Rows};
 use quorumlite_base::value::Value;
 
-use crate::runtime::error::beginning;
+use crate::runtime::error::truncate_utf8;
 
-/// RETURNING rows of a command that take more bytes than this, column names included, are not kept.
+/// The maximum bytes of a command's stored rows, including column names.
 const MAX_KEPT_ROWS: usize = 4096;
-/// All results of a command that take more bytes than this are not kept.
+/// The maximum bytes of a command's stored results. Larger ones are dropped.
 const MAX_KEPT_COMMAND: usize = 16 << 10;
 /// This many results without columns always fit.
 const FEW_RESULTS: usize = MAX_KEPT_COMMAND / 32;
 /// The limit for interactive transactions, whose results (at most 24 bytes each) are all kept.
 const MAX_KEPT_TRANSACTION: usize = 4 << 20;
-/// Once the results of an entry take more bytes than this, no further ones are kept: a row must
-/// stay below the size that SQLite allows, whatever an entry holds.
+/// Once an entry's results exceed this many bytes, further ones are dropped, so that the row stays
+/// within SQLite's size limit.
 const MAX_KEPT_ENTRY: usize = 4 << 20;
-/// A kept error message is cut to this many bytes.
+/// A stored error message is truncated to this many bytes.
 const MAX_KEPT_MESSAGE: usize = 4096;
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct RowMessage {
     #[prost(message, repeated, tag = "1")]
     pub records: Vec<RecordMessage>,
-    /// The term of the entry, and the time after it: with the row's key this is how far the
-    /// database has come, so that a transaction need not write that to a page of its own.
+    /// The entry's term and the clock after it. With the row's key they give the applied position,
+    /// which saves the transaction a page write.
     #[prost(uint64, tag = "2")]
     pub term: u64,
     #[prost(sint64, tag = "3")]
@@ -96,14 +96,14 @@ struct ResultMessage {
     last_insert_rowid: i64,
     #[prost(string, repeated, tag = "3")]
     columns: Vec<String>,
-    /// Row after row.
+    /// The values in row-major order.
     #[prost(message, repeated, tag = "4")]
     values: Vec<ValueMessage>,
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct ValueMessage {
-    /// NULL where absent.
+    /// `None` means NULL.
     #[prost(oneof = "ValueKind", tags = "1, 2, 3, 4")]
     kind: Option<ValueKind>,
 }
@@ -195,14 +195,14 @@ impl RecordMessage {
         message
     }
 
-    /// Puts this record behind the others of its [`RowMessage`], and returns how large it is.
+    /// Appends this record to an encoded [`RowMessage`] and returns the record's size.
     pub(crate) fn append_to(&self, records: &mut Vec<u8>) -> usize {
         let after_tag = records.len() + 1;
         prost::encoding::message::encode(1, self, records);
         prost::decode_length_delimiter(&records[after_tag..]).unwrap_or(0)
     }
 
-    /// What the command at log index `index` answered.
+    /// The result of the command at log index `index`.
     pub(crate) fn to_result(&self, index: u64) -> CommandResult {
         if let Some(error) = &self.error {
             return Err(error.to_error().with_index(index));
@@ -214,19 +214,19 @@ impl RecordMessage {
     }
 }
 
-/// The answer to a write that was applied at `index`, and whose results are gone.
+/// The error for a write that was applied at `index` but whose results were dropped.
 pub fn result_dropped(index: u64) -> Error {
     Error::new(
         ErrorKind::Timeout,
         "RESULT_DROPPED",
         format!(
-            "the write was applied at index {index}, but what it returned was too large to keep: query the rows"
+            "the write was applied at index {index}, but its result was too large to keep: query the rows"
         ),
     )
     .with_index(index)
 }
 
-/// In bytes, with the names of the columns.
+/// The size of the rows in bytes, including column names.
 pub(crate) fn size_of_rows(results: &[ExecuteResult]) -> usize {
     let names = results.iter().flat_map(|r| r.rows.columns().iter()).map(String::len);
     let values = results.iter().flat_map(|r| r.rows.values()).flatten().map(Value::size);
@@ -286,7 +286,7 @@ impl ErrorMessage {
         ErrorMessage {
             kind: error.kind().as_str().to_owned(),
             code: error.code().to_owned(),
-            message: beginning(error.message(), limit).to_owned(),
+            message: truncate_utf8(error.message(), limit).to_owned(),
             sqlite_code: error.sqlite_code(),
             retryable: error.retryable(),
         }
@@ -306,7 +306,7 @@ impl ErrorMessage {
 /// One result per statement, or a deterministic error, in which case nothing was applied.
 pub type CommandResult = Result<Vec<ExecuteResult>, Error>;
 
-/// Where in the log a command stands: the entry's index and the command's number in the entry.
+/// A command's log index and its position within that entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CommandPosition {
     pub index: u64,

@@ -14,16 +14,16 @@ use crate::runtime::error;
 use crate::sql::{after_blanks, first_keyword, is_one_of, only_statement, trim};
 use crate::state::meta;
 
-/// What the names of all begin with, in lower case.
+/// The prefix of all setting names, in lower case.
 const PREFIX: &str = "quorumlite_";
 
-/// From the least that ordinary writes need up to about a day.
+/// The allowed budgets: from the minimum for ordinary writes to about a day of work.
 const STEPS: RangeInclusive<i64> = 1_000_000..=10_000_000_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Setting {
     WriteSteps,
-    /// By its number in [`SWITCHES`].
+    /// An index into [`SWITCHES`].
     Switch(usize),
 }
 
@@ -34,10 +34,10 @@ const SWITCHES: [(&str, DbConfig, bool); 3] = [
     ("dqs_ddl", DbConfig::SQLITE_DBCONFIG_DQS_DDL, false),
 ];
 
-/// Where all switches are kept in the meta table.
+/// The meta key of the switches.
 const SWITCHES_KEY: &str = "switches";
 
-/// How [`SWITCHES`] are set: a bit for each that is not as it is by default.
+/// The state of [`SWITCHES`]: a bit is set for each that differs from its default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Switches(pub u8);
 
@@ -62,14 +62,14 @@ impl Switches {
     /// A local failure.
     pub(crate) fn apply_to(self, conn: &Connection) -> Result<()> {
         for (switch, (_, config, _)) in SWITCHES.iter().enumerate() {
-            // Where it changes, SQLite compiles all statements again.
+            // A change makes SQLite recompile all statements.
             conn.set_db_config(*config, self.is_on(switch)).map_err(error::internal)?;
         }
         Ok(())
     }
 }
 
-/// What a statement wants of a setting.
+/// A read or a change of a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Request {
     Get(Setting),
@@ -79,7 +79,7 @@ pub(crate) enum Request {
 /// Parses `statement` if it reads or changes a setting.
 ///
 /// # Errors
-/// `Sql`: not a value that it may have.
+/// `Sql` for an invalid value.
 pub(crate) fn request(statement: &Statement) -> Option<Result<Request>> {
     let (setting, value) = after_name(&statement.sql)?;
     let without_parameters = match &statement.params {
@@ -103,7 +103,7 @@ pub(crate) fn request(statement: &Statement) -> Option<Result<Request>> {
 }
 
 /// Whether `statement` may change a setting.
-pub(crate) fn is_about(statement: &Statement) -> bool {
+pub(crate) fn names_setting(statement: &Statement) -> bool {
     after_name(&statement.sql).is_some()
 }
 
@@ -156,8 +156,8 @@ impl Setting {
                 ErrorKind::Sql,
                 "SQL_WRITE_STEPS",
                 format!(
-                    "PRAGMA {name} takes a number of steps from {} to {}, written into the text: a million of \
-                     them take some milliseconds",
+                    "PRAGMA {name} takes a number of steps from {} to {}, as a literal: a million \
+                     steps take a few milliseconds",
                     STEPS.start(),
                     STEPS.end()
                 ),
@@ -165,13 +165,13 @@ impl Setting {
             Setting::Switch(_) => Error::new(
                 ErrorKind::Sql,
                 "SQL_SWITCH",
-                format!("PRAGMA {name} is ON or OFF, written into the text"),
+                format!("PRAGMA {name} takes ON or OFF, as a literal"),
             ),
         }
     }
 }
 
-/// What a command may use, in steps, as the open transaction of `conn` sees it.
+/// The step budget of a command, as the open transaction of `conn` sees it.
 ///
 /// # Errors
 /// A local failure.
@@ -189,8 +189,7 @@ pub(crate) fn switches(conn: &Connection) -> Result<Switches> {
     Ok(Switches(switches.unwrap_or_default()))
 }
 
-/// Does what was asked for, within a transaction of `conn` if it is to be set. The commands after this
-/// one have what is set.
+/// Reads or changes a setting. A change needs an open transaction and affects later commands.
 ///
 /// # Errors
 /// A local failure.
@@ -220,10 +219,10 @@ mod tests {
 
     #[test]
     fn the_setting_is_distinguished_from_other_pragmas() {
-        let ask = |sql: &str| request(&sql.into()).map(|r| r.map_err(|e| e.code().to_string()));
+        let parsed = |sql: &str| request(&sql.into()).map(|r| r.map_err(|e| e.code().to_string()));
         for sql in ["pragma quorumlite_write_steps", " /**/ PRAGMA\nQuorumlite_Write_Steps ; -- x"]
         {
-            assert_eq!(ask(sql), Some(Ok(Request::Get(Setting::WriteSteps))), "{sql}");
+            assert_eq!(parsed(sql), Some(Ok(Request::Get(Setting::WriteSteps))), "{sql}");
         }
         for sql in [
             "PRAGMA quorumlite_write_steps = 5000000",
@@ -231,13 +230,13 @@ mod tests {
             "PRAGMA quorumlite_write_steps(5000000)",
             "PRAGMA quorumlite_write_steps ( 5000000 ) ;",
         ] {
-            assert_eq!(ask(sql), Some(Ok(Request::Set(Setting::WriteSteps, 5_000_000))), "{sql}");
+            assert_eq!(parsed(sql), Some(Ok(Request::Set(Setting::WriteSteps, 5_000_000))), "{sql}");
         }
         for value in
             ["= 1", "= -5000000", "= 1e7", "= 'x'", "=", "()", "(5000000", "= 99999999999999", "x"]
         {
             let sql = format!("PRAGMA quorumlite_write_steps {value}");
-            assert_eq!(ask(&sql), Some(Err("SQL_WRITE_STEPS".to_string())), "{sql}");
+            assert_eq!(parsed(&sql), Some(Err("SQL_WRITE_STEPS".to_string())), "{sql}");
         }
         let given =
             Statement::new("PRAGMA quorumlite_write_steps = ?", [Value::Integer(5_000_000)]);
@@ -249,20 +248,20 @@ mod tests {
             "PRAGMA quorumlite_write_steps; SELECT 1",
             "",
         ] {
-            assert_eq!(ask(sql), None, "{sql}");
+            assert_eq!(parsed(sql), None, "{sql}");
         }
     }
 
     #[test]
-    fn switches_take_the_words_that_sqlite_takes() {
-        let ask = |sql: &str| request(&sql.into()).map(|r| r.map_err(|e| e.code().to_string()));
+    fn switches_accept_sqlite_booleans() {
+        let parsed = |sql: &str| request(&sql.into()).map(|r| r.map_err(|e| e.code().to_string()));
         for (value, on) in [("= ON", 1), ("=off", 0), ("(1)", 1), ("= false;", 0), ("= Yes", 1)] {
             let sql = format!("PRAGMA quorumlite_dqs_dml {value}");
-            assert_eq!(ask(&sql), Some(Ok(Request::Set(Setting::Switch(1), on))), "{sql}");
+            assert_eq!(parsed(&sql), Some(Ok(Request::Set(Setting::Switch(1), on))), "{sql}");
         }
         for value in ["= 2", "= 'x'", "=", "()"] {
             let sql = format!("PRAGMA quorumlite_foreign_keys {value}");
-            assert_eq!(ask(&sql), Some(Err("SQL_SWITCH".to_string())), "{sql}");
+            assert_eq!(parsed(&sql), Some(Err("SQL_SWITCH".to_string())), "{sql}");
         }
         let mut switches = Switches::default();
         assert_eq!([0, 1, 2].map(|switch| switches.is_on(switch)), [true, false, false]);

@@ -1,4 +1,4 @@
-//! Checking the database of a directory that no node has open.
+//! Offline checks of a data directory's database.
 
 use std::path::Path;
 
@@ -15,22 +15,22 @@ use crate::vfs::disk;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::paths::{Files, absolute};
 
-/// The most problems that one check lists.
-const PROBLEMS: usize = 100;
+/// The maximum number of page problems reported.
+const MAX_PROBLEMS: usize = 100;
 
-/// What a check of the database found.
+/// The result of [`check_database`].
 #[derive(Debug, Default)]
 pub struct CheckedDatabase {
     /// The applied state; `None` if there is no database, or nothing in it yet.
     pub applied: Option<Applied>,
     /// The ID of the data directory, if stored.
     pub owner: Option<Owner>,
-    /// What is wrong with it.
+    /// The problems found.
     pub problems: Vec<Error>,
 }
 
-/// Checks the database in `dir`, a node's directory, which the caller has locked: every page, and
-/// what the node keeps in it. Content is not changed; SQLite may end what a crash interrupted.
+/// Checks all pages and internal tables in the data directory `dir`, which the caller has locked.
+/// The data is not changed, but SQLite may run crash recovery.
 pub fn check_database(dir: &Path) -> CheckedDatabase {
     let mut checked = CheckedDatabase::default();
     if let Err(problem) = check(&Files::in_directory(dir).main, &mut checked) {
@@ -49,7 +49,7 @@ fn check(main: &Path, checked: &mut CheckedDatabase) -> Result<()> {
         .map_err(error::internal)?;
     prepare_to_check(&conn)?;
     let problems = integrity::problems(&conn).map_err(|e| e.context(main.display()))?;
-    checked.problems.extend(problems.into_iter().take(PROBLEMS).map(damaged));
+    checked.problems.extend(problems.into_iter().take(MAX_PROBLEMS).map(damaged));
     if Applied::exists(&conn)? {
         checked.applied = Some(Applied::load(&conn)?);
         checked.owner = meta::load_owner(&conn)?;

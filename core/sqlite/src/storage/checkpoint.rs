@@ -13,14 +13,13 @@ use crate::storage::checkpointer::{CheckpointOutcome, Checkpointer, Mode, sync};
 use crate::storage::database::{Database, Shared};
 use crate::vfs::background::Background;
 
-/// How many checkpoints precede the one that empties the write-ahead log, at most...
+/// The maximum number of passive checkpoints before the blocking one.
 const PASSES: u32 = 4;
-/// ...as long as one moves this many frames: the last one, for which everybody waits, has as few.
+/// They stop once a pass copies fewer frames than this, as the blocking one will then be short.
 const FEW_FRAMES: u32 = 64;
 
 impl Database {
-    /// Moves what it can from the write-ahead log into the main file. Neither reads nor writes wait
-    /// for it. Does nothing while an image is read.
+    /// Runs a passive checkpoint, which blocks nothing. Skipped while an image exists.
     ///
     /// # Errors
     /// `Closed`, or the disk failed and this node must stop.
@@ -34,8 +33,7 @@ impl Database {
         self.shared.checkpoint_passive(&checkpointer)
     }
 
-    /// Makes everything that was applied survive a power cut, and returns what that is. Neither reads
-    /// nor writes wait for it.
+    /// Makes the applied state durable and returns it, without blocking reads or writes.
     ///
     /// Syncs SQLite's write-ahead log, as a commit with `synchronous=FULL` would do.
     ///
@@ -44,8 +42,8 @@ impl Database {
     pub fn barrier(&self) -> Result<Applied> {
         self.shared.check()?;
         let checkpointer = self.shared.checkpointer.lock();
-        // Read before the sync, which so covers it: what is published was handed to the file, and no
-        // checkpoint takes it from there meanwhile.
+        // Read before the sync, so that the sync covers it: published commits are already in the
+        // WAL, and no checkpoint runs meanwhile.
         let applied = self.applied();
         let conn = checkpointer.connection()?;
         if !InjectedBug::PurgeWithoutBarrier.is_active() {
@@ -56,10 +54,8 @@ impl Database {
         Ok(applied)
     }
 
-    /// Moves everything into the main file, so that the next transaction writes over the write-ahead
-    /// log from its beginning: it otherwise only grows under steady writes. New reads wait for up to
-    /// `wait` (say 50 ms) for the old ones to end; if these do not, it gives up. Says whether it
-    /// succeeded.
+    /// Runs a full checkpoint so that the WAL restarts; otherwise steady writes grow it forever.
+    /// Blocks new reads for up to `wait`, and returns false if running ones do not finish by then.
     ///
     /// # Errors
     /// `Closed`, or the disk failed and this node must stop.
@@ -67,8 +63,8 @@ impl Database {
         self.empty_wal(Mode::Restart, wait, false)
     }
 
-    /// As [`Database::checkpoint_restart`], and leaves the write-ahead log's file empty. That takes
-    /// longer: file systems wait for what they were writing of it.
+    /// As [`Database::checkpoint_restart`], and truncates the WAL. That is slower, because the file
+    /// system waits for pending writes.
     ///
     /// # Errors
     /// As [`Database::checkpoint_restart`].
@@ -76,9 +72,8 @@ impl Database {
         self.empty_wal(Mode::Truncate, wait, false)
     }
 
-    /// As [`Database::checkpoint_truncate`], but reads that have not ended after `wait` are
-    /// interrupted. They begin again by themselves, once; the second time they fail with
-    /// `BUSY_READ_INTERRUPTED`. That is what caps the life of a read transaction.
+    /// As [`Database::checkpoint_truncate`], but interrupts reads after `wait`, which bounds their
+    /// lifetime. A read restarts once, and then fails with `BUSY_READ_INTERRUPTED`.
     ///
     /// # Errors
     /// As [`Database::checkpoint_restart`].
@@ -96,11 +91,10 @@ impl Database {
         Ok(self.shared.empty_wal(&checkpointer, mode, wait, interrupt, || Ok(()))?.is_some())
     }
 
-    /// How far the write-ahead log is filled, in frames (pages), moved or not. None while somebody
-    /// else uses the checkpointer.
+    /// The number of WAL frames, checkpointed or not. `None` while the checkpointer is busy.
     ///
     /// # Errors
-    /// `Closed`, or the disk failed: a checkpoint would say so too.
+    /// `Closed`, or a disk failure that a checkpoint would also report.
     pub(crate) fn wal_frames(&self) -> Result<Option<u32>> {
         let Some(checkpointer) = self.shared.checkpointer.try_lock() else { return Ok(None) };
         Ok(checkpointer.run(Mode::Noop)?.map(|found| found.wal_frames))
@@ -118,9 +112,9 @@ fn fail(shared: &Shared, error: Error) -> Error {
 
 impl Shared {
     fn checkpoint_passive(&self, checkpointer: &Checkpointer) -> Result<CheckpointOutcome> {
-        // Before pages are written, too: else these might go into another file.
+        // Also check before writing, or pages might go to another file.
         self.names.check().map_err(|e| self.fail(e))?;
-        // Read before the checkpoint looks at the log, so a complete one covers it.
+        // Read this first, so that a complete checkpoint covers it.
         let position = self.applied_position();
         let _background = Background::begin();
         let outcome =
@@ -131,8 +125,7 @@ impl Shared {
         Ok(outcome)
     }
 
-    /// A complete checkpoint that leaves the write-ahead log empty. No read and no write may run:
-    /// the caller holds the gate and the write lock.
+    /// Checkpoints and truncates the WAL. The caller holds the gate and the write lock.
     pub(crate) fn truncate(&self, checkpointer: &Checkpointer, gate: &ReaderGate) -> Result<bool> {
         self.complete(checkpointer, Mode::Truncate, gate)
     }
@@ -152,11 +145,10 @@ impl Shared {
         Ok(outcome.complete)
     }
 
-    /// Stops reads and writes for a moment, moves all of the write-ahead log into the main file and
-    /// then, still in that moment, calls `f`. `None` if reads or writes did not make way.
+    /// Blocks reads and writes, checkpoints the whole WAL and calls `f` before unblocking them.
     ///
-    /// New reads wait for up to `wait` for the old ones to end (which are interrupted then, if
-    /// `interrupt` says so), and as long again for the writer.
+    /// Waits up to `wait` for running reads, then interrupts them if `interrupt` is set, and waits
+    /// as long again for the writer. Returns `None` if either is still busy.
     pub(crate) fn empty_wal<T>(
         &self,
         checkpointer: &Checkpointer,
@@ -175,7 +167,7 @@ impl Shared {
             }
             before = done;
         }
-        // SQLite syncs the main file only where nothing was written meanwhile.
+        // SQLite syncs the main file only if there were no concurrent writes.
         sync(checkpointer.connection()?, ffi::SQLITE_FCNTL_FILE_POINTER)
             .map_err(|e| fail(self, e))?;
         let Some(gate) = self.readers.gate_within(wait, interrupt) else { return Ok(None) };

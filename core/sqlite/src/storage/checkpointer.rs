@@ -10,15 +10,14 @@ use rusqlite::{Connection, ffi};
 use crate::exec::connection;
 use crate::runtime::internal::sqlite_io_error;
 
-/// What a checkpoint achieved.
+/// The result of a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CheckpointOutcome {
     /// Frames (pages) in the write-ahead log.
     pub wal_frames: u32,
-    /// How many of them are in the main file, too.
+    /// Frames already copied to the main file.
     pub checkpointed_frames: u32,
-    /// Whether all that was committed when the checkpoint began is in the main file, durably. Long
-    /// reads and page images hold checkpoints up.
+    /// Whether all earlier commits are durable in the main file. Long reads and images prevent it.
     pub complete: bool,
 }
 
@@ -27,17 +26,16 @@ pub(crate) struct Checkpointer {
     conn: Option<Connection>,
 }
 
-/// What a checkpoint may do (<https://www.sqlite.org/c3ref/wal_checkpoint_v2.html>).
+/// The checkpoint mode (<https://www.sqlite.org/c3ref/wal_checkpoint_v2.html>).
 #[derive(Clone, Copy)]
 pub(crate) enum Mode {
     /// Only reports the counts.
     Noop,
     /// Copies as much as it can without waiting.
     Passive,
-    /// Moves everything, so that the next transaction writes over the log from its beginning, or
-    /// fails.
+    /// Copies everything so that the next transaction restarts the WAL, or fails.
     Restart,
-    /// As `Restart`, and cuts the file.
+    /// As `Restart`, and truncates the file.
     Truncate,
 }
 
@@ -61,7 +59,7 @@ impl Checkpointer {
         self.conn.as_ref().ok_or_else(Error::closed)
     }
 
-    /// `None` if others were in the way (`SQLITE_BUSY`).
+    /// Returns `None` on `SQLITE_BUSY`.
     pub(crate) fn run(&self, mode: Mode) -> Result<Option<CheckpointOutcome>> {
         let mode = match mode {
             Mode::Noop => ffi::SQLITE_CHECKPOINT_NOOP,
@@ -70,8 +68,8 @@ impl Checkpointer {
             Mode::Truncate => ffi::SQLITE_CHECKPOINT_TRUNCATE,
         };
         let (mut frames, mut done): (c_int, c_int) = (-1, -1);
-        // SAFETY: the handle is that of an open connection, which the caller's `&self`, behind the
-        // checkpointer's mutex, has to itself; the name is a C string.
+        // SAFETY: the handle is open and guarded by the checkpointer's mutex; the name is a C
+        // string.
         let rc = unsafe {
             ffi::sqlite3_wal_checkpoint_v2(
                 self.connection()?.handle(),
@@ -93,13 +91,11 @@ impl Checkpointer {
     }
 }
 
-/// Syncs a file of `conn`: the one that `pointer`, SQLITE_FCNTL_JOURNAL_POINTER (the write-ahead
-/// log) or SQLITE_FCNTL_FILE_POINTER (the main file), names.
+/// Syncs the WAL (`SQLITE_FCNTL_JOURNAL_POINTER`) or the main file (`SQLITE_FCNTL_FILE_POINTER`).
 pub(crate) fn sync(conn: &Connection, pointer: c_int) -> Result<()> {
     let mut file: *mut ffi::sqlite3_file = ptr::null_mut();
-    // SAFETY: the handle is that of an open connection, which this thread has to itself. Both
-    // operations store a `sqlite3_file*` through their argument; the file belongs to the connection
-    // and stays open at least until the connection's next use.
+    // SAFETY: the handle is open and exclusive to this thread. Both operations store a
+    // `sqlite3_file*`, which stays open at least until the connection's next use.
     let rc = unsafe {
         let rc = ffi::sqlite3_file_control(
             conn.handle(),

@@ -8,10 +8,10 @@ use crate::runtime::error;
 use crate::runtime::internal::INTERNAL_PREFIX;
 use crate::sql::quote;
 
-/// What is hashed, so that a later way of hashing never equals this one by chance.
+/// A version prefix, so that hashes of different formats never match.
 const FORMAT: &[u8] = b"quorumlite content 1";
 
-/// Tags in front of what is hashed: no two contents give the same bytes.
+/// Tags that make the encoding unambiguous.
 mod tag {
     pub(crate) const NULL: u8 = 0;
     pub(crate) const INTEGER: u8 = 1;
@@ -23,23 +23,20 @@ mod tag {
     pub(crate) const END: u8 = 18;
 }
 
-/// SHA-256 (64 hexadecimal digits) of the content, and the applied log index that it belongs to, 0
-/// where nothing was applied yet. All in one read transaction on `conn`, which must have none open.
+/// The SHA-256 of the content (64 hexadecimal digits) and its applied index, or 0 if there is none.
+/// Uses one read transaction on `conn`, which must have none open.
 ///
-/// Content is the schema as `sqlite_schema` has it without root pages, `user_version` and
-/// `application_id`, and every row of every ordinary table, with its rowid where SQL can see it:
-/// also SQLite's own tables and those in which virtual tables keep theirs. Not content: the state
-/// machine's own tables, virtual generated columns (they follow from the rest), and where on which
-/// page things are.
+/// The hash covers `sqlite_schema` without root pages, `user_version`, `application_id`, the
+/// encoding, and all rows with their visible rowids, including SQLite's tables and shadow tables.
+/// It excludes our internal tables, virtual generated columns and the page layout.
 ///
 /// # Errors
-/// What SQLite says; `SQLITE_INTERRUPT` if the connection's deadline passed.
+/// SQLite's errors; `SQLITE_INTERRUPT` if the connection's deadline passed.
 pub(crate) fn content_hash(conn: &Connection) -> quorumlite_base::error::Result<(String, u64)> {
     content_hash_from(conn, || {})
 }
 
-/// As [`content_hash`]; calls `begun` once what will be hashed is fixed, whatever is committed
-/// later.
+/// As [`content_hash`]; calls `begun` once the snapshot is taken.
 pub(crate) fn content_hash_from(
     conn: &Connection,
     begun: impl FnOnce(),
@@ -82,7 +79,7 @@ fn applied_index(conn: &Connection) -> rusqlite::Result<u64> {
     if exists.is_none() {
         return Ok(0);
     }
-    // Where the last row of recent commands carries it, the other one is older.
+    // The deduplication table may hold a newer index than the meta table.
     let index: Option<i64> = conn.query_row(
         "SELECT max(index_) FROM (SELECT value AS index_ FROM _quorumlite_meta \
          WHERE key = 'applied_index' UNION ALL SELECT max(log_index) FROM _quorumlite_recent)",
@@ -92,19 +89,19 @@ fn applied_index(conn: &Connection) -> rusqlite::Result<u64> {
     Ok(index.map_or(0, i64::cast_unsigned))
 }
 
-/// A condition in SQL: `column` names something of the state machine's own.
+/// An SQL condition that is true if `column` names an internal object.
 fn is_internal(column: &str) -> String {
     format!("(lower(substr({column}, 1, {})) = '{INTERNAL_PREFIX}')", INTERNAL_PREFIX.len())
 }
 
-/// Of a result (<https://www.sqlite.org/limits.html>).
+/// The column limit of a result (<https://www.sqlite.org/limits.html>).
 const MAX_COLUMNS: usize = 2000;
 
 struct Table {
     name: String,
 }
 
-/// Not by `pragma_table_list`, which compiles every view that there is.
+/// Avoids `pragma_table_list`, which compiles every view.
 fn tables(conn: &Connection) -> rusqlite::Result<Vec<Table>> {
     let sql = format!(
         "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0 AND NOT {} \
@@ -117,8 +114,7 @@ fn tables(conn: &Connection) -> rusqlite::Result<Vec<Table>> {
 }
 
 impl Table {
-    /// A SELECT of all that is stored, in the order of the rowid or the primary key; two of them where a table has as many
-    /// columns as a result may have, and a rowid.
+    /// A SELECT of all stored columns in key order; two if the rowid exceeds the column limit.
     fn selects(&self, conn: &Connection) -> rusqlite::Result<Vec<String>> {
         let mut statement =
             conn.prepare("SELECT name, hidden FROM pragma_table_xinfo(?) ORDER BY cid")?;
@@ -132,8 +128,7 @@ impl Table {
             .filter(|(_, hidden)| [0, 3].contains(hidden))
             .map(|(name, _)| quote(name));
         let list: Vec<String> = rowid.map(str::to_string).into_iter().chain(stored).collect();
-        // NOT INDEXED: the table's own order, which is that of the rowid or the primary key also
-        // where no name leads to it.
+        // NOT INDEXED gives rowid or primary key order, even if the rowid has no usable name.
         let order = match rowid {
             Some(name) => format!(" ORDER BY {name}"),
             None => String::new(),
@@ -146,7 +141,7 @@ impl Table {
     }
 }
 
-/// By which name SQL reaches the rowids of a table with these columns. A table WITHOUT ROWID has none by any name.
+/// A rowid alias that `columns` do not shadow. `None` for WITHOUT ROWID tables.
 pub(crate) fn rowid_name<'a>(
     conn: &Connection,
     table: &str,

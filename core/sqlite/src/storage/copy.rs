@@ -32,15 +32,15 @@ use crate::vfs::memory::vfs::vfs_of;
 use crate::vfs::paths::{Files, beside};
 use crate::vfs::temporary::TemporaryFiles;
 
-/// This many bytes are copied at once.
+/// Bytes copied at a time.
 const CHUNK: usize = 1 << 20;
-/// How often it is begun where the image has to go before all is copied.
+/// Attempts to copy, since the image may expire midway.
 const ATTEMPTS: u32 = 3;
-/// SQLite's instructions between two looks whether to go on.
+/// SQLite instructions between two cancellation checks.
 pub(crate) const INSTRUCTIONS: c_int = 10_000;
 
 impl Database {
-    /// Writes all that is applied by now to the new file `copy`, and returns at which index of the log that is.
+    /// Copies the applied state to the new file `copy`, and returns its log index.
     ///
     /// # Errors
     /// `Busy` (`BUSY_IMAGE`) if too much was written meanwhile, several times; cancellation; `BACKUP_FAILED`.
@@ -48,18 +48,18 @@ impl Database {
         self.copy_with_progress(copy, cancel, &|_, _| {})
     }
 
-    /// As [`Database::copy_to`], calling `tell` with the copied and total bytes.
+    /// As [`Database::copy_to`], calling `progress` with the copied and total bytes.
     pub fn copy_with_progress(
         &self,
         copy: &Path,
         cancel: &Cancel,
-        tell: &dyn Fn(u64, u64),
+        progress: &dyn Fn(u64, u64),
     ) -> Result<u64> {
-        self.copy_with_retries(copy, cancel, tell)?;
+        self.copy_with_retries(copy, cancel, progress)?;
         on_copy(copy, cancel, prepare_to_check, make_plain)
     }
 
-    /// As [`Database::copy_to`], but it stays the database of a replica, on which the log can go on.
+    /// As [`Database::copy_to`], but keeps the internal tables, so that the log can be replayed.
     pub fn copy_replica_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
         self.copy_with_retries(copy, cancel, &|_, _| {})?;
         on_copy(copy, cancel, prepare_to_check, |conn| Ok(Applied::load(conn)?.index()))
@@ -74,10 +74,10 @@ impl Database {
         &self,
         copy: &Path,
         cancel: &Cancel,
-        tell: &dyn Fn(u64, u64),
+        progress: &dyn Fn(u64, u64),
     ) -> Result<()> {
         for attempt in 1.. {
-            match self.copy_pages(copy, cancel, tell) {
+            match self.copy_pages(copy, cancel, progress) {
                 Err(e) if e.code() == "BUSY_IMAGE" && attempt < ATTEMPTS => {}
                 result => {
                     result?;
@@ -88,7 +88,7 @@ impl Database {
         Ok(())
     }
 
-    fn copy_pages(&self, copy: &Path, cancel: &Cancel, tell: &dyn Fn(u64, u64)) -> Result<()> {
+    fn copy_pages(&self, copy: &Path, cancel: &Cancel, progress: &dyn Fn(u64, u64)) -> Result<()> {
         let wanted = self.applied_index();
         let image = self.image_with_grace_period(cancel)?;
         // SQLite would replay the WAL of an earlier attempt over the new copy.
@@ -99,22 +99,22 @@ impl Database {
         while offset < image.len() {
             check_cancelled(cancel)?;
             let bytes = image.read(offset, CHUNK)?;
-            let has_room = check_free_space(&file, bytes.len() as u64);
-            has_room
+            let has_space = check_free_space(&file, bytes.len() as u64);
+            has_space
                 .and_then(|()| file.write_all(&bytes))
                 .and_then(|()| disk.wrote(&file, bytes.len(), self.applied_index() > wanted))
                 .map_err(|e| backup_failed("write", copy, e))?;
             offset += bytes.len() as u64;
-            tell(offset, image.len());
+            progress(offset, image.len());
         }
         if image.applied().index() < wanted {
-            self.copy_log(&image, &beside(copy, "-wal"), cancel)?;
+            self.copy_wal(&image, &beside(copy, "-wal"), cancel)?;
         }
         Ok(())
     }
 
     /// Copies what was committed since the image was made.
-    fn copy_log(&self, image: &Image, copy: &Path, cancel: &Cancel) -> Result<()> {
+    fn copy_wal(&self, image: &Image, copy: &Path, cancel: &Cancel) -> Result<()> {
         let log = &self.shared.files.wal;
         let failed = |e| backup_failed("write", copy, e);
         let mut from = File::open(log).map_err(|e| backup_failed("read", log, e))?;
@@ -134,7 +134,7 @@ impl Database {
     }
 }
 
-/// Checks every page of a copy, as the pages of an image are checked that a node receives.
+/// Checks every page of a copy, as for a received image.
 ///
 /// # Errors
 /// `Corruption` (`CORRUPTION_DATABASE`); cancellation.
@@ -144,13 +144,12 @@ pub fn check_copy(copy: &Path, cancel: &Cancel) -> Result<()> {
     })
 }
 
-/// Writes a copy once more, to the new file `to`, without free pages, and with those of each table side by side. Rowids
-/// stay as they are.
+/// Vacuums a copy into the new file `to`, preserving rowids.
 ///
 /// # Errors
 /// `BACKUP_FAILED`; cancellation.
 pub fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()> {
-    // SQLite takes an empty file, and leaves it its permissions.
+    // SQLite accepts an empty file and keeps its permissions.
     let file = create(to)?;
     files::len(copy)
         .and_then(|bytes| check_free_space(&file, bytes))
@@ -158,21 +157,21 @@ pub fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()> {
     on_copy(copy, cancel, prepare_to_check, |conn| vacuum_into(conn, to))
 }
 
-/// Writes the database of `conn` again into `to`, which is empty.
+/// Vacuums the database of `conn` into the empty file `to`.
 pub(crate) fn vacuum_into(conn: &Connection, to: &Path) -> Result<()> {
     // Not always UTF-8.
     let name = ValueRef::Text(to.as_os_str().as_encoded_bytes());
-    // What fails is rolled back, which leaves the file empty.
+    // A failed attempt is rolled back, which leaves the file empty.
     with_placeholders(conn, || internal::with(conn, "VACUUM INTO ?1", |s| s.execute([&name])))
         .map(drop)
 }
 
-/// Takes away what makes the database a replica; returns the index that was applied.
+/// Drops the internal tables, and returns the applied index.
 fn make_plain(conn: &Connection) -> Result<u64> {
     // Erase the pages of the dropped internal tables.
     internal::batch(conn, "PRAGMA secure_delete = ON; PRAGMA foreign_keys = OFF")?;
-    // With write-ahead logging a file cannot be opened where nothing can be written beside it.
-    keep_journal(conn, "delete")?;
+    // A database in WAL mode cannot be opened in a read-only directory.
+    set_journal_mode(conn, "delete")?;
     let index = Applied::load(conn)?.index();
     let own = "SELECT name FROM sqlite_schema WHERE type = 'table' AND substr(name, 1, ?1) = ?2";
     let own: Vec<String> = internal::with(conn, own, |s| {
@@ -184,11 +183,11 @@ fn make_plain(conn: &Connection) -> Result<u64> {
 }
 
 /// Sets the file's journal mode.
-pub(crate) fn keep_journal(conn: &Connection, wanted: &str) -> Result<()> {
+pub(crate) fn set_journal_mode(conn: &Connection, wanted: &str) -> Result<()> {
     let mode: Option<String> =
         internal::with(conn, &format!("PRAGMA journal_mode = {wanted}"), |s| {
             let (mut rows, mut mode) = (s.raw_query(), None);
-            // To the end: it writes.
+            // Step to the end, because the pragma writes.
             while let Some(row) = rows.next()? {
                 mode = row.get(0)?;
             }
@@ -200,8 +199,7 @@ pub(crate) fn keep_journal(conn: &Connection, wanted: &str) -> Result<()> {
     Err(node_error("BACKUP_FAILED", format!("its journal mode stays {mode:?}")))
 }
 
-/// Calls `work` with a connection to a copy, which nobody else has open, made ready by `prepare`. What becomes of the file where that fails does not
-/// matter.
+/// Opens a private copy and calls `prepare`, then `work`. A failure leaves the file undefined.
 pub(crate) fn on_copy<T>(
     copy: &Path,
     cancel: &Cancel,
@@ -228,7 +226,7 @@ pub(crate) fn with_copy<T>(
     let result = open(copy, cancel).and_then(|conn| {
         let temporary = TemporaryFiles::of(&conn);
         let result = prepare(&conn).and_then(|()| {
-            // What came with the write-ahead log belongs into the file.
+            // Checkpoint the copied WAL into the file on close.
             conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, false)
                 .map_err(error::internal)?;
             work(&conn)
@@ -239,7 +237,7 @@ pub(crate) fn with_copy<T>(
         result.and_then(|result| closed.map(|()| result))
     });
     result.map_err(|e| match e.code() {
-        "SQLITE_INTERRUPT" => cancel.why().unwrap_or(e),
+        "SQLITE_INTERRUPT" => cancel.reason().unwrap_or(e),
         _ => e,
     })
 }
@@ -275,7 +273,7 @@ fn create(path: &Path) -> Result<File> {
 }
 
 pub(crate) fn check_cancelled(cancel: &Cancel) -> Result<()> {
-    cancel.why().map_or(Ok(()), Err)
+    cancel.reason().map_or(Ok(()), Err)
 }
 
 fn damaged(problem: &str) -> Error {
@@ -283,8 +281,8 @@ fn damaged(problem: &str) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_DATABASE",
         format!(
-            "the copy of the database is damaged: {problem}. If it is again, the database of this node is: back \
-             another node up, remove this node's directory and let it join again"
+            "the copy of the database is damaged: {problem}. If this recurs, this node's database \
+             is damaged: back up another node, remove this node's directory and let it join again"
         ),
     )
 }

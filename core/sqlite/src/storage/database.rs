@@ -1,4 +1,4 @@
-//! [`Database`]: the shared handle foreverything except writing.
+//! [`Database`]: the shared handle for everything except writing.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -31,9 +31,9 @@ use crate::watchdog::commit_guard::{ApplyWatchdog, Hold};
 use crate::watchdog::crash_marker::CrashMarker;
 use crate::watchdog::monitor::ApplyMonitor;
 
-/// The longest that hashing the content may take.
+/// The timeout of a content hash.
 const HASH_TIME: Duration = Duration::from_secs(3600);
-/// How often it is begun where checkpoints interrupt it.
+/// Attempts to hash, since checkpoints may interrupt it.
 const HASH_ATTEMPTS: u32 = 5;
 
 /// The replica's database. Clones are cheap and share it.
@@ -52,14 +52,14 @@ pub(crate) struct Shared {
     applied_index: Arc<AtomicU64>,
     /// The index of the last transaction whose `COMMIT` has begun.
     committing_index: AtomicU64,
-    /// The highest that is applied or committed; 0 while the database has seen no log.
+    /// The highest applied or committed version; 0 before the first log entry.
     feature_version: Arc<AtomicU32>,
     applied: Mutex<Applied>,
     durable: Mutex<Option<Position>>,
-    /// Held while a write transaction is open, and by those who need that there is none.
+    /// Held during a write transaction, or to exclude one.
     pub write_lock: Mutex<()>,
     pub checkpointer: Mutex<Checkpointer>,
-    /// The page image that is being read; the main file must not change meanwhile. Set only by who holds `checkpointer`.
+    /// The live page image, during which the main file must not change. Set under `checkpointer`.
     pub image: Mutex<Weak<ImageFile>>,
     /// The local failure that stopped this node, if there was one.
     failed: Mutex<Option<Error>>,
@@ -67,7 +67,7 @@ pub(crate) struct Shared {
     /// The entry at which applying has halted. `halted_index` mirrors its index, or is 0.
     halted: Mutex<Option<Halted>>,
     halted_index: AtomicU64,
-    /// Entries of which another node says that they were voided.
+    /// Entries that another node reported as voided.
     void_hints: Mutex<Vec<u64>>,
     pub monitor: Weak<ApplyMonitor>,
     pub watchdog: ApplyWatchdog,
@@ -85,7 +85,7 @@ impl Database {
 
     /// Whether the database has no files on disk.
     pub fn is_in_memory(&self) -> bool {
-        MemoryFolder::holds(&self.shared.files.main)
+        MemoryFolder::is_memory_path(&self.shared.files.main)
     }
 
     /// Validates `reads` up to the applied index. `None` if one of its tables may have been
@@ -130,8 +130,8 @@ impl Database {
         self.shared.applied_index.load(Ordering::Acquire)
     }
 
-    /// A committed index beyond which no read that has ended, or has its state, saw anything. SQLite shows a transaction to
-    /// readers a moment before [`Database::applied_index`] covers it.
+    /// A committed index that bounds what any read has seen so far. SQLite exposes a transaction to
+    /// readers just before [`Database::applied_index`] includes it.
     pub fn visible_index(&self) -> u64 {
         self.shared.committing_index.load(Ordering::SeqCst).max(self.applied_index())
     }
@@ -146,44 +146,43 @@ impl Database {
         self.shared.applied.lock().clone()
     }
 
-    /// The feature version at the end of what is committed, for those who follow it; 0 while the database has seen no log.
+    /// A shared handle to the committed feature version; 0 before the first log entry.
     pub fn feature_version(&self) -> Arc<AtomicU32> {
         self.shared.feature_version.clone()
     }
 
-    /// An entry that raises the feature version is committed: it counts for who may take part, whenever it is applied.
-    pub fn will_be_raised(&self, feature_version: u32) {
+    /// Records a committed feature version, which restricts participation before it is applied.
+    pub fn feature_version_committed(&self, feature_version: u32) {
         self.shared.feature_version.fetch_max(feature_version, Ordering::AcqRel);
     }
 
-    /// The last entry that may be of another feature version than the one in force; 0 if none is.
+    /// The last entry that may predate the applied feature version; 0 if there is none.
     pub fn last_of_other_feature_versions(&self) -> u64 {
         self.shared.applied.lock().raised.map_or(0, |raised| raised.after)
     }
 
-    /// As [`Database::last_of_other_feature_versions`], for the feature version at the end of what is committed.
+    /// As [`Database::last_of_other_feature_versions`], for the committed feature version.
     pub fn last_of_earlier_feature_versions(&self) -> u64 {
         let feature_version = self.shared.feature_version.load(Ordering::Acquire);
         let applied = self.shared.applied.lock();
         match applied.raised {
-            // What raises it is not applied yet, and stands somewhere after what is.
+            // The entry that raises it is not applied yet, so its index is unknown.
             _ if applied.feature_version() < feature_version => u64::MAX,
             raised => raised.map_or(0, |raised| raised.after),
         }
     }
 
-    /// Up to where the database survives a power cut: what a completed checkpoint, a barrier or an
-    /// installed image covers. None after opening, until there was one of these.
+    /// The position made durable by a checkpoint, barrier or installed image since opening.
     pub fn durable(&self) -> Option<Position> {
         *self.shared.durable.lock()
     }
 
-    /// Why nothing may be written to the database any more, if that is so.
+    /// The local failure that stopped all writing, if any.
     pub fn failure(&self) -> Option<Error> {
         self.shared.has_failed.load(Ordering::Acquire).then(|| self.shared.failed.lock().clone())?
     }
 
-    /// How many bytes its disk has room for, where that is known.
+    /// The free bytes on the database's disk, if known.
     pub fn free_bytes(&self) -> Option<u64> {
         disk::free_bytes(&system::open_dir(&self.shared.files.folder).ok()?, MIN_FREE_BYTES)
     }
@@ -196,17 +195,17 @@ impl Database {
         self.shared.halted.lock().clone()
     }
 
-    /// A node that knows it says that these entries were voided.
+    /// Records another node's report that these entries were voided.
     pub fn hint_voided(&self, indexes: impl IntoIterator<Item = u64>) {
         self.shared.void_hints.lock().extend(indexes);
     }
 
-    /// What was hinted since the last call.
+    /// Takes the hints received since the last call.
     pub fn take_void_hints(&self) -> Vec<u64> {
         std::mem::take(&mut self.shared.void_hints.lock())
     }
 
-    /// Which of the entries that are applied were voided.
+    /// The applied entries that were voided.
     pub fn voided(&self) -> Vec<u64> {
         self.shared.applied.lock().voided.clone()
     }
@@ -232,9 +231,9 @@ impl Database {
     }
 
     /// # Errors
-    /// `STORAGE_REPLACED` if somebody has removed, moved or replaced the files: this node must stop.
+    /// `STORAGE_REPLACED` if the files were removed, moved or replaced. This node must stop.
     pub fn check_files(&self) -> Result<()> {
-        // Held while an installation puts another file in place of this one.
+        // Installing a snapshot holds this lock while it replaces the file.
         let Some(checkpointer) = self.shared.checkpointer.try_lock() else { return Ok(()) };
         if checkpointer.check_open().is_err() {
             return Ok(());
@@ -250,10 +249,10 @@ impl Database {
         files::len(&self.shared.files.main).unwrap_or(0)
     }
 
-    /// Holds up the writer, as a slow disk would, until what is returned is dropped.
+    /// Blocks the writer, as a slow disk would, until the result is dropped.
     #[cfg(any(test, feature = "testing"))]
     #[allow(clippy::disallowed_methods)]
-    pub fn hold_up_applying(&self) -> std::sync::mpsc::Sender<()> {
+    pub fn pause_apply(&self) -> std::sync::mpsc::Sender<()> {
         let (held, holds) = std::sync::mpsc::channel();
         let (release, released) = std::sync::mpsc::channel::<()>();
         let shared = self.shared.clone();
@@ -273,9 +272,9 @@ impl Database {
         self.shared.publish_halted(Some(Halted { index, attempts: 2, reason }));
     }
 
-    /// Whether somebody makes a checkpoint or installs an image.
+    /// Whether a checkpoint or an image installation is running.
     #[cfg(any(test, feature = "testing"))]
-    pub fn checkpointer_is_taken(&self) -> bool {
+    pub fn checkpointer_is_busy(&self) -> bool {
         self.shared.checkpointer.try_lock().is_none()
     }
 
@@ -285,17 +284,17 @@ impl Database {
         self.shared.files.incoming.clone()
     }
 
-    /// What the image contains that is being read, if there is one. The log after that is needed to go on from it.
-    pub fn applied_of_image(&self) -> Option<Applied> {
+    /// The applied state of the live image, if any. Its receiver needs the log from there on.
+    pub fn image_applied(&self) -> Option<Applied> {
         Some(self.shared.image()?.applied().clone())
     }
 
-    /// A hash of the logical content (SHA-256, hexadecimal) and the applied index it belongs to. It
-    /// yields to checkpoints that cannot wait any longer, and begins again then.
+    /// The content hash (hexadecimal SHA-256) and its applied index. Restarts after a checkpoint
+    /// interrupts it.
     ///
     /// # Errors
-    /// Those of reading, and cancellation; `Busy` if it had to yield several times.
-    pub fn content_hash_unless(&self, cancel: &Cancel) -> Result<(String, u64)> {
+    /// Read errors, cancellation, or `Busy` after repeated interruptions.
+    pub fn cancellable_content_hash(&self, cancel: &Cancel) -> Result<(String, u64)> {
         for _ in 0..HASH_ATTEMPTS {
             let deadline = env::now() + HASH_TIME;
             let readers = &self.shared.readers;
@@ -307,13 +306,13 @@ impl Database {
         Err(readers::interrupted())
     }
 
-    /// As [`Database::content_hash_unless`], without cancellation.
+    /// As [`Database::cancellable_content_hash`], without cancellation.
     #[cfg(test)]
     pub(crate) fn content_hash(&self) -> Result<(String, u64)> {
-        self.content_hash_unless(&Cancel::new())
+        self.cancellable_content_hash(&Cancel::new())
     }
 
-    /// As [`Database::content_hash_unless`], without retries. Calls `begun` once the snapshot is
+    /// As [`Database::cancellable_content_hash`], without retries. Calls `begun` once the snapshot is
     /// taken.
     ///
     /// # Errors
@@ -325,8 +324,8 @@ impl Database {
             .with_connection(deadline, &cancel, |conn| content_hash::content_hash_from(conn, begun))
     }
 
-    /// Closes what is not the writer's; the writer closes when dropped. Ends the reads that are
-    /// running, and waits for them and for a checkpoint. Later calls fail with `Closed`.
+    /// Closes everything except the writer, which closes when dropped. Cancels running reads, and
+    /// waits for them and for any checkpoint. Later calls fail with `Closed`.
     pub fn close(&self) {
         self.shared.readers.close();
         drop(self.shared.preflight.close());
@@ -397,7 +396,7 @@ impl Shared {
         error
     }
 
-    /// As [`Shared::fail`], for an error of the files: where somebody has replaced them, that is the cause.
+    /// As [`Shared::fail`], but reports replaced files as the cause if there are any.
     pub(crate) fn fail_in_files(&self, error: Error) -> Error {
         let replaced = self.names.check().err().filter(|e| e.code() == "STORAGE_REPLACED");
         self.fail(replaced.unwrap_or(error))
@@ -433,7 +432,7 @@ impl Shared {
 
     pub(crate) fn publish_durable(&self, position: Option<Position>) {
         let mut durable = self.durable.lock();
-        // Commits, barriers and checkpoints overlap: what is durable stays so.
+        // Commits, barriers and checkpoints overlap, so never move backwards.
         if position.map(|p| p.index) > durable.map(|p| p.index) {
             *durable = position;
         }

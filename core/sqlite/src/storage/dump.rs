@@ -21,8 +21,8 @@ use crate::sql::{identifier, quote, tokens};
 use crate::storage::content_hash::rowid_name;
 use crate::storage::copy::{check_cancelled, on_copy};
 
-/// Writes what is in `copy`, which is not open, to `out`; `to` is its name in errors. Where there are patterns in
-/// `only`, just the tables that are `LIKE` one, with what belongs to them.
+/// Dumps the closed database `copy` to `out`, which errors call `to`. A non-empty `only` selects
+/// tables by `LIKE` pattern, along with their dependent objects.
 ///
 /// # Errors
 /// `BACKUP_FAILED`; cancellation.
@@ -47,12 +47,12 @@ struct Dump<'a, W> {
     cancel: &'a Cancel,
 }
 
-/// What the schema says of a table, an index, a view or a trigger.
+/// A table, index, view or trigger in the schema.
 struct Object {
     kind: String,
     name: String,
     sql: String,
-    /// That of a virtual table.
+    /// Set for virtual tables.
     module: Option<String>,
 }
 
@@ -79,8 +79,8 @@ impl<W: Write> Dump<'_, W> {
                 self.write(&format!("{pragma}={number};\n"))?;
             }
         }
-        // Virtual tables come before those in which they keep their content, even if VACUUM has put them last. Views
-        // and triggers have no page, either.
+        // Virtual tables precede their shadow tables, even if VACUUM moved them last. Views and
+        // triggers have no root page either.
         let schema = "SELECT type, name, sql, iif(type = 'table', rootpage, 1) AS page FROM sqlite_schema \
                       WHERE sql NOT NULL ORDER BY type <> 'table', page > 0, rowid";
         let mut schema: Vec<Object> =
@@ -90,8 +90,8 @@ impl<W: Write> Dump<'_, W> {
             let chosen = self.chosen(only)?;
             schema.retain(|object| chosen.contains(&object.name));
         }
-        let is_filled_again = |name: &str| {
-            schema.iter().filter(|o| o.module.as_deref().is_some_and(is_tree)).any(|tree| {
+        let is_rtree_shadow = |name: &str| {
+            schema.iter().filter(|o| o.module.as_deref().is_some_and(is_rtree)).any(|tree| {
                 let shadow = name.strip_prefix(&*tree.name);
                 shadow.is_some_and(|end| ["_node", "_parent", "_rowid"].contains(&end))
             })
@@ -105,7 +105,7 @@ impl<W: Write> Dump<'_, W> {
                         self.write("PRAGMA writable_schema=ON;\n")?;
                         writes_schema = true;
                     }
-                    // Between its arguments it is a blank.
+                    // Between the arguments, a carriage return is just whitespace.
                     let (name, sql) = (text(name), text(&sql.replace('\r', " ")));
                     self.write(&format!(
                         "INSERT INTO sqlite_master(type,name,tbl_name,rootpage,sql)\
@@ -114,11 +114,11 @@ impl<W: Write> Dump<'_, W> {
                 }
                 Some(module) => {
                     self.create(sql)?;
-                    if is_tree(module) {
+                    if is_rtree(module) {
                         self.rows(name, None)?;
                     }
                 }
-                None if name.starts_with("sqlite_") || is_filled_again(name) => {}
+                None if name.starts_with("sqlite_") || is_rtree_shadow(name) => {}
                 None => {
                     self.create(sql)?;
                     if kind == "table" {
@@ -136,7 +136,7 @@ impl<W: Write> Dump<'_, W> {
             self.write("ANALYZE sqlite_master;\n")?;
             self.rows("sqlite_stat1", None)?;
         }
-        // It is there as long as a table has AUTOINCREMENT; where none has, it stays, and is empty.
+        // The table remains, empty, after the last AUTOINCREMENT table is dropped.
         if has("sqlite_sequence") && self.has_rows("sqlite_sequence")? {
             self.write("DELETE FROM sqlite_sequence;\n")?;
             self.rows("sqlite_sequence", None)?;
@@ -148,9 +148,9 @@ impl<W: Write> Dump<'_, W> {
         self.out.flush().map_err(|e| backup_failed("write", self.to, e))
     }
 
-    /// The names of the tables that are `LIKE` one of `patterns`, and of what belongs to them.
+    /// The names of the tables that are `LIKE` one of `patterns`, and of their dependent objects.
     fn chosen(&self, patterns: &[String]) -> Result<HashSet<String>> {
-        // A shadow table is called like its virtual table, and then a word without `_`.
+        // A shadow table's name is its virtual table's name plus `_` and one word.
         let like = "SELECT s.name FROM sqlite_schema AS s WHERE s.name NOT GLOB 'sqlite_*' AND (s.tbl_name LIKE ?1 OR EXISTS (\
                     SELECT 1 FROM pragma_table_list AS own, pragma_table_list AS whole \
                     WHERE own.name = s.name AND own.type = 'shadow' AND whole.type = 'virtual' AND whole.name LIKE ?1 \
@@ -165,7 +165,7 @@ impl<W: Write> Dump<'_, W> {
         Ok(chosen)
     }
 
-    /// Writes where the AUTOINCREMENT of `table` stands, if it has one, and leaves those of others alone.
+    /// Writes the AUTOINCREMENT counter of `table`, if any, without touching other counters.
     fn counter(&mut self, table: &str) -> Result<()> {
         let find =
             "SELECT CAST(seq AS INTEGER) FROM sqlite_sequence WHERE name = ?1 AND seq NOT NULL";
@@ -182,7 +182,7 @@ impl<W: Write> Dump<'_, W> {
         self.out.write_all(text.as_bytes()).map_err(|e| backup_failed("write", self.to, e))
     }
 
-    /// Writes a statement of the schema. It may end in a comment that hides what follows.
+    /// Writes a DDL statement, closing any trailing comment before the semicolon.
     fn create(&mut self, sql: &str) -> Result<()> {
         let end = match (sql.rfind("--"), sql.rfind("/*")) {
             (None, None) => ";\n",
@@ -198,13 +198,13 @@ impl<W: Write> Dump<'_, W> {
         internal::with(self.conn, &format!("SELECT 1 FROM {}", quote(table)), |s| s.exists([]))
     }
 
-    /// The names of its columns, but for those that are computed from the others.
+    /// The names of the table's columns, except generated and hidden ones.
     fn columns(&self, table: &str) -> Result<Vec<String>> {
         let columns = "SELECT name FROM pragma_table_xinfo(?1) WHERE hidden = 0 ORDER BY cid";
         internal::with(self.conn, columns, |s| s.query_map([table], |row| row.get(0))?.collect())
     }
 
-    /// Writes an INSERT for each row, with its `rowid` where that is named.
+    /// Writes an INSERT for each row, including `rowid` if given.
     fn rows(&mut self, table: &str, rowid: Option<&str>) -> Result<()> {
         let columns = self.columns(table)?;
         let columns = columns.iter().map(|column| quote(column));
@@ -215,7 +215,7 @@ impl<W: Write> Dump<'_, W> {
         let select = format!("SELECT {all} FROM {table} NOT INDEXED");
         let mut text = String::new();
         let conn = self.conn;
-        // An error in writing the text is another one than SQLite's.
+        // Output errors are kept separate from SQLite's.
         let mut written = Ok(());
         internal::with(conn, &select, |s| {
             let count = s.column_count();
@@ -240,9 +240,9 @@ impl<W: Write> Dump<'_, W> {
         written
     }
 
-    /// The name of the rowid, where the rows would get other ones.
+    /// The rowid's name, if reloading the rows without it would renumber them.
     fn rowid(&self, table: &str) -> Result<Option<&'static str>> {
-        // A column stands for it: then no index keeps the primary key.
+        // A primary key without an index is an alias for the rowid.
         let is_column = "SELECT EXISTS (SELECT 1 FROM pragma_table_xinfo(?1) WHERE pk > 0) \
                          AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk')";
         if internal::with(self.conn, is_column, |s| s.query_row([table], |row| row.get(0)))? {
@@ -264,7 +264,7 @@ impl<W: Write> Dump<'_, W> {
     }
 }
 
-fn is_tree(module: &str) -> bool {
+fn is_rtree(module: &str) -> bool {
     ["rtree", "rtree_i32"].contains(&module)
 }
 
@@ -276,9 +276,9 @@ fn literal(conn: &Connection, value: ValueRef<'_>, to: &mut String) -> rusqlite:
         ValueRef::Real(number) if number.is_infinite() => {
             *to += if number > 0.0 { "1e999" } else { "-1e999" };
         }
-        // SQLite writes it without its sign, and reads it with it.
+        // SQLite prints negative zero without its sign, but parses the sign.
         ValueRef::Real(number) if number == 0.0 && number.is_sign_negative() => *to += "-0.0",
-        // In as many digits as SQLite's own reading of them needs.
+        // `quote()` prints enough digits to round-trip in SQLite.
         ValueRef::Real(number) => {
             let mut quote = conn.prepare_cached("SELECT quote(?1)")?;
             *to += &quote.query_row([number], |row| row.get::<_, String>(0))?;
@@ -286,7 +286,7 @@ fn literal(conn: &Connection, value: ValueRef<'_>, to: &mut String) -> rusqlite:
         ValueRef::Blob(bytes) => hexadecimal(bytes, to),
         ValueRef::Text(bytes) => match std::str::from_utf8(bytes) {
             Ok(found) if !found.contains('\0') => *to += &text(found),
-            // Only so does all of it come through.
+            // A plain literal cannot hold NULs or invalid UTF-8.
             _ => {
                 *to += "CAST(";
                 hexadecimal(bytes, to);
@@ -303,11 +303,11 @@ fn text(value: &str) -> String {
     if !value.contains('\r') {
         return quoted;
     }
-    let mut stands_for = "\\r".to_string();
-    while value.contains(&stands_for) {
-        stands_for.push('r');
+    let mut escape = "\\r".to_string();
+    while value.contains(&escape) {
+        escape.push('r');
     }
-    format!("replace({},'{stands_for}',char(13))", quoted.replace('\r', &stands_for))
+    format!("replace({},'{escape}',char(13))", quoted.replace('\r', &escape))
 }
 
 fn hexadecimal(bytes: &[u8], to: &mut String) {

@@ -30,33 +30,32 @@ use crate::storage::integrity;
 use crate::vfs::paths::disk_error;
 use crate::vfs::{memory, paths};
 
-/// How long reads and writes may hold up an image, each time that it tries.
+/// How long each attempt waits for reads and writes.
 const GATE_WAIT: Duration = Duration::from_millis(100);
-/// How often it tries; from the middle on it interrupts reads.
+/// The number of attempts. The second half interrupts reads.
 const ATTEMPTS: u32 = 20;
 /// How long a backup waits for transactions and streams before it ends them.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-/// How far SQLite's write-ahead log may grow while an image is read, in bytes, where the image is not
-/// longer than that itself. What has come over is not lost: the next image is compared with it.
+/// How far the WAL may grow during an image, in bytes; larger images allow their own size. Pages
+/// already transferred are reused for the next image.
 const MAX_WAL_BYTES: u64 = 1 << 30;
 
-/// The database file as it is after a complete checkpoint. While it exists, commits go into the
-/// write-ahead log only and no checkpoint is made, so do not keep it for longer than needed.
+/// The database file after a complete checkpoint. Drop it promptly, as it blocks checkpoints.
 #[derive(Clone)]
 pub struct Image(Arc<ImageFile>);
 
 impl Database {
-    /// The database as a page image. Completes a checkpoint, for which reads and writes wait a
-    /// moment; afterwards they go on. Images that live at the same time are the same image.
+    /// Takes a page image, briefly blocking reads and writes for a checkpoint. Concurrent callers
+    /// share one image.
     ///
     /// # Errors
-    /// `Busy` if reads and writes never made way, `Closed`, or the disk failed.
+    /// `Busy` if reads or writes kept blocking the checkpoint, `Closed`, or a disk failure.
     pub fn image(&self) -> Result<Image> {
         self.image_with_wal_limit(MAX_WAL_BYTES)
     }
 
-    /// As [`Database::image`], with another limit to how much the image may hold up.
+    /// As [`Database::image`], with an explicit limit on WAL growth.
     pub(crate) fn image_with_wal_limit(&self, bytes: u64) -> Result<Image> {
         for attempt in 0..ATTEMPTS {
             if let Some(image) = self.try_image(bytes, attempt >= ATTEMPTS / 2)? {
@@ -70,15 +69,15 @@ impl Database {
         ))
     }
 
-    /// As [`Database::image`], but open transactions and streams get a while to end by themselves.
+    /// As [`Database::image`], but first gives open transactions and streams time to finish.
     ///
     /// # Errors
     /// Also cancellation.
     pub(crate) fn image_with_grace_period(&self, cancel: &Cancel) -> Result<Image> {
         let until = env::now() + GRACE_PERIOD;
         for _ in 0..ATTEMPTS / 2 {
-            while self.readers().is_held() && env::now() < until {
-                cancel.why().map_or(Ok(()), Err)?;
+            while self.readers().has_long_reads() && env::now() < until {
+                cancel.reason().map_or(Ok(()), Err)?;
                 env::block_for(GATE_WAIT / 10);
             }
             if let Some(image) = self.try_image(MAX_WAL_BYTES, false)? {
@@ -110,7 +109,7 @@ impl Database {
 }
 
 impl Image {
-    /// What the image contains.
+    /// The image's applied state.
     pub fn applied(&self) -> &Applied {
         &self.0.applied
     }
@@ -126,15 +125,14 @@ impl Image {
     }
 
     /// # Errors
-    /// `Busy` if too much was written since the image was made: checkpoints cannot wait for it any
-    /// longer, so it must go, and another one be asked for.
-    pub fn check_held_up(&self) -> Result<()> {
+    /// `Busy` if the WAL has outgrown its limit. Drop this image and take a new one.
+    pub fn check_wal_limit(&self) -> Result<()> {
         if files::len(&self.0.wal).is_ok_and(|wal| wal > self.0.max_wal_bytes) {
             return Err(Error::new(
                 ErrorKind::Busy,
                 "BUSY_IMAGE",
-                "more was written than a checkpoint may leave while a snapshot is sent: it begins \
-                 again with a new one",
+                "the write-ahead log grew too large during a snapshot transfer, which must restart \
+                 with a new snapshot",
             ));
         }
         Ok(())
@@ -143,9 +141,9 @@ impl Image {
     /// The `len` bytes from `offset` on, fewer at the end of the image.
     ///
     /// # Errors
-    /// Those of [`Image::check_held_up`], or the disk failed.
+    /// Those of [`Image::check_wal_limit`], or the disk failed.
     pub fn read(&self, offset: u64, len: usize) -> Result<Vec<u8>> {
-        self.check_held_up()?;
+        self.check_wal_limit()?;
         let left = self.0.len.saturating_sub(offset);
         let len = usize::try_from(left).map_or(len, |left| left.min(len));
         let mut bytes = vec![0; len];
@@ -163,9 +161,9 @@ impl Image {
     }
 
     /// # Errors
-    /// `Busy` if what was read since the image was made may not be of one state.
+    /// `Busy` if the file was replaced, so that the pages read may be inconsistent.
     pub fn check(&self) -> Result<()> {
-        if !self.0.is_over.load(Ordering::Acquire) {
+        if !self.0.is_stale.load(Ordering::Acquire) {
             return Ok(());
         }
         Err(Error::new(
@@ -176,7 +174,7 @@ impl Image {
     }
 }
 
-/// Checks a page image in a file of its own that is not open, and returns what it contains.
+/// Verifies a closed page image file, and returns its applied state.
 ///
 /// # Errors
 /// `Corruption` if it is not a complete, sound replica.
@@ -222,7 +220,7 @@ pub(crate) fn change_owner(path: &Path, owner: Owner) -> Result<()> {
     .map_err(error::internal)?;
     prepare_to_check(&conn)?;
     meta::store_owner(&conn, owner)?;
-    // All of it must be in the one file that is renamed.
+    // Only the main file is renamed, so the WAL must be empty.
     let busy: bool = conn
         .query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))
         .map_err(error::internal)?;
@@ -235,7 +233,7 @@ pub(crate) fn change_owner(path: &Path, owner: Owner) -> Result<()> {
     files::remove_file(Path::new(&wal)).map_err(|e| disk_error("remove", Path::new(&wal), e))
 }
 
-/// Opens a file that nobody writes, without locks and without files beside it.
+/// Opens an immutable file, without locks or journal files.
 pub(crate) fn open_immutable(path: &Path) -> Result<Connection> {
     open_immutable_for(path, path)
 }
@@ -243,7 +241,7 @@ pub(crate) fn open_immutable(path: &Path) -> Result<Connection> {
 /// As [`open_immutable`], on a connection that can also write the file `copy`.
 pub(crate) fn open_immutable_for(path: &Path, copy: &Path) -> Result<Connection> {
     let path = std::path::absolute(path).map_err(|e| disk_error("find", path, e))?;
-    // What begins with a drive would be taken for a host.
+    // After `//`, a drive letter would be parsed as a host.
     let mut uri = String::from(if cfg!(windows) { "file:" } else { "file://" });
     for byte in path.as_os_str().as_encoded_bytes() {
         match byte {
@@ -260,11 +258,11 @@ pub(crate) fn open_immutable_for(path: &Path, copy: &Path) -> Result<Connection>
     Ok(conn)
 }
 
-/// Opens a file read-only, as every program does that uses SQLite, on a connection that can also write the file `copy`.
+/// Opens a file read-only with standard locking, on a connection that can also write `copy`.
 pub(crate) fn open_to_read(name: &Path, flags: OpenFlags, copy: &Path) -> Result<Connection> {
     let flags = flags | OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     allocator::install();
-    let opened = match MemoryFolder::holds(copy) {
+    let opened = match MemoryFolder::is_memory_path(copy) {
         true => Connection::open_with_flags_and_vfs(name, flags, memory::vfs::name()?),
         false => Connection::open_with_flags(name, flags),
     };

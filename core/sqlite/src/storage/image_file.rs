@@ -23,10 +23,10 @@ pub(crate) struct ImageFile {
     pub(crate) len: u64,
     pub(crate) page_size: u32,
     pub(crate) wal: PathBuf,
-    /// It may not be read any more once the write-ahead log is longer than this.
+    /// The image expires when the WAL exceeds this size.
     pub(crate) max_wal_bytes: u64,
-    /// The file has changed since.
-    pub(crate) is_over: AtomicBool,
+    /// The file has changed since the image was taken.
+    pub(crate) is_stale: AtomicBool,
 }
 
 impl ImageFile {
@@ -37,29 +37,29 @@ impl ImageFile {
         read_main(&conn, 0, &mut header)?;
         let page_size = check_header(&header, len)?;
         let (wal, max_wal_bytes) = (files.wal.clone(), max_wal_bytes.max(len));
-        let (conn, is_over) = (Mutex::new(Some(conn)), AtomicBool::new(false));
-        Ok(ImageFile { conn, applied, len, page_size, wal, max_wal_bytes, is_over })
+        let (conn, is_stale) = (Mutex::new(Some(conn)), AtomicBool::new(false));
+        Ok(ImageFile { conn, applied, len, page_size, wal, max_wal_bytes, is_stale })
     }
 
-    /// The file is about to change: returns when nobody reads it, and nobody will.
+    /// Invalidates the image before the file changes. Waits for a running read.
     pub(crate) fn end(&self) {
-        let _nobody_reads = self.conn.lock();
-        self.is_over.store(true, Ordering::Release);
+        let _no_reads = self.conn.lock();
+        self.is_stale.store(true, Ordering::Release);
     }
 
-    /// As [`ImageFile::end`], and does not keep the file open.
+    /// As [`ImageFile::end`], and closes the file.
     pub(crate) fn close(&self) {
         self.end();
         *self.conn.lock() = None;
     }
 
-    /// What it contains.
+    /// The image's applied state.
     pub(crate) fn applied(&self) -> &Applied {
         &self.applied
     }
 }
 
-/// As [`read_main`], into zeros, from anywhere in a file that is locked.
+/// As [`read_main`], but skips the byte that is locked on Windows. `bytes` must be zeroed.
 pub(crate) fn read_pages(conn: &Connection, offset: u64, bytes: &mut [u8]) -> Result<()> {
     #[cfg(windows)]
     {

@@ -14,13 +14,13 @@ use crate::exec::connection;
 use crate::runtime::internal;
 use crate::storage::placeholders::with_placeholders;
 
-/// The problems of the database; `None` if its pages are sound.
+/// The problems of the database; empty if its pages are intact.
 ///
 /// # Errors
 /// The file cannot be read.
 pub(crate) fn problems(conn: &Connection) -> Result<Vec<String>> {
     let mut problems = Vec::new();
-    // It would not begin where a column calls a function that is not there.
+    // The check would not compile if a column called a missing function.
     let checked = with_placeholders(conn, || {
         internal::with(conn, "PRAGMA quick_check", |statement| {
             let mut rows = statement.query([])?;
@@ -37,8 +37,8 @@ pub(crate) fn problems(conn: &Connection) -> Result<Vec<String>> {
     Ok(problems)
 }
 
-/// How long the file is taken for sound where the same statement finds it damaged again.
-const SOUND: Duration = Duration::from_secs(600);
+/// How long a successful check is reused when the same statement reports corruption again.
+const CACHE_TIME: Duration = Duration::from_secs(600);
 
 /// The last statement that reported corruption in an intact file, so that retries do not rescan the
 /// file.
@@ -46,20 +46,19 @@ const SOUND: Duration = Duration::from_secs(600);
 pub(crate) struct IntegrityCache(Option<(String, Instant)>);
 
 impl IntegrityCache {
-    /// Whether the pages are sound though `sql` has found them damaged. No transaction may be open.
+    /// Whether the pages are intact although `sql` reported corruption. No transaction may be open.
     ///
     /// # Errors
     /// As [`problems`].
     pub(crate) fn is_intact(&mut self, conn: &Connection, sql: &str) -> Result<bool> {
-        if self.0.as_ref().is_some_and(|(known, at)| known == sql && env::since(*at) < SOUND) {
+        if self.0.as_ref().is_some_and(|(known, at)| known == sql && env::since(*at) < CACHE_TIME) {
             return Ok(true);
         }
-        // Not on this connection, which would look into full-text indexes too: one of these may lag behind its texts on
-        // every node.
+        // This connection would also check full-text indexes, which may be stale on every node.
         let path = conn.path().unwrap_or_default();
-        let is_sound = problems(&connection::open_checker(Path::new(path))?)?.is_empty();
-        self.0 = is_sound.then(|| (sql.to_owned(), env::now()));
-        Ok(is_sound)
+        let is_intact = problems(&connection::open_checker(Path::new(path))?)?.is_empty();
+        self.0 = is_intact.then(|| (sql.to_owned(), env::now()));
+        Ok(is_intact)
     }
 }
 

@@ -1,6 +1,6 @@
-//! What applying costs against plain SQLite: a measurement that is there in optimized builds only,
-//! `make bench-apply`.
-//! QUORUMLITE_LOAD limits it to loads whose name holds that text, QUORUMLITE_ROUNDS says how often
+//! Benchmarks apply against plain SQLite (optimized builds only): `make bench-apply`.
+//!
+//! QUORUMLITE_LOAD selects workloads by a substring of their name. QUORUMLITE_ROUNDS sets how often
 //! each runs.
 
 use std::time::{Duration, Instant};
@@ -14,18 +14,18 @@ use crate::apply::command::Command;
 use crate::apply::entry::{Entry, EntryKind};
 use crate::runtime::budget::Budget;
 
-/// Rounds take turns, so that a noisy machine disturbs both alike.
+/// Rounds alternate, so that machine noise affects both sides equally.
 const ROUNDS: u64 = 30;
 
-struct Load {
+struct Workload {
     name: &'static str,
-    /// Of one parameter: a number that never comes twice.
+    /// Takes one parameter: a unique number.
     sql: &'static str,
-    /// How many statements share a transaction, in plain SQLite as in an entry of the log.
-    in_one: u64,
+    /// Statements per transaction in plain SQLite, and per log entry.
+    per_transaction: u64,
     transactions: u64,
-    /// How many statements a command has; of one that has several all or none is done.
-    in_batch: u64,
+    /// Statements per command. A command is atomic.
+    per_command: u64,
 }
 
 const SCHEMA: &[&str] = &[
@@ -35,72 +35,72 @@ const SCHEMA: &[&str] = &[
     "INSERT INTO big WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 20000) \
      SELECT i, i % 100, 'row ' || i FROM n",
     "CREATE TABLE scattered(id INTEGER PRIMARY KEY, v)",
-    // A multiplication by an odd number gives each number another place.
+    // Multiplying by an odd number scatters the keys without collisions.
     "INSERT INTO scattered WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 400000) \
      SELECT (i * 2654435761) % 4294967296, 'value of a row ' || i FROM n",
 ];
 
-const LOADS: &[Load] = &[
-    Load {
+const WORKLOADS: &[Workload] = &[
+    Workload {
         name: "a row, each in a transaction of its own",
         sql: "INSERT INTO t(id, name) VALUES (?1, 'name ' || ?1)",
-        in_one: 1,
+        per_transaction: 1,
         transactions: 200,
-        in_batch: 1,
+        per_command: 1,
     },
-    Load {
+    Workload {
         name: "a row, 64 in a transaction",
         sql: "INSERT INTO t(id, name) VALUES (?1, 'name ' || ?1)",
-        in_one: 64,
+        per_transaction: 64,
         transactions: 10,
-        in_batch: 1,
+        per_command: 1,
     },
-    Load {
+    Workload {
         name: "a row, 512 in a transaction",
         sql: "INSERT INTO t(id, name) VALUES (?1, 'name ' || ?1)",
-        in_one: 512,
+        per_transaction: 512,
         transactions: 2,
-        in_batch: 1,
+        per_command: 1,
     },
-    Load {
+    Workload {
         name: "a batch of 100 rows, each in a transaction of its own",
         sql: "INSERT INTO t(id, name) VALUES (?1, 'name ' || ?1)",
-        in_one: 100,
+        per_transaction: 100,
         transactions: 10,
-        in_batch: 100,
+        per_command: 100,
     },
-    Load {
+    Workload {
         name: "an update of 200 rows, 8 in a transaction",
         sql: "UPDATE big SET b = ?1 WHERE a = ?1 % 100",
-        in_one: 8,
+        per_transaction: 8,
         transactions: 3,
-        in_batch: 1,
+        per_command: 1,
     },
-    Load {
+    Workload {
         name: "1000 rows by INSERT ... SELECT",
         sql: "INSERT INTO t(name) SELECT b || ?1 FROM big LIMIT 1000",
-        in_one: 1,
+        per_transaction: 1,
         transactions: 5,
-        in_batch: 1,
+        per_command: 1,
     },
-    Load {
+    Workload {
         name: "an update of 5000 rows, 2 in a batch",
         sql: "UPDATE big SET b = ?1 WHERE id % 4 = ?1 % 4",
-        in_one: 2,
+        per_transaction: 2,
         transactions: 1,
-        in_batch: 2,
+        per_command: 2,
     },
-    Load {
+    Workload {
         name: "a row at a random place of 400,000, 1000 in a transaction",
         sql: "INSERT INTO scattered VALUES ((?1 * 2654435761) % 4294967296, 'value of a row ' || ?1)",
-        in_one: 1000,
+        per_transaction: 1000,
         transactions: 10,
-        in_batch: 1,
+        per_command: 1,
     },
 ];
 
-/// What `load` needs: the large table takes a while.
-fn schema(load: &Load) -> Vec<&'static str> {
+/// The schema that `load` needs. The large table is slow to create.
+fn schema(load: &Workload) -> Vec<&'static str> {
     let is_needed = |sql: &&str| !sql.contains("scattered") || load.sql.contains("scattered");
     SCHEMA.iter().copied().filter(is_needed).collect()
 }
@@ -117,17 +117,17 @@ fn plain(schema: &[&str]) -> (tempfile::TempDir, Connection) {
     (dir, conn)
 }
 
-fn run_plain(conn: &Connection, load: &Load, numbers: &mut impl Iterator<Item = u64>) -> Duration {
+fn run_plain(conn: &Connection, load: &Workload, numbers: &mut impl Iterator<Item = u64>) -> Duration {
     let begin = Instant::now();
     for _ in 0..load.transactions {
         conn.prepare_cached("BEGIN IMMEDIATE").unwrap().execute([]).unwrap();
         let run = |sql: &str| conn.prepare_cached(sql).unwrap().execute([]).unwrap();
-        for (i, number) in (0..load.in_one).zip(numbers.by_ref()) {
-            if load.in_batch > 1 && i % load.in_batch == 0 {
+        for (i, number) in (0..load.per_transaction).zip(numbers.by_ref()) {
+            if load.per_command > 1 && i % load.per_command == 0 {
                 run("SAVEPOINT batch");
             }
             conn.prepare_cached(load.sql).unwrap().execute([number as i64]).unwrap();
-            if load.in_batch > 1 && (i + 1) % load.in_batch == 0 {
+            if load.per_command > 1 && (i + 1) % load.per_command == 0 {
                 run("RELEASE batch");
             }
         }
@@ -136,21 +136,21 @@ fn run_plain(conn: &Connection, load: &Load, numbers: &mut impl Iterator<Item = 
     begin.elapsed()
 }
 
-fn statement(load: &Load, number: u64) -> Statement {
+fn statement(load: &Workload, number: u64) -> Statement {
     Statement::new(load.sql, Params::Positional(vec![Value::Integer(number as i64)]))
 }
 
-fn run_ours(r: &mut Replica, load: &Load, numbers: &mut impl Iterator<Item = u64>) -> Duration {
+fn run_ours(r: &mut Replica, load: &Workload, numbers: &mut impl Iterator<Item = u64>) -> Duration {
     let first = r.writer.applied().index() + 1;
     let entries: Vec<Entry> = (first..first + load.transactions)
         .map(|index| Entry {
             position: at(index),
             kind: EntryKind::Commands {
                 timestamp_us: 1_000_000,
-                commands: (0..load.in_one / load.in_batch)
+                commands: (0..load.per_transaction / load.per_command)
                     .map(|_| {
                         let numbers: Vec<u64> =
-                            numbers.by_ref().take(load.in_batch as usize).collect();
+                            numbers.by_ref().take(load.per_command as usize).collect();
                         Command {
                             client: 1,
                             sequence: numbers[0],
@@ -182,7 +182,7 @@ fn median(times: &mut [Duration]) -> f64 {
 fn cost_of_applying() {
     let only = std::env::var("QUORUMLITE_LOAD").unwrap_or_default();
     let rounds = std::env::var("QUORUMLITE_ROUNDS").map_or(ROUNDS, |n| n.parse().unwrap());
-    for load in LOADS.iter().filter(|load| load.name.contains(&only)) {
+    for load in WORKLOADS.iter().filter(|load| load.name.contains(&only)) {
         let schema = schema(load);
         let (_dir, conn) = plain(&schema);
         let mut ours = Replica::new();
@@ -193,7 +193,7 @@ fn cost_of_applying() {
             plain_times.push(run_plain(&conn, load, &mut left));
             our_times.push(run_ours(&mut ours, load, &mut right));
         }
-        let statements = (load.in_one * load.transactions) as f64;
+        let statements = (load.per_transaction * load.transactions) as f64;
         let (plain, ours) = (median(&mut plain_times), median(&mut our_times));
         println!(
             "{:<42} plain {:>8.2} us, applied {:>8.2} us a statement, ratio {:.2}",
@@ -205,8 +205,8 @@ fn cost_of_applying() {
     }
 }
 
-/// Writes of which each is dear in a way of its own.
-const DEAR: &[(&str, &str)] = &[
+/// Writes that are expensive in different ways.
+const EXPENSIVE_WRITES: &[(&str, &str)] = &[
     ("a counter", "INSERT INTO one SELECT count(*) FROM n"),
     ("rows of a number", "INSERT INTO one SELECT i FROM n"),
     ("rows of a text", "INSERT INTO one SELECT 'the text of row ' || i FROM n"),
@@ -223,7 +223,7 @@ const DEAR: &[(&str, &str)] = &[
     ("deletes", "DELETE FROM u WHERE a % 2"),
 ];
 
-/// How near the budget of a command is to time: what a million steps take, for each sort of write.
+/// Measures the time of a million budget steps for each kind of write.
 #[test]
 fn time_of_steps() {
     let mut r = Replica::new();
@@ -251,7 +251,7 @@ fn time_of_steps() {
         format!("CREATE TRIGGER g{i} AFTER INSERT ON k{i} BEGIN {next} {next} END")
     }));
     schema.iter().for_each(|sql| _ = r.execute(&[sql]).unwrap());
-    for (name, sql) in DEAR {
+    for (name, sql) in EXPENSIVE_WRITES {
         Budget::used();
         let begin = Instant::now();
         r.execute(&[sql]).unwrap();

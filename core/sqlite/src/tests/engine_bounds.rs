@@ -4,7 +4,7 @@ use super::*;
 use crate::exec::execute;
 use crate::runtime::{budget, limits, stack};
 
-/// Each doubles what SQLite compiles, `depth` times over: what it needs, and the statement.
+/// Cases that double the compiled size `depth` times: name, setup and statement.
 fn doubling(depth: usize) -> Vec<(&'static str, Vec<String>, String)> {
     let last = depth - 1;
     let views = |select: &str| {
@@ -52,9 +52,9 @@ fn doubling(depth: usize) -> Vec<(&'static str, Vec<String>, String)> {
     ]
 }
 
-/// Whatever depth, and whether SQLite or we refuse it, or it compiles.
+/// Compilation terminates at any depth, with success or an error.
 #[test]
-fn compiling_ends() {
+fn compilation_terminates() {
     for (depth, divisor) in [(12, 1), (13, 1024)] {
         LIMIT_DIVISOR.set(divisor);
         for (what, setup, sql) in doubling(depth) {
@@ -125,13 +125,13 @@ fn a_statement_that_takes_too_much_memory_is_refused() {
     assert_eq!(engine.one("SELECT count(*) FROM t"), Value::Integer(0));
 }
 
-/// Few instructions, but each makes much.
+/// These statements run few instructions, but each processes many bytes.
 #[test]
-fn what_is_copied_counts_towards_the_budget() {
+fn copied_bytes_are_charged() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
-    // A tenth of what a command has.
-    Budget::pretend(Some(budget::DEFAULT_STEPS / 10));
+    // A tenth of the default budget.
+    Budget::inject(Some(budget::DEFAULT_STEPS / 10));
     let many = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                 INSERT INTO t SELECT count(";
     for what in [
@@ -153,10 +153,10 @@ fn what_is_copied_counts_towards_the_budget() {
         assert_eq!(error.code(), "SQL_TOO_LONG", "{what}: {error}");
         println!("{what}: {:?}", begin.elapsed());
     }
-    Budget::pretend(None);
+    Budget::inject(None);
 }
 
-/// A full-text index writes what it holds back at the next savepoint: that one is the command's.
+/// FTS5 flushes pending terms at the next savepoint, which must belong to the same command.
 #[test]
 fn each_command_flushes_virtual_tables() {
     let engine = Engine::new();
@@ -182,7 +182,7 @@ fn patching_json_is_charged_by_its_keys() {
     let insert = "INSERT INTO t SELECT json_patch(?1, ?2)";
     engine.run(Statement::new(insert, vec![object(30_000, 'a'), object(100, 'b')]));
     assert_eq!(engine.one("SELECT count(*) FROM t, json_each(t.a)"), Value::Integer(30_100));
-    // The estimate takes every colon for a key.
+    // The estimate counts every colon as a key.
     let many = vec![text("{}"), Value::from(format!("\"{}\"", ":".repeat(40_000)))];
     let error = engine.refused(Statement::new(insert, many.clone()));
     assert!(error.message().contains("json_patch()"), "{error}");
@@ -197,7 +197,7 @@ fn patching_json_is_charged_by_its_keys() {
 }
 
 #[test]
-fn json_patch_answers_as_sqlites_own() {
+fn json_patch_matches_sqlite() {
     let engine = Engine::new();
     let theirs = Connection::open_in_memory().unwrap();
     for call in [
@@ -221,12 +221,12 @@ fn json_patch_answers_as_sqlites_own() {
     }
 }
 
-/// A value, and a whole row, may have 16 MiB; what is taken is in a full-text index to its last word.
+/// Values and rows are limited to 16 MiB. Every word of an accepted row is indexed.
 #[test]
 fn a_full_text_index_loses_no_term_at_the_limit() {
     const LIMIT: usize = 16 << 20;
     // A row has a header and a rowid beside its values.
-    const ROOM: usize = 64;
+    const ROW_OVERHEAD: usize = 64;
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a, b)");
     engine.run("CREATE VIRTUAL TABLE docs USING fts5(a, b)");
@@ -244,11 +244,11 @@ fn a_full_text_index_loses_no_term_at_the_limit() {
         let sql = format!("INSERT INTO {table} VALUES (?, ?)");
         Statement::new(sql, [Value::from(a.to_string()), Value::from(b.to_string())])
     };
-    let (large, large_words) = text(LIMIT - 1000 - ROOM, 'x');
+    let (large, large_words) = text(LIMIT - 1000 - ROW_OVERHEAD, 'x');
     let (small, small_words) = text(1000, 'y');
     for table in ["t", "docs"] {
         engine.run(insert(table, &large, &small));
-        // One of them too long, or both together.
+        // One value is too long, or their sum is.
         let (longer, half) = ("x ".repeat(LIMIT / 2 + 1), "x ".repeat(LIMIT / 4 + 1));
         for (a, b) in [(&longer, &small), (&small, &longer), (&half, &half)] {
             let error = engine.refused(insert(table, a, b));
@@ -276,9 +276,9 @@ fn a_full_text_index_loses_no_term_at_the_limit() {
     assert!(!found("a:last"));
 }
 
-/// What SQLite says without a number names the limit, and what to do.
+/// SQLite's own messages omit the limit and the remedy.
 #[test]
-fn a_limit_is_named_where_it_is_met() {
+fn limit_errors_name_the_limit() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     let list = |n: usize, item: &str, between: &str| vec![item; n].join(between);
@@ -303,7 +303,7 @@ fn a_limit_is_named_where_it_is_met() {
 
 /// The frames of nested triggers count towards the memory limit.
 #[test]
-fn triggers_that_double_each_other_end() {
+fn exponential_triggers_hit_the_memory_limit() {
     let mut r = state_support::Replica::new();
     LIMIT_DIVISOR.set(128);
     let depth = 14;
@@ -318,14 +318,14 @@ fn triggers_that_double_each_other_end() {
     let result = r.execute(&["INSERT INTO k0 VALUES (1)"]);
     assert_eq!(state_support::code(&result), "SQL_TOO_MUCH_MEMORY");
     assert_eq!(r.count("k0"), 0);
-    // From where it is not too much it goes on.
+    // A shorter chain of triggers succeeds.
     r.execute(&[&format!("INSERT INTO k{} VALUES (1)", depth - 8)]).unwrap();
     assert_eq!(r.count(&format!("k{depth}")), 256);
 }
 
-/// SQLite's index forgets what it could not write; so nothing may be short when it writes.
+/// FTS5 drops terms that it fails to write, so no limit may interrupt a flush.
 #[test]
-fn a_document_late_in_a_command_is_indexed_whole_or_not_at_all() {
+fn indexing_is_atomic_at_the_budget_limit() {
     const WORDS: usize = 30_000;
     let mut r = state_support::Replica::new();
     r.execute(&["CREATE TABLE t(a)", "CREATE VIRTUAL TABLE docs USING fts5(body)"]).unwrap();
@@ -375,7 +375,7 @@ fn virtual_columns_that_need_a_deep_stack_are_refused() {
     assert_eq!(error.code(), "SQL_TOO_COMPLEX");
     assert!(error.message().contains("STORED"), "{error}");
     engine.run(chain(12, "STORED").as_str());
-    // One by one.
+    // The limit also applies to columns added one at a time.
     engine.run("CREATE TABLE h(a0)");
     let add = |i: usize| {
         format!("ALTER TABLE h ADD COLUMN a{i} AS (a0 || '{}') VIRTUAL", "x".repeat(794))
@@ -387,7 +387,7 @@ fn virtual_columns_that_need_a_deep_stack_are_refused() {
 }
 
 #[test]
-fn joins_that_compare_all_columns_are_few_in_the_schema() {
+fn natural_joins_in_views_are_limited() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     let view = |joins: usize| {
@@ -401,7 +401,7 @@ fn joins_that_compare_all_columns_are_few_in_the_schema() {
 }
 
 #[test]
-fn names_of_table_valued_functions_are_taken() {
+fn table_valued_function_names_are_reserved() {
     let engine = Engine::new();
     for sql in [
         "CREATE TABLE json_each(a)",
@@ -413,7 +413,7 @@ fn names_of_table_valued_functions_are_taken() {
     engine.run("CREATE TABLE json_eaches(a)");
 }
 
-/// SQLite's own count goes through a table in one instruction.
+/// SQLite's built-in count scans a table in one instruction.
 #[test]
 fn counting_rows_counts_towards_the_budget() {
     let mut r = state_support::Replica::new();
@@ -429,7 +429,7 @@ fn counting_rows_counts_towards_the_budget() {
 }
 
 #[test]
-fn counts_are_sqlites() {
+fn count_matches_sqlite() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a, b)");
     engine.run("INSERT INTO t VALUES (1, 'x'), (NULL, 'x'), (2, 'y'), (2, 'y'), (NULL, 'z')");
@@ -459,7 +459,7 @@ fn counts_are_sqlites() {
 
 /// SQLite compiles a statement for each row, and names are kept until the write ends.
 #[test]
-fn asking_for_the_schema_in_each_row_counts_towards_the_budget() {
+fn schema_pragmas_are_charged_per_row() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     for pragma in
@@ -471,16 +471,16 @@ fn asking_for_the_schema_in_each_row_counts_towards_the_budget() {
                  INSERT INTO t SELECT count(*) FROM n CROSS JOIN pragma_{pragma}('t' || i)"
             )
         };
-        Budget::pretend(Some(2_000_000));
+        Budget::inject(Some(2_000_000));
         engine.run(&*ask(1000));
         assert_eq!(engine.refused(&*ask(10_000)).code(), "SQL_TOO_LONG", "{pragma}");
-        Budget::pretend(None);
+        Budget::inject(None);
     }
 }
 
-/// Hundreds of them may wait beside each other.
+/// Hundreds of errors may be held in memory together.
 #[test]
-fn the_message_of_an_error_is_bounded() {
+fn error_messages_are_truncated() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     engine.run("CREATE TRIGGER x BEFORE INSERT ON t BEGIN SELECT raise(ABORT, printf('%.*c', new.a, 'ä')); END");
@@ -489,9 +489,9 @@ fn the_message_of_an_error_is_bounded() {
     assert!(message.len() < 70_000 && message.ends_with("ä…"), "{}", message.len());
 }
 
-/// SQLite says so where a value would be larger than it can be, without asking for any.
+/// SQLite also reports out-of-memory for oversized values, without trying to allocate.
 #[test]
-fn out_of_memory_is_the_nodes_own_only_where_the_system_has_none() {
+fn oversized_values_are_not_node_failures() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     let name = "INSERT INTO t SELECT name FROM pragma_table_info(hex(zeroblob(600000)))";
@@ -526,7 +526,7 @@ fn compiling_stops_when_little_stack_is_left() {
 }
 
 #[test]
-fn the_path_of_json_tree_is_for_reads() {
+fn json_tree_path_is_forbidden_in_writes() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     let write = "INSERT INTO t SELECT path FROM json_tree('[1, [2]]')";

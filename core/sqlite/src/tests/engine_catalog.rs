@@ -1,11 +1,11 @@
-//! A query sees the schema without the tables of the state machine, by whatever name it asks.
+//! Queries see the schema without the internal tables, under all of its aliases.
 
 use super::*;
 
-/// A reader that stays open, as those of the pool do.
-struct Get(Connection);
+/// A reader that stays open, like a pooled connection.
+struct SchemaReader(Connection);
 
-impl Get {
+impl SchemaReader {
     fn values(&self, sql: &str) -> Vec<Vec<Value>> {
         match execute::read(&self.0, &sql.into()) {
             Ok(rows) => rows.into_values(),
@@ -25,13 +25,13 @@ impl Get {
 #[test]
 fn an_empty_database_has_an_empty_schema() {
     let engine = Engine::new();
-    let look = Get(engine.reader());
+    let schema = SchemaReader(engine.reader());
     for table in ["sqlite_schema", "sqlite_master", "SQLITE_MASTER", "\"sqlite_schema\""] {
-        assert_eq!(look.values(&format!("SELECT count(*) FROM {table}")), [[Value::Integer(0)]]);
+        assert_eq!(schema.values(&format!("SELECT count(*) FROM {table}")), [[Value::Integer(0)]]);
     }
     for sql in ["SELECT name FROM main.sqlite_schema", "SELECT name FROM \"MAIN\".[sqlite_master]"]
     {
-        assert_eq!(look.names(sql), [""; 0], "{sql}");
+        assert_eq!(schema.names(sql), [""; 0], "{sql}");
     }
     assert_eq!(
         engine.one("SELECT count(*) FROM pragma_table_info('sqlite_master')"),
@@ -40,19 +40,19 @@ fn an_empty_database_has_an_empty_schema() {
 }
 
 #[test]
-fn the_schema_is_what_users_made_of_it() {
+fn the_schema_shows_only_user_objects() {
     let engine = Engine::new();
-    let look = Get(engine.reader());
+    let schema = SchemaReader(engine.reader());
     let all = "SELECT name FROM sqlite_schema ORDER BY rowid";
-    assert!(look.names(all).is_empty());
+    assert!(schema.names(all).is_empty());
     engine.run("CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE)");
     engine.run("CREATE INDEX i ON t(a)");
     engine.run("CREATE VIEW v AS SELECT a FROM t");
     engine.run("CREATE TRIGGER g AFTER INSERT ON t BEGIN SELECT 1; END");
     let expected = ["t", "sqlite_autoindex_t_1", "i", "v", "g"];
-    assert_eq!(look.names(all), expected);
-    assert_eq!(look.names("SELECT x.name FROM sqlite_master AS x ORDER BY x.rowid"), expected);
-    // Everything but the rows of the state machine is that of the real one, names included.
+    assert_eq!(schema.names(all), expected);
+    assert_eq!(schema.names("SELECT x.name FROM sqlite_master AS x ORDER BY x.rowid"), expected);
+    // Apart from internal rows, values and column names match the real table.
     let sql = "SELECT rowid, *, typeof(rootpage), sqlite_schema.oid, main.sqlite_schema._rowid_, \
                (SELECT min(rowid) FROM SQLite_Schema) FROM sqlite_schema WHERE tbl_name NOT LIKE \
                '~_q%' ESCAPE '~' ORDER BY sqlite_schema.rowid";
@@ -64,15 +64,15 @@ fn the_schema_is_what_users_made_of_it() {
         .unwrap()
         .collect::<Result<_, _>>()
         .unwrap();
-    let Ok(rows) = execute::read(&look.0, &sql.into()) else { panic!("{sql}") };
+    let Ok(rows) = execute::read(&schema.0, &sql.into()) else { panic!("{sql}") };
     assert_eq!(format!("{:?}", rows.values().len()), format!("{:?}", expected.len()));
     for (row, expected) in rows.values().iter().zip(&expected) {
-        // The smallest rowid of all is the state machine's.
+        // Skip the last column: the smallest rowid belongs to an internal table.
         assert_eq!(format!("{:?}", &row[..width - 1]), format!("{:?}", &expected[..width - 1]));
     }
     assert_eq!(rows.columns()[..3], ["rowid", "type", "name"]);
     assert!(rows.columns()[width - 1].contains("FROM sqlite_schema"), "{:?}", rows.columns());
-    // As the tools of several languages ask.
+    // Introspection queries used by common tools.
     for (sql, expected) in [
         (
             "SELECT m.name || '.' || c.name FROM sqlite_master m JOIN pragma_table_info(m.name) c \
@@ -110,10 +110,10 @@ fn the_schema_is_what_users_made_of_it() {
         ("SELECT name FROM pragma_table_list('a\"b''c')", &[]),
         ("SELECT name FROM pragma_table_list(NULL)", &[]),
     ] {
-        assert_eq!(look.names(sql), expected, "{sql}");
+        assert_eq!(schema.names(sql), expected, "{sql}");
     }
     for sql in ["PRAGMA table_list", "pragma main.TABLE_LIST ;", " /**/ PRAGMA table_list -- all"] {
-        let Ok(rows) = execute::read(&look.0, &sql.into()) else { panic!("{sql}") };
+        let Ok(rows) = execute::read(&schema.0, &sql.into()) else { panic!("{sql}") };
         assert_eq!(rows.columns()[..], ["schema", "name", "type", "ncol", "wr", "strict"]);
         let mut names: Vec<_> = rows
             .iter()
@@ -124,27 +124,27 @@ fn the_schema_is_what_users_made_of_it() {
         assert_eq!(names, [text("sqlite_schema"), text("t"), text("v")].map(Some), "{sql}");
         assert!(!rows.iter().any(|row| row.get("name") == Some(&text("sqlite_master"))), "{sql}");
     }
-    assert_eq!(look.values("PRAGMA table_list(t)").len(), 1);
-    assert_eq!(look.values("PRAGMA table_info(sqlite_schema)").len(), 5);
+    assert_eq!(schema.values("PRAGMA table_list(t)").len(), 1);
+    assert_eq!(schema.values("PRAGMA table_info(sqlite_schema)").len(), 5);
 
-    // The reader is the same: a changed schema has it read all of them again.
+    // The same reader sees later schema changes.
     engine.run("DROP VIEW v");
     engine.run("ALTER TABLE t RENAME TO u");
-    assert_eq!(look.names(all), ["u", "sqlite_autoindex_u_1", "i", "g"]);
+    assert_eq!(schema.names(all), ["u", "sqlite_autoindex_u_1", "i", "g"]);
     engine.run("CREATE VIRTUAL TABLE docs USING fts5(body)");
     engine.run("INSERT INTO docs VALUES ('one two')");
-    assert_eq!(look.values("SELECT count(*) FROM docs('two')"), [[Value::Integer(1)]]);
-    assert_eq!(look.names("SELECT name FROM sqlite_master WHERE name LIKE 'docs%'").len(), 6);
+    assert_eq!(schema.values("SELECT count(*) FROM docs('two')"), [[Value::Integer(1)]]);
+    assert_eq!(schema.names("SELECT name FROM sqlite_master WHERE name LIKE 'docs%'").len(), 6);
     engine.run("DROP TABLE u");
     engine.run("DROP TABLE docs");
-    assert!(look.names(all).is_empty());
+    assert!(schema.names(all).is_empty());
     for i in 0..300 {
         engine.run(format!("CREATE TABLE t{i}(a)").as_str());
     }
-    assert_eq!(look.names(all).len(), 300);
+    assert_eq!(schema.names(all).len(), 300);
 }
 
-/// Messages and names are in the words of the query.
+/// Error messages use the table names from the query.
 #[test]
 fn replacement_table_names_are_hidden() {
     let engine = Engine::new();
@@ -162,11 +162,11 @@ fn replacement_table_names_are_hidden() {
     assert!(error.message().contains("sqlite_master.nope"), "{error}");
 }
 
-/// What stands in for the schema is no table that could be changed.
+/// The table that replaces `sqlite_schema` is read-only.
 #[test]
-fn nothing_writes_to_the_schema_of_a_reader() {
+fn the_schema_table_is_read_only() {
     let engine = Engine::new();
-    let look = Get(engine.reader());
+    let schema = SchemaReader(engine.reader());
     for sql in [
         "DELETE FROM sqlite_schema",
         "DELETE FROM temp.sqlite_master",
@@ -187,12 +187,12 @@ fn nothing_writes_to_the_schema_of_a_reader() {
     ] {
         engine.refused(sql);
     }
-    assert_eq!(look.values("SELECT count(*) FROM sqlite_schema"), [[Value::Integer(0)]]);
+    assert_eq!(schema.values("SELECT count(*) FROM sqlite_schema"), [[Value::Integer(0)]]);
 }
 
-/// Nothing that is asked for makes a callback panic: with `panic = "abort"` that ends the application.
+/// With `panic = "abort"`, a panic in a callback would kill the application.
 #[test]
-fn any_value_may_be_asked_for() {
+fn unusual_arguments_do_not_panic() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     let reader = engine.reader();
@@ -223,7 +223,7 @@ fn any_value_may_be_asked_for() {
             assert!(answer.is_ok() || sql.contains("json_patch"), "{sql}: {answer:?}");
         }
     }
-    // SQLite finds no room for the NUL behind the last text.
+    // SQLite runs out of memory when it appends a NUL to the last string.
     let large = ["CAST(zeroblob(2000000) AS TEXT)"; 120].join(", ");
     let table = "pragma_table_list(CAST(zeroblob(16000000) AS TEXT))";
     let sql = format!("SELECT max({large}, (SELECT count(*) FROM {table}))");

@@ -10,7 +10,7 @@ fn hash(engine: &Engine) -> String {
 }
 
 #[test]
-fn equal_content_hashes_equal_whatever_the_pages() {
+fn the_hash_ignores_page_layout() {
     let (one, other) = (Engine::new(), Engine::new());
     for engine in [&one, &other] {
         engine.run("CREATE TABLE t(id INTEGER PRIMARY KEY, a)");
@@ -27,7 +27,7 @@ fn equal_content_hashes_equal_whatever_the_pages() {
 }
 
 #[test]
-fn every_difference_shows() {
+fn every_content_change_changes_the_hash() {
     let engine = Engine::new();
     let mut seen = vec![hash(&engine)];
     for sql in [
@@ -68,7 +68,7 @@ fn every_difference_shows() {
 }
 
 #[test]
-fn a_virtual_column_that_cannot_be_computed_does_not_matter() {
+fn the_hash_ignores_failing_virtual_columns() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a INTEGER)");
     engine.run("INSERT INTO t VALUES (-9223372036854775808)");
@@ -78,7 +78,7 @@ fn a_virtual_column_that_cannot_be_computed_does_not_matter() {
 }
 
 #[test]
-fn commands_hash_equal_however_they_are_split_into_transactions() {
+fn the_hash_is_independent_of_batching() {
     const COMMANDS: &[&str] = &[
         "CREATE VIRTUAL TABLE f5 USING fts5(a, b)",
         "CREATE VIRTUAL TABLE f4 USING fts5(a, content='', contentless_delete=1)",
@@ -121,7 +121,7 @@ fn commands_hash_equal_however_they_are_split_into_transactions() {
 }
 
 #[test]
-fn a_table_has_as_many_columns_as_there_may_be() {
+fn the_hash_covers_the_maximum_column_count() {
     let engine = Engine::new();
     let columns: Vec<String> = (0..2000).map(|i| format!("c{i}")).collect();
     engine.run(format!("CREATE TABLE t({})", columns.join(", ")));

@@ -16,7 +16,7 @@ const TIME_US: i64 = 981_173_106_789_000;
 const CONTEXT: CommandContext = CommandContext { timestamp_us: TIME_US, seed: 42 };
 
 #[test]
-fn every_clock_shows_the_commands_time() {
+fn time_functions_use_the_command_time() {
     let engine = Engine::new();
     engine.run("CREATE TABLE log(at)");
     engine.run(
@@ -48,7 +48,7 @@ fn every_clock_shows_the_commands_time() {
 }
 
 #[test]
-fn outside_of_a_command_the_clock_is_the_systems() {
+fn the_system_clock_is_used_outside_commands() {
     let engine = Engine::new();
     let now = || std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let before = now().as_secs() as i64;
@@ -57,7 +57,7 @@ fn outside_of_a_command_the_clock_is_the_systems() {
 }
 
 #[test]
-fn times_out_of_range_are_no_trouble() {
+fn extreme_timestamps_are_accepted() {
     let engine = Engine::new();
     for timestamp_us in [i64::MIN, -1, 0, i64::MAX] {
         engine.command(CommandContext { timestamp_us, seed: 0 }, "SELECT CURRENT_TIMESTAMP");
@@ -75,7 +75,7 @@ fn randomness_comes_from_the_seed_in_the_order_of_execution() {
         engine
     };
     let (one, other) = (make(), make());
-    // The history of a process must not show: draw from SQLite's own generator on one side.
+    // Use SQLite's own generator first: process history must not affect results.
     let plain = Connection::open_in_memory().unwrap();
     plain.query_row("SELECT random()", [], |_| Ok(())).unwrap();
     for engine in [&one, &other] {
@@ -112,7 +112,7 @@ fn randomblob_keeps_sqlites_rules() {
 }
 
 #[test]
-fn local_time_is_refused_in_a_command_and_fine_elsewhere() {
+fn local_time_is_forbidden_only_in_commands() {
     let engine = Engine::new();
     {
         let _guard = command_context::enter(CONTEXT);
@@ -120,14 +120,14 @@ fn local_time_is_refused_in_a_command_and_fine_elsewhere() {
             "SELECT datetime('now', 'localtime')",
             "SELECT datetime('2020-01-01', 'utc')",
             "SELECT strftime('%H', 0, 'unixepoch', 'localtime')",
-            // Where each later write would be refused.
+            // This default would make later inserts fail.
             "CREATE TABLE l(a, at DEFAULT (datetime('now', 'localtime')))",
         ] {
             assert_eq!(engine.refused(sql).code(), "FORBIDDEN_LOCAL_TIME", "{sql}");
         }
         engine.run("CREATE TABLE u(a, at DEFAULT (datetime('now', 'utc')))");
         engine.run("CREATE VIEW local AS SELECT datetime(at, 'localtime') FROM u");
-        // UTC is known to be UTC already.
+        // Converting a UTC time to UTC needs no time zone.
         assert_eq!(engine.one("SELECT datetime('now', 'utc')"), text("2001-02-03 04:05:06"));
     }
     assert!(engine.one("SELECT datetime('now', 'localtime')").as_str().is_some());
@@ -182,11 +182,11 @@ fn an_endless_statement_ends_at_the_same_instruction_everywhere() {
     // On one node the compiled statement has run before, for less than one tick.
     used.0.run((FILL, params![1000]));
     used.0.run("DELETE FROM t");
-    Budget::pretend(Some(300_000));
+    Budget::inject(Some(300_000));
     let rows = spend(&fresh);
     assert!(rows > 10_000, "{rows}");
     assert_eq!(spend(&used), rows);
     assert_eq!(spend(&used), rows);
-    Budget::pretend(None);
+    Budget::inject(None);
     used.0.run((FILL, params![1]));
 }

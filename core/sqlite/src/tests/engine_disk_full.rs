@@ -6,7 +6,7 @@ use super::*;
 use crate::vfs::disk_full;
 
 #[test]
-fn autoincrement_at_its_end_is_the_statements_failure() {
+fn autoincrement_overflow_is_a_statement_error() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, a)");
     engine.run("INSERT INTO t(a) VALUES (1)");
@@ -21,9 +21,9 @@ fn autoincrement_at_its_end_is_the_statements_failure() {
 fn a_full_disk_is_a_local_failure() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
-    disk_full::pretend(true);
+    disk_full::inject(true);
     let outcome = engine.try_run("INSERT INTO t VALUES (1)");
-    disk_full::pretend(false);
+    disk_full::inject(false);
     match outcome {
         Err(Failure::Node(error)) => {
             assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "SQLITE_FULL"));

@@ -13,8 +13,8 @@ fn soon() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }
 
-/// All that a query answers, as one text.
-fn shown(readers: &Readers, sql: &str) -> String {
+/// The rows of a query as one string.
+fn query_text(readers: &Readers, sql: &str) -> String {
     let rows = readers.query(&sql.into(), soon()).unwrap_or_else(|e| panic!("{sql}: {e}")).0;
     format!("{:?}", rows.values())
 }
@@ -30,24 +30,24 @@ fn explain_shows_the_plan_of_the_current_schema() {
         "EXPLAIN QUERY PLAN UPDATE t SET b = 1 WHERE a = 1",
     ];
     for sql in queries {
-        assert!(shown(&readers, sql).contains("SCAN t"), "{sql}");
+        assert!(query_text(&readers, sql).contains("SCAN t"), "{sql}");
     }
-    let program = shown(&readers, "EXPLAIN SELECT * FROM t WHERE a = 1");
-    // Twice: the statement may be found compiled, and the connection may have seen the schema.
+    let program = query_text(&readers, "EXPLAIN SELECT * FROM t WHERE a = 1");
+    // The second round covers cached statements and a cached schema.
     for (create, drop) in [("CREATE INDEX i ON t(a)", "DROP INDEX i"); 2] {
         engine.run(create);
         for sql in queries {
-            assert!(shown(&readers, sql).contains("USING INDEX i"), "{sql}: after {create}");
+            assert!(query_text(&readers, sql).contains("USING INDEX i"), "{sql}: after {create}");
         }
-        assert_ne!(shown(&readers, "EXPLAIN SELECT * FROM t WHERE a = 1"), program);
+        assert_ne!(query_text(&readers, "EXPLAIN SELECT * FROM t WHERE a = 1"), program);
         engine.run(drop);
         for sql in queries {
-            assert!(shown(&readers, sql).contains("SCAN t"), "{sql}: after {drop}");
+            assert!(query_text(&readers, sql).contains("SCAN t"), "{sql}: after {drop}");
         }
     }
     // A table that another connection made or dropped.
     engine.run("CREATE TABLE later(a)");
-    assert!(shown(&readers, "EXPLAIN QUERY PLAN SELECT * FROM later").contains("SCAN later"));
+    assert!(query_text(&readers, "EXPLAIN QUERY PLAN SELECT * FROM later").contains("SCAN later"));
     engine.run("DROP TABLE later");
     let gone = readers.query(&"EXPLAIN QUERY PLAN SELECT * FROM later".into(), soon());
     assert_eq!(gone.unwrap_err().code(), "SQLITE_ERROR");
@@ -89,10 +89,10 @@ fn explaining_a_write_is_a_read_and_writes_nothing() {
         "REINDEX",
         "ANALYZE",
     ] {
-        let program = shown(&readers, &format!("EXPLAIN {write}"));
+        let program = query_text(&readers, &format!("EXPLAIN {write}"));
         assert!(program.contains("Halt"), "{write}: {program}");
         readers.query(&format!("EXPLAIN QUERY PLAN {write}").into(), soon()).unwrap();
-        // Without EXPLAIN it is what it was: even if the text before it was explained.
+        // The write itself is still rejected after it has been explained.
         let error = readers.query(&write.into(), soon()).unwrap_err();
         assert_eq!(error.code(), "FORBIDDEN_WRITE_IN_QUERY", "{write}");
     }
@@ -101,7 +101,7 @@ fn explaining_a_write_is_a_read_and_writes_nothing() {
 }
 
 #[test]
-fn what_may_not_run_may_not_be_explained_either() {
+fn forbidden_statements_cannot_be_explained() {
     let engine = Engine::new();
     let readers = Readers::new(&engine.path, Arc::new(AtomicU64::new(0)));
     for (sql, code) in [
@@ -122,13 +122,13 @@ fn what_may_not_run_may_not_be_explained_either() {
         let error = readers.query(&sql.into(), soon()).unwrap_err();
         assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, code), "{sql}: {error}");
     }
-    // And nothing of them was left behind.
-    assert_eq!(shown(&readers, "PRAGMA user_version"), "[[Integer(0)]]");
-    assert_eq!(shown(&readers, "PRAGMA journal_mode"), "[[Text(\"wal\")]]");
+    // The rejected pragmas had no effect.
+    assert_eq!(query_text(&readers, "PRAGMA user_version"), "[[Integer(0)]]");
+    assert_eq!(query_text(&readers, "PRAGMA journal_mode"), "[[Text(\"wal\")]]");
 }
 
 #[test]
-fn a_pragma_that_only_reads_is_answered_by_a_query() {
+fn queries_accept_read_only_pragmas() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     let readers = Readers::new(&engine.path, Arc::new(AtomicU64::new(0)));
@@ -136,7 +136,7 @@ fn a_pragma_that_only_reads_is_answered_by_a_query() {
         let sql = format!("PRAGMA {name}");
         readers.query(&sql.as_str().into(), soon()).unwrap_or_else(|e| panic!("{sql}: {e}"));
         readers.query(&format!("PRAGMA main.{name}").into(), soon()).unwrap();
-        // To execute it sends nobody to and fro: what it refuses it sends to query.
+        // If execute() rejects the pragma, its error recommends query().
         if let Err(Failure::Statement(error)) = engine.try_run(sql.as_str()) {
             assert!(error.message().contains("query()"), "{sql}: {error}");
         }

@@ -85,7 +85,7 @@ fn writes_that_cannot_be_replicated_are_forbidden() {
 }
 
 #[test]
-fn forbidden_things_are_found_behind_views_triggers_and_defaults() {
+fn forbidden_functions_are_found_in_views_triggers_and_defaults() {
     let engine = Engine::new();
     engine.run("CREATE TABLE u(a)");
     engine.run("CREATE VIEW v AS SELECT sqlite_source_id() AS s");
@@ -103,7 +103,7 @@ fn forbidden_things_are_found_behind_views_triggers_and_defaults() {
 }
 
 #[test]
-fn a_cached_permission_does_not_pass_to_a_user() {
+fn users_cannot_run_cached_internal_statements() {
     let engine = Engine::new();
     for sql in ["/* quorumlite */ BEGIN", "/* quorumlite */ COMMIT"] {
         engine.conn.prepare_cached(sql).unwrap().raw_execute().unwrap();
@@ -113,7 +113,7 @@ fn a_cached_permission_does_not_pass_to_a_user() {
 }
 
 #[test]
-fn what_sqlite_does_itself_is_allowed() {
+fn internal_sqlite_statements_are_allowed() {
     let engine = Engine::new();
     for sql in [
         "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, a, b)",
@@ -172,9 +172,9 @@ fn inconsistent_external_content_fails_the_statement() {
     assert_eq!((error.kind(), error.code()), (ErrorKind::Sql, "SQLITE_CORRUPT_VTAB"));
 }
 
-/// What FTS4's name lets in by itself is gone as well: `f_stat` is a table like any other.
+/// `_stat` is a shadow table suffix only in FTS4, which is disabled.
 #[test]
-fn a_table_beside_a_full_text_index_is_an_ordinary_one() {
+fn fts4_shadow_table_names_are_not_reserved() {
     let engine = Engine::new();
     engine.run("CREATE VIRTUAL TABLE docs USING fts5(body)");
     engine.run("CREATE TABLE docs_stat(id INTEGER PRIMARY KEY, n)");
@@ -186,7 +186,7 @@ fn a_table_beside_a_full_text_index_is_an_ordinary_one() {
 }
 
 #[test]
-fn no_function_of_fts3_is_left() {
+fn fts3_functions_are_unavailable() {
     let engine = Engine::new();
     let reader = engine.reader();
     for sql in [
@@ -202,7 +202,7 @@ fn no_function_of_fts3_is_left() {
 }
 
 #[test]
-fn a_name_that_is_no_utf8_does_not_panic() {
+fn an_invalid_utf8_name_does_not_panic() {
     use rusqlite::ffi::{SQLITE_OK, SQLITE_READ};
 
     use crate::policy::authorizer::{UserStatement, authorize};
@@ -214,9 +214,9 @@ fn a_name_that_is_no_utf8_does_not_panic() {
     }
 }
 
-/// What SQLite may do while it drops a table, a trigger that fires meanwhile may not.
+/// Triggers fired by DROP TABLE do not inherit SQLite's internal privileges.
 #[test]
-fn a_trigger_that_drop_fires_has_no_exceptions() {
+fn triggers_fired_by_drop_are_unprivileged() {
     let engine = Engine::new();
     for sql in [
         "CREATE TABLE parent(id INTEGER PRIMARY KEY)",
@@ -242,7 +242,7 @@ fn a_trigger_that_drop_fires_has_no_exceptions() {
         engine.conn.execute_batch("ROLLBACK TO a; RELEASE a").unwrap();
         engine.run("DROP TRIGGER t");
     }
-    // By an expression of ALTER TABLE neither.
+    // Expressions in ALTER TABLE do not inherit them either.
     let sql =
         "ALTER TABLE log ADD CONSTRAINT c CHECK ((SELECT max(rootpage) FROM sqlite_schema) > 0)";
     engine.conn.execute_batch("SAVEPOINT a").unwrap();
@@ -251,7 +251,7 @@ fn a_trigger_that_drop_fires_has_no_exceptions() {
     engine.run("DROP TABLE parent");
 }
 
-/// Each of these once ended every node, in the statement itself or at the next savepoint.
+/// Regression: these stopped every node, in the statement or at the next savepoint.
 #[test]
 fn user_objects_on_shadow_tables_are_refused() {
     let engine = Engine::new();
@@ -289,14 +289,14 @@ fn user_objects_on_shadow_tables_are_refused() {
 
 /// A read-only root has no folder for temporary files.
 #[test]
-fn temporary_files_lie_beside_the_database() {
+fn temporary_files_use_the_database_directory() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE)");
     engine.run(
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 30000) \
          INSERT INTO t SELECT i, hex(randomblob(100)) FROM n",
     );
-    // SQLite asks for its folder each time; this test's other threads do not need one.
+    // SQLite looks up the temporary folder each time; other threads here do not need it.
     let statements =
         ["UPDATE t SET a = a || 'x'", "INSERT INTO t(a) SELECT a || 'y' FROM t ORDER BY a"];
     let child = std::env::var_os("QUORUMLITE_NO_TEMPORARY").is_some();
@@ -310,7 +310,7 @@ fn temporary_files_lie_beside_the_database() {
         return;
     }
     let status = std::process::Command::new(std::env::current_exe().unwrap())
-        .args(["temporary_files_lie_beside_the_database", "--test-threads=1"])
+        .args(["temporary_files_use_the_database_directory", "--test-threads=1"])
         .env("QUORUMLITE_NO_TEMPORARY", "1")
         .env("SQLITE_TMPDIR", "/nowhere")
         .env("TMPDIR", engine.path.parent().unwrap())
@@ -325,9 +325,9 @@ fn temporary_files_lie_beside_the_database() {
     assert!(left.is_empty(), "{left:?}");
 }
 
-/// What tools set when they connect is answered by what holds, and sends nobody in a circle.
+/// Tools set these pragmas on connecting, so the errors must give usable advice.
 #[test]
-fn the_refusal_of_a_pragma_says_what_holds() {
+fn pragma_errors_give_advice() {
     let engine = Engine::new();
     for (sql, write, read) in [
         ("PRAGMA foreign_keys = ON", "always on", Some("always on")),
@@ -337,8 +337,8 @@ fn the_refusal_of_a_pragma_says_what_holds() {
         ("PRAGMA wal_checkpoint", "always on", Some("always on")),
         ("PRAGMA busy_timeout = 5000", "Leave the statement out", Some("Leave the statement out")),
         ("PRAGMA optimize", "ANALYZE", Some("ANALYZE")),
-        ("PRAGMA journal_mode", "ask with query()", None),
-        ("PRAGMA integrity_check", "ask with query()", None),
+        ("PRAGMA journal_mode", "read it with query()", None),
+        ("PRAGMA integrity_check", "read it with query()", None),
         ("PRAGMA no_such_pragma", "leave the statement out", Some("leave the statement out")),
     ] {
         let error = engine.refused(sql);
@@ -356,9 +356,9 @@ fn the_refusal_of_a_pragma_says_what_holds() {
     assert!(engine.refused("BEGIN").message().contains("transaction()"));
 }
 
-/// SQLite does not ask whether a statement may read the columns that USING and NATURAL name.
+/// SQLite does not call the authorizer for columns in USING and NATURAL joins.
 #[test]
-fn a_join_reads_nothing_that_a_write_may_not() {
+fn joins_cannot_bypass_the_authorizer() {
     let engine = Engine::new();
     engine.run("CREATE TABLE n(rootpage, results, data_version, path, name)");
     for join in [
@@ -377,24 +377,24 @@ fn a_join_reads_nothing_that_a_write_may_not() {
     engine.run("INSERT INTO n(name) SELECT 1 FROM n a JOIN n b USING(name)");
 }
 
-/// Nor about the functions in a CHECK that comes with a new column.
+/// SQLite does not call the authorizer for functions in the CHECK of a new column.
 #[test]
-fn a_new_column_has_no_function_that_a_new_table_may_not() {
+fn add_column_rejects_forbidden_functions() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     let column = "ALTER TABLE t ADD COLUMN b CHECK (b IS NULL OR \"total_changes\"() < 1000)";
     assert_eq!(engine.refused(column).code(), "FORBIDDEN_FUNCTION");
     engine.run("ALTER TABLE t ADD COLUMN b CHECK (b IS NULL OR length(b) < 1000)");
-    // Its name is nobody's property.
+    // The function's name is still valid for tables and columns.
     engine.run("CREATE TABLE total_changes(id INTEGER PRIMARY KEY)");
     engine.run("ALTER TABLE t ADD COLUMN total_changes INTEGER DEFAULT 0");
     engine.run("ALTER TABLE t ADD COLUMN c REFERENCES total_changes(id) DEFAULT NULL");
     engine.run("ALTER TABLE t ADD COLUMN d TEXT DEFAULT ('total_changes')");
 }
 
-/// SQLite would let nobody write it but the index.
+/// SQLite would treat it as a shadow table, which only the index can write.
 #[test]
-fn the_texts_of_an_index_are_not_in_a_table_called_like_its_own() {
+fn external_content_cannot_use_a_shadow_table_name() {
     let engine = Engine::new();
     engine.run("CREATE TABLE docs_content(id INTEGER PRIMARY KEY, body)");
     for content in ["'docs_content'", "DOCS_content", "\"docs_content\""] {
@@ -416,7 +416,7 @@ fn an_index_that_sqlite_cannot_rename_keeps_its_name() {
     );
     engine.run("CREATE VIRTUAL TABLE g USING fts5(a)");
     let error = engine.refused("ALTER TABLE \"F\" RENAME TO h");
-    assert!(error.message().contains("make another one"), "{error}");
+    assert!(error.message().contains("create a new index"), "{error}");
     engine.run("ALTER TABLE g RENAME TO h");
     engine.run("INSERT INTO f(a, b) VALUES ('bee', 'y')");
 }
@@ -427,15 +427,15 @@ fn an_index_is_not_renamed_to_one_of_its_columns() {
     engine.run("CREATE VIRTUAL TABLE f USING fts5(x, \"a b\")");
     for name in ["x", "\"A B\"", "rank"] {
         let error = engine.refused(format!("ALTER TABLE f RENAME TO {name}"));
-        assert!(error.message().contains("another one"), "{name}: {error}");
+        assert!(error.message().contains("another name"), "{name}: {error}");
     }
     engine.run("ALTER TABLE f RENAME TO y");
     engine.run("INSERT INTO y(x) VALUES ('z')");
 }
 
-/// What is set there is a connection's own; and SQLite does not look at a view of which it is asked there.
+/// Settings in `temp` are per connection, and pragmas there do not resolve views of `main`.
 #[test]
-fn nothing_is_kept_in_the_temporary_schema() {
+fn the_temporary_schema_holds_no_state() {
     let engine = Engine::new();
     for pragma in ["user_version = 7", "user_version", "application_id", "foreign_key_check(v)"] {
         let error = engine.refused(format!("PRAGMA temp.{pragma}"));

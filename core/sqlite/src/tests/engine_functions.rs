@@ -74,9 +74,9 @@ fn mathematical_functions_keep_sqlites_rules() {
     assert_eq!(engine.refused("SELECT log(1, 2, 3)").code(), "SQLITE_ERROR");
 }
 
-/// Bits that are part of what is replicated: they may never change, on any platform.
+/// These results are replicated, so they must never change on any platform.
 #[test]
-fn mathematical_functions_give_these_bits() {
+fn mathematical_functions_are_bit_exact() {
     let engine = Engine::new();
     let cases: &[(&str, u64)] = &[
         ("sin(1e15)", 0x3feb_76f8_8136_ceba),
@@ -99,7 +99,7 @@ fn indexes_and_columns_may_use_mathematical_functions() {
         "INSERT INTO t(a) VALUES (4.5), (16.5)",
     ])
     .unwrap();
-    // An image of it passes its check, and works where it is installed.
+    // The image passes verification and works on another replica.
     let mut other = Replica::new();
     let image = r.db.image().unwrap();
     std::fs::write(other.db.incoming_path(), image.read(0, usize::MAX).unwrap()).unwrap();
@@ -113,7 +113,7 @@ fn indexes_and_columns_may_use_mathematical_functions() {
     assert_eq!(r.state(), other.state());
 }
 
-/// The fields of a UUID, checked for its form.
+/// Validates a UUID and returns its text and its timestamp in milliseconds.
 fn parts(value: &Value, version: char) -> (String, u64) {
     let uuid = value.as_str().unwrap();
     assert_eq!(uuid.len(), 36, "{uuid}");
@@ -150,7 +150,7 @@ fn uuids_come_from_the_commands_seed_and_time() {
 }
 
 #[test]
-fn uuids_of_a_read_are_real() {
+fn uuids_in_reads_use_system_time_and_randomness() {
     let engine = Engine::new();
     let reader = engine.reader();
     let draw = || execute::read(&reader, &"SELECT uuid(), uuid7()".into()).unwrap().into_values();
@@ -162,7 +162,7 @@ fn uuids_of_a_read_are_real() {
 }
 
 #[test]
-fn uuids_are_defaults_but_no_part_of_an_index() {
+fn uuids_are_allowed_in_defaults_but_not_indexes() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a, id TEXT DEFAULT (uuid()), b TEXT DEFAULT (uuid7()))");
     engine.run("CREATE TRIGGER tt AFTER INSERT ON t WHEN new.a = 1 BEGIN INSERT INTO t(a) VALUES (uuid()); END");

@@ -21,7 +21,7 @@ fn after(milliseconds: u64) -> Instant {
     Instant::now() + Duration::from_millis(milliseconds)
 }
 
-/// With one document of 2,000 hits.
+/// An engine with one indexed document that has 2,000 hits.
 fn with_index() -> Engine {
     let engine = Engine::new();
     engine.run("CREATE VIRTUAL TABLE f USING fts5(body)");
@@ -58,7 +58,7 @@ fn a_read_ends_within_a_long_instruction() {
         ));
         let error = readers.query(&statement, after(200)).expect_err(&statement.sql);
         assert_eq!(error.code(), "TIMEOUT", "{}: {error}", statement.sql);
-        // As Ctrl-C does in Python, which has to be asked for.
+        // Cancel through a polled callback, like Ctrl-C in Python.
         let asked = AtomicU64::new(0);
         let cancel = Cancel::with_check(move || asked.fetch_add(1, Ordering::Relaxed) < 2);
         let read = readers.read(&statement, after(600_000), &cancel, readers.wait_for_permit());
@@ -70,9 +70,9 @@ fn a_read_ends_within_a_long_instruction() {
     assert_eq!(rows.into_values(), [[Value::Integer(16_000)]]);
 }
 
-/// FTS5 passes over it where the first of its questions fails, and takes the document for one without hits.
+/// FTS5 ignores an error from its first API call and treats the document as having no hits.
 #[test]
-fn a_read_that_is_cut_short_gives_no_answer() {
+fn an_interrupted_read_returns_no_partial_result() {
     let engine = Engine::new();
     engine.run("CREATE VIRTUAL TABLE f USING fts5(body)");
     let body = format!("{}the needle is here", "x ".repeat(200));
@@ -80,7 +80,7 @@ fn a_read_that_is_cut_short_gives_no_answer() {
     let (reader, ended) = (engine.reader(), Cancel::new());
     ended.cancel();
     let sql = "SELECT snippet(f, 0, '[', ']', '', 4) FROM f('needle')";
-    // So that the look at the end of the read comes at each place in turn.
+    // Move the cancellation check to each position in turn.
     for steps in 19_000..20_000 {
         assert!(ActiveRead::continues_after(u64::MAX), "there is no read");
         assert!(ActiveRead::continues_after(steps));
@@ -104,7 +104,7 @@ fn like_and_glob_find_rows_by_an_index() {
         ("loose LIKE 'a!%%' ESCAPE '!'", true, 1),
         ("exact GLOB 'a*'", true, 2),
         ("exact GLOB 'a[a-z]'", true, 1),
-        // The index is in another order.
+        // The index has a different collation.
         ("exact LIKE 'a%'", false, 3),
         ("loose GLOB 'a*'", false, 2),
     ] {
@@ -116,7 +116,7 @@ fn like_and_glob_find_rows_by_an_index() {
 }
 
 #[test]
-fn a_long_search_for_a_regular_expression_answers_as_a_short_one() {
+fn regexp_is_correct_on_long_inputs() {
     let engine = Engine::new();
     let readers = readers(&engine);
     let filling = "x".repeat(100_000);
@@ -139,15 +139,15 @@ fn a_long_search_for_a_regular_expression_answers_as_a_short_one() {
 }
 
 #[test]
-fn a_write_pays_for_its_excerpts() {
+fn snippets_in_writes_are_charged() {
     let engine = with_index();
     engine.run("CREATE TABLE log(a)");
     engine.run("INSERT INTO f VALUES ('one two three')");
     engine.run("INSERT INTO log SELECT snippet(f, 0, '[', ']', '', 8) FROM f('two')");
     assert_eq!(engine.one("SELECT a FROM log"), text("one [two] three"));
-    Budget::pretend(Some(40_000));
+    Budget::inject(Some(40_000));
     engine.run("INSERT INTO log SELECT length(body) FROM f('a')");
-    // Of the function that ranks nobody asks the authorizer.
+    // SQLite does not call the authorizer for the rank function.
     let rank = "SELECT rank FROM f('a') WHERE rank MATCH 'snippet(0, ''['', '']'', '''', 8)'";
     let highlight = "SELECT length(highlight(f, 0, '[', ']')) FROM f('a')";
     engine.run("CREATE VIRTUAL TABLE g USING fts5(title, body UNINDEXED)");
@@ -163,7 +163,7 @@ fn a_write_pays_for_its_excerpts() {
 }
 
 #[test]
-fn excerpts_of_too_many_hits_of_too_many_words_are_refused() {
+fn highlighting_too_many_hits_is_refused() {
     let engine = Engine::new();
     engine.run("CREATE VIRTUAL TABLE f USING fts5(body)");
     engine.run(Statement::new("INSERT INTO f VALUES (?)", params!["a ".repeat(200)]));

@@ -16,14 +16,14 @@ fn texts(count: usize, bytes: usize) -> String {
     vec![format!("CAST(zeroblob({bytes}) AS TEXT)"); count].join(", ")
 }
 
-/// SQLite puts a NUL after each text that somebody asks for, and may have to move it for that.
+/// SQLite appends a NUL when a string is read, which may reallocate it.
 #[test]
-fn a_text_is_taken_where_no_memory_is_left() {
+fn reading_text_at_the_memory_limit_does_not_panic() {
     let engine = Engine::new();
     let all = format!("SELECT {}", texts(268, 1_000_000));
     assert_eq!(engine.refused(all.as_str()).code(), "BUSY_RESULT_TOO_LARGE");
     assert_eq!(read_error(&engine, &all).code(), "BUSY_RESULT_TOO_LARGE");
-    // The first text of a function of ours.
+    // The same for an argument of a Quorumlite function.
     engine.run("CREATE TABLE t(a)");
     for function in ["regexp('a', ", "lpad(1, 2, ", "json_patch('{}', ", "stddev_pop("] {
         let sql = format!(
@@ -42,7 +42,7 @@ fn a_text_is_taken_where_no_memory_is_left() {
 }
 
 #[test]
-fn a_text_is_taken_where_no_steps_are_left() {
+fn reading_text_at_the_budget_limit_does_not_panic() {
     let mut r = state_support::Replica::new();
     r.execute(&["PRAGMA quorumlite_write_steps = 1000000"]).unwrap();
     for bytes in (1_000_000..16_000_000).step_by(1_000_000) {
@@ -60,7 +60,7 @@ fn each_size_class_has_a_limit() {
     }
 }
 
-/// An index holds back what it is given as long as it was told to.
+/// FTS5 buffers pending terms up to `hashsize` bytes.
 #[test]
 fn the_words_of_a_full_text_index_are_charged() {
     let mut r = state_support::Replica::new();
@@ -76,9 +76,9 @@ fn the_words_of_a_full_text_index_are_charged() {
     assert_eq!(outcome(&result), "SQL_TOO_LONG");
 }
 
-/// It does so in few instructions.
+/// An R*Tree search visits many cells in few instructions.
 #[test]
-fn what_a_search_of_an_rtree_looks_at_is_charged() {
+fn rtree_searches_are_charged() {
     let mut r = state_support::Replica::new();
     for sql in [
         "CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)",

@@ -1,5 +1,5 @@
-//! Functions that SQLite lacks and others have, and those that Django calls. That their answers are Python's is
-//! tested from there (`bindings-python/tests/test_django.py`).
+//! Functions from other databases, and those that Django calls.
+//! `bindings-python/tests/test_django.py` compares their results with Python's.
 
 use super::engine_strings::Random;
 use super::state_support::Replica;
@@ -69,7 +69,7 @@ fn functions_of_other_databases() {
 }
 
 #[test]
-fn variances_pass_over_null() {
+fn variances_skip_nulls() {
     let engine = Engine::new();
     let sql = "SELECT var_pop(value), var_samp(value), stddev_pop(value), stddev_samp(value) \
                FROM json_each(?1)";
@@ -93,7 +93,7 @@ fn regular_expressions() {
         (r"'Straße 12' REGEXP '\w+ \d{2}$'", 1),
         ("'abc' REGEXP '^b'", 0),
         ("'ABC' REGEXP '(?i)b'", 1),
-        // Whatever else an application has the crate for.
+        // Independent of the regex features that the application enables.
         (r"'αβγ' REGEXP '^\p{Greek}+\p{Alphabetic}$'", 1),
         ("1.5 REGEXP '^1[.]5$'", 1),
         ("CAST(x'61ff' AS TEXT) REGEXP '^a'", 1),
@@ -107,13 +107,13 @@ fn regular_expressions() {
         );
     }
     assert_eq!(engine.one("SELECT 'a' REGEXP NULL"), Value::Null);
-    for (pattern, says) in
+    for (pattern, expected_text) in
         [("(", "unclosed group"), (r"(a)\1", "backreferences"), ("(?=a)", "look-around")]
     {
         let e = engine.refused(&*format!("SELECT 'a' REGEXP '{pattern}'"));
-        assert!(e.message().contains(says), "{pattern}: {e}");
+        assert!(e.message().contains(expected_text), "{pattern}: {e}");
     }
-    // Whatever is kept of a pattern belongs to that pattern.
+    // A cached regex is not reused for another pattern.
     engine.run("CREATE TABLE t(a, p)");
     engine.run("INSERT INTO t VALUES ('ab', 'a'), ('ab', 'c'), ('cd', 'c'), ('cd', 'a')");
     assert_eq!(engine.one("SELECT group_concat(a REGEXP p, '') FROM t"), text("1010"));
@@ -134,7 +134,7 @@ fn no_pattern_stalls_the_writer() {
     assert!(
         engine.refused(r"SELECT '' REGEXP '\pL{200}'").message().contains("pattern is too large")
     );
-    Budget::pretend(Some(1_000_000));
+    Budget::inject(Some(1_000_000));
     assert_eq!(engine.refused(search(1)).code(), "SQL_TOO_LONG");
 }
 
@@ -148,7 +148,7 @@ fn time_zones_are_built_in() {
             "django_datetime_trunc('hour', '2024-07-01 12:40:00', 'UTC-03:30', 'UTC')",
             "2024-07-01 09:00:00",
         ),
-        // After the last rule that is written out.
+        // After the last explicit transition.
         ("django_datetime_cast_time('2150-07-01 12:00:00', 'Europe/Berlin', 'UTC')", "14:00:00"),
     ];
     for (expression, expected) in cases {
@@ -159,7 +159,7 @@ fn time_zones_are_built_in() {
 }
 
 #[test]
-fn a_schema_may_use_them() {
+fn extra_functions_work_in_the_schema() {
     let mut r = Replica::new();
     r.execute(&[
         "CREATE TABLE t(a TEXT CHECK (a REGEXP '^[0-9-]+ '), h AS (md5(a)) STORED, \
@@ -176,9 +176,9 @@ fn a_schema_may_use_them() {
     assert_eq!(e.code(), "SQLITE_CONSTRAINT_CHECK");
 }
 
-/// Whatever they are given: a value or an error, the same on a writer and a reader.
+/// Any arguments give the same value or error on a writer and a reader.
 #[test]
-fn functions_take_every_value() {
+fn functions_handle_arbitrary_arguments() {
     let engine = Engine::new();
     let reader = engine.reader();
     let mut random = Random(7);
@@ -246,7 +246,7 @@ fn rand_is_drawn_from_the_commands_seed() {
 }
 
 #[test]
-fn the_rank_of_a_row_is_that_of_sqlite() {
+fn bm25_matches_sqlite() {
     let engine = Engine::new();
     let sqlite = rusqlite::Connection::open_in_memory().unwrap();
     let fill = "INSERT INTO f WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 300) \
@@ -262,7 +262,7 @@ fn the_rank_of_a_row_is_that_of_sqlite() {
         ("bm25(f, 2.0)", "\"pear apple\" AND apple"),
         ("rank", "b : apple"),
     ] {
-        // Only while the index is searched can it rank.
+        // Ranks are available only during the index search.
         let ranks = format!("FROM (SELECT {score} AS r FROM f('{search}') LIMIT 1000)");
         for what in ["total(r)", "min(r)", "max(r)"] {
             let sql = format!("SELECT {what} {ranks}");

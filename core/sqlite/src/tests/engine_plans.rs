@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Bytecode as SQLite shows it: what a statement will do.
+/// The statement's bytecode, from EXPLAIN.
 fn program(engine: &Engine, sql: &str) -> Vec<Vec<rusqlite::types::Value>> {
     let mut statement = engine.conn.prepare(&format!("EXPLAIN {sql}")).unwrap();
     let columns = statement.column_count();
@@ -16,7 +16,7 @@ fn at(seconds: i64) -> CommandContext {
     CommandContext { timestamp_us: seconds * 1_000_000, seed: 1 }
 }
 
-/// Samples tempt the planner to evaluate `'now'` while it compiles.
+/// With STAT4 samples, the planner may evaluate `'now'` at compile time.
 #[test]
 fn plans_do_not_depend_on_when_a_statement_was_compiled() {
     let engine = Engine::new();
@@ -58,9 +58,9 @@ fn bound_values_do_not_choose_the_plan() {
     assert_eq!(programs[0], programs[1]);
 }
 
-/// SQLite would compile a statement of the cache again while it runs.
+/// Otherwise SQLite would recompile a cached statement during execution.
 #[test]
-fn nothing_compiled_outlives_a_change_of_the_schema() {
+fn schema_changes_clear_the_statement_cache() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a, b)");
     let sql = "INSERT INTO t VALUES (1, 2)";
@@ -78,7 +78,7 @@ fn nothing_compiled_outlives_a_change_of_the_schema() {
     }
 }
 
-/// From the sixth equal name on SQLite draws names from a generator of the whole process.
+/// From the sixth duplicate on, SQLite names columns with a process-wide random generator.
 #[test]
 fn column_names_drawn_at_random_are_refused() {
     let engine = Engine::new();

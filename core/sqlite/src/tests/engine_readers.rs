@@ -1,4 +1,4 @@
-//! The pool of readers: what they may do, deadlines, and the gate.
+//! The reader pool: permissions, deadlines and the gate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use quorumlite_base::params;
 use super::*;
 use crate::read::readers::Readers;
 
-/// Counts for longer than anybody waits.
+/// A query that never finishes.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                        SELECT count(*) FROM n";
 
@@ -27,13 +27,13 @@ fn readers(engine: &Engine) -> Readers {
 fn wait_until(condition: impl Fn() -> bool) {
     let deadline = soon();
     while !condition() {
-        assert!(Instant::now() < deadline, "waited in vain");
+        assert!(Instant::now() < deadline, "timed out");
         thread::yield_now();
     }
 }
 
 #[test]
-fn reads_see_what_is_committed_and_say_which_index() {
+fn reads_return_committed_data_and_its_index() {
     let engine = Engine::new();
     let applied = Arc::new(AtomicU64::new(0));
     let readers = Readers::new(&engine.path, applied.clone());
@@ -128,7 +128,7 @@ fn a_read_ends_at_its_deadline() {
 }
 
 #[test]
-fn a_gate_holds_new_reads_back_until_it_goes() {
+fn a_gate_blocks_new_reads_until_dropped() {
     let engine = Engine::new();
     let readers = readers(&engine);
     readers.query(&"SELECT 1".into(), soon()).unwrap();
@@ -149,7 +149,7 @@ fn a_gate_holds_new_reads_back_until_it_goes() {
 }
 
 #[test]
-fn a_gate_gives_up_or_interrupts() {
+fn a_gate_times_out_or_interrupts() {
     let engine = Engine::new();
     let readers = readers(&engine);
     let endless = thread::spawn({
@@ -158,12 +158,12 @@ fn a_gate_gives_up_or_interrupts() {
     });
     wait_until(|| readers.running() == 1);
     assert!(readers.gate_within(Duration::from_millis(20), false).is_none());
-    assert_eq!(readers.running(), 1, "it was left alone");
+    assert_eq!(readers.running(), 1, "the read still runs");
     readers.query(&"SELECT 1".into(), soon()).unwrap();
     let gate = readers.gate_within(Duration::from_millis(5), true).unwrap();
     assert_eq!(readers.running(), 0);
     drop(gate);
-    // The interrupted read begins again by itself; the second time it is told.
+    // An interrupted read retries once. The second interruption is reported.
     wait_until(|| readers.running() == 1);
     drop(readers.gate_within(Duration::ZERO, true).unwrap());
     let error = endless.join().unwrap().unwrap_err();
@@ -173,7 +173,7 @@ fn a_gate_gives_up_or_interrupts() {
 }
 
 #[test]
-fn many_threads_read_while_a_writer_writes_and_gates_come_and_go() {
+fn concurrent_reads_writes_and_gates() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a, b)");
     engine.run("INSERT INTO t VALUES (0, 0)");
@@ -185,7 +185,7 @@ fn many_threads_read_while_a_writer_writes_and_gates_come_and_go() {
                 for _ in 0..200 {
                     let (rows, _) = readers.query(&"SELECT a, b FROM t".into(), soon()).unwrap();
                     let row = rows.get(0).unwrap();
-                    assert_eq!(row[0], row[1], "a transaction shows as a whole");
+                    assert_eq!(row[0], row[1], "transactions are atomic");
                 }
             })
         })
@@ -207,7 +207,7 @@ fn many_threads_read_while_a_writer_writes_and_gates_come_and_go() {
 }
 
 #[test]
-fn a_closed_pool_says_so() {
+fn a_closed_pool_rejects_reads() {
     let engine = Engine::new();
     let readers = readers(&engine);
     readers.query(&"SELECT 1".into(), soon()).unwrap();
@@ -224,7 +224,7 @@ fn a_closed_pool_says_so() {
 }
 
 #[test]
-fn work_that_leaves_a_transaction_open_does_not_spoil_the_pool() {
+fn a_connection_with_an_open_transaction_is_discarded() {
     let engine = Engine::new();
     let readers = readers(&engine);
     readers
@@ -235,8 +235,8 @@ fn work_that_leaves_a_transaction_open_does_not_spoil_the_pool() {
     assert_eq!((readers.idle(), readers.running()), (0, 0));
 }
 
-/// SQLite compiles with the schema that a connection read last, and tells of some errors without
-/// asking whether the schema has changed since.
+/// SQLite compiles against the connection's cached schema, and reports some errors without checking
+/// whether that schema is current.
 #[test]
 fn a_query_is_compiled_with_the_current_schema() {
     let engine = Engine::new();

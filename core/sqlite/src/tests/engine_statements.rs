@@ -7,7 +7,7 @@ use quorumlite_base::{named_params, params};
 use super::*;
 
 #[test]
-fn values_of_every_type_come_back_as_they_went_in() {
+fn all_value_types_round_trip() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     let values = vec![
@@ -68,19 +68,19 @@ fn parameters_must_match_the_statement() {
     }
 }
 
-/// SQLite looks for each of them from the first one on.
+/// SQLite finds each name by linear search.
 #[test]
-fn many_names_of_parameters_are_charged() {
+fn named_parameters_are_charged() {
     let engine = Engine::new();
     let names: Vec<String> = (0..10_000).map(|i| format!("name{i}")).collect();
     let sql = format!("SELECT 7 IN (:{})", names.join(", :"));
     let values = names.into_iter().zip((0..).map(Value::Integer)).collect::<Vec<_>>();
     assert_eq!(engine.run((&*sql, values.clone())).rows.values(), [[Value::Integer(1)]]);
-    Budget::pretend(Some(5_000_000));
+    Budget::inject(Some(5_000_000));
     let refused = engine.try_run((&*sql, values));
     let plain = format!("SELECT 7 IN ({})", ["?"; 10_000].join(", "));
     let answered = engine.try_run((&*plain, vec![Value::Null; 10_000]));
-    Budget::pretend(None);
+    Budget::inject(None);
     assert!(matches!(refused, Err(Failure::Statement(e)) if e.code() == "SQL_TOO_LONG"));
     assert!(answered.is_ok());
 }
@@ -100,7 +100,7 @@ fn exactly_one_statement() {
 }
 
 #[test]
-fn counters_say_what_the_statement_itself_did() {
+fn change_counters_are_per_statement() {
     let engine = Engine::new();
     let outcome = |sql: &str| {
         let o = engine.run(sql);
@@ -119,7 +119,7 @@ fn counters_say_what_the_statement_itself_did() {
     assert_eq!(
         outcome("INSERT INTO u VALUES (4)"),
         (1, 4),
-        "so, and its trigger inserts another one"
+        "the same rowid, and a trigger inserts another row"
     );
     engine.run("CREATE TRIGGER wu AFTER UPDATE ON u BEGIN INSERT INTO log VALUES (new.id); END");
     assert_eq!(outcome("UPDATE u SET id = 4 WHERE id = 4"), (1, 0), "a trigger inserts there");
@@ -217,7 +217,7 @@ fn errors_carry_sqlites_extended_codes() {
         assert_eq!((error.kind(), error.code()), (ErrorKind::Sql, code), "{sql}: {error}");
     }
     let error = engine.refused("SELECT 1 FRM t");
-    // Where in the text is told by reads only: a cached statement would not tell.
+    // Only reads report the error offset: a cached statement would not have it.
     assert_eq!(error.message(), "near \"t\": syntax error");
     assert_eq!(engine.refused("SELECT CAST(x'ff' AS TEXT)").code(), "SQL_INVALID_UTF8");
     let huge = Value::Blob(vec![0; (16 << 20) + 1]);
@@ -238,7 +238,7 @@ fn a_result_has_a_limit() {
 }
 
 #[test]
-fn a_file_that_is_no_database_is_corruption() {
+fn an_invalid_database_file_is_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("garbage");
     std::fs::write(&path, [0x5a; 8192]).unwrap();

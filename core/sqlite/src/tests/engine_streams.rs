@@ -14,16 +14,16 @@ use crate::read::admission::ReadKind;
 use crate::read::readers::Readers;
 use crate::read::stream::{RowSource, StreamTimeouts};
 
-/// Counts for longer than anybody waits.
+/// A query that never finishes.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                        SELECT count(*) FROM n";
-/// This many rows that no consumer gets them all.
+/// A query with infinitely many rows.
 const NUMBERS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                        SELECT i FROM n";
 
 const GATE_WAIT: Duration = Duration::from_secs(60);
 
-const PACE: StreamTimeouts = StreamTimeouts { batch: GATE_WAIT, idle: GATE_WAIT };
+const TIMEOUTS: StreamTimeouts = StreamTimeouts { batch: GATE_WAIT, idle: GATE_WAIT };
 
 fn soon() -> Instant {
     Instant::now() + GATE_WAIT
@@ -36,13 +36,13 @@ fn readers(engine: &Engine, permits: usize) -> Readers {
 fn wait_until(condition: impl Fn() -> bool) {
     let deadline = soon();
     while !condition() {
-        assert!(Instant::now() < deadline, "waited in vain");
+        assert!(Instant::now() < deadline, "timed out");
         thread::sleep(Duration::from_millis(1));
     }
 }
 
 async fn open(readers: &Readers, sql: &str) -> quorumlite_base::error::Result<RowSource> {
-    readers.stream(sql.into(), None, PACE, soon(), &Cancel::new(), ()).await
+    readers.stream(sql.into(), None, TIMEOUTS, soon(), &Cancel::new(), ()).await
 }
 
 async fn next(rows: &mut RowSource) -> quorumlite_base::error::Result<Option<Rows>> {
@@ -66,7 +66,7 @@ async fn a_stream_gives_all_rows_in_order_and_in_batches() {
     }
     assert_eq!(seen, 25_000);
     assert!(next(&mut rows).await.unwrap().is_none(), "it stays at its end");
-    // Its connection went back to the others.
+    // The connection returns to the pool.
     wait_until(|| readers.running() == 0);
     assert_eq!(readers.idle(), 1);
     // Large values make small batches.
@@ -78,7 +78,7 @@ async fn a_stream_gives_all_rows_in_order_and_in_batches() {
         seen += batch.len();
     }
     assert_eq!(seen, 20);
-    // Nothing, and errors.
+    // An empty result, then errors.
     let mut none = open(&readers, "SELECT 1 AS a, 2 AS b WHERE 0").await.unwrap();
     assert_eq!(none.head().columns().len(), 2);
     assert!(next(&mut none).await.unwrap().is_none());
@@ -101,7 +101,7 @@ async fn a_stream_gives_all_rows_in_order_and_in_batches() {
 }
 
 #[tokio::test]
-async fn a_stream_reads_one_state_whatever_is_written_meanwhile() {
+async fn a_stream_is_isolated_from_concurrent_writes() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     engine.run(format!("INSERT INTO t {NUMBERS} LIMIT 20000").as_str());
@@ -117,18 +117,18 @@ async fn a_stream_reads_one_state_whatever_is_written_meanwhile() {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_dropped_or_cancelled_ends_at_once() {
+async fn dropping_or_cancelling_stops_a_stream() {
     let engine = Engine::new();
     let readers = readers(&engine, 4);
-    // Its consumer takes its time, or SQLite does.
+    // A slow consumer, then a slow query.
     for sql in [
         NUMBERS,
         "SELECT 1 UNION ALL SELECT max(i) FROM (WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i FROM n)",
     ] {
         let cancel = Cancel::new();
-        let rows = readers.stream(sql.into(), None, PACE, soon(), &cancel, ());
+        let rows = readers.stream(sql.into(), None, TIMEOUTS, soon(), &cancel, ());
         let Ok(mut rows) = tokio::time::timeout(Duration::from_millis(200), rows).await else {
-            // The second one gives nothing: to stop waiting for it ends it.
+            // The second query yields no batch. Dropping its future cancels it.
             wait_until(|| readers.running() == 0);
             continue;
         };
@@ -157,13 +157,13 @@ async fn a_stream_yields_to_a_checkpoint_that_cannot_wait() {
     let readers = readers(&engine, 4);
     let mut rows = open(&readers, NUMBERS).await.unwrap();
     next(&mut rows).await.unwrap();
-    // Soon it waits for its consumer.
+    // Let the stream block on its consumer.
     tokio::time::sleep(Duration::from_millis(200)).await;
-    // A checkpoint that would not interrupt it does not even hold others back.
+    // A non-interrupting checkpoint fails immediately, without blocking other reads.
     let begin = Instant::now();
     assert!(readers.gate_within(GATE_WAIT, false).is_none());
     assert!(begin.elapsed() < GATE_WAIT / 2);
-    let gate = readers.gate_within(Duration::ZERO, true).expect("the stream makes way");
+    let gate = readers.gate_within(Duration::ZERO, true).expect("the stream is interrupted");
     drop(gate);
     let error = loop {
         match next(&mut rows).await {
@@ -177,16 +177,16 @@ async fn a_stream_yields_to_a_checkpoint_that_cannot_wait() {
 }
 
 #[tokio::test]
-async fn a_stream_that_nobody_reads_gives_its_snapshot_up() {
+async fn an_idle_stream_releases_its_snapshot() {
     let engine = Engine::new();
     let readers = readers(&engine, 1);
-    let pace = StreamTimeouts { batch: GATE_WAIT, idle: Duration::from_millis(200) };
+    let timeouts = StreamTimeouts { batch: GATE_WAIT, idle: Duration::from_millis(200) };
     let deadline = soon();
     let mut rows = 'stream: loop {
         let begin = Instant::now();
         let mut rows =
-            readers.stream(NUMBERS.into(), None, pace, soon(), &Cancel::new(), ()).await.unwrap();
-        // As long as somebody asks now and then, it goes on; a busy machine may keep him from that.
+            readers.stream(NUMBERS.into(), None, timeouts, soon(), &Cancel::new(), ()).await.unwrap();
+        // Regular polling keeps the stream open. Retry if a busy machine delays a poll.
         for _ in 0..10 {
             match next(&mut rows).await {
                 Err(e) if e.code() == "BUSY_STREAM_IDLE" && Instant::now() < deadline => {
@@ -196,11 +196,11 @@ async fn a_stream_that_nobody_reads_gives_its_snapshot_up() {
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        assert!(begin.elapsed() > 2 * pace.idle);
+        assert!(begin.elapsed() > 2 * timeouts.idle);
         break rows;
     };
     wait_until(|| readers.running() == 0);
-    // Its place is free, too.
+    // Its permit is released too.
     let small = open(&readers, "SELECT 1").await.map(drop);
     small.unwrap();
     let error = loop {
@@ -220,11 +220,11 @@ async fn streams_have_their_own_permits() {
     let mut held =
         vec![open(&readers, NUMBERS).await.unwrap(), open(&readers, NUMBERS).await.unwrap()];
     let late = Instant::now() + Duration::from_millis(50);
-    let error = readers.stream("SELECT 1".into(), None, PACE, late, &Cancel::new(), ()).await;
+    let error = readers.stream("SELECT 1".into(), None, TIMEOUTS, late, &Cancel::new(), ()).await;
     let error = error.map(drop).unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_STREAMS"));
     assert!(error.message().contains("limit of 2 streams"), "{error}");
-    // Everybody else goes on.
+    // Ordinary reads are unaffected.
     let permit = readers.admit(ReadKind::Query, soon()).await.unwrap();
     readers.read(&"SELECT 1".into(), soon(), &Cancel::new(), permit).unwrap();
     let waiting = tokio::spawn({
@@ -234,14 +234,14 @@ async fn streams_have_their_own_permits() {
     tokio::task::yield_now().await;
     held.pop();
     waiting.await.unwrap().unwrap();
-    // One that was read to its last batch holds nothing, though nobody has taken that yet.
+    // A stream releases its permit after its last batch, even if that is unconsumed.
     let _small = open(&readers, "SELECT 1").await.unwrap();
     let _another = open(&readers, "SELECT 1").await.unwrap();
     open(&readers, "SELECT 1").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn reads_wait_for_a_place_and_the_first_to_come_is_the_first_to_go() {
+async fn permits_are_granted_in_fifo_order() {
     let engine = Engine::new();
     let readers = readers(&engine, 2);
     let held = vec![readers.try_permit().unwrap(), readers.try_permit().unwrap()];
@@ -259,24 +259,24 @@ async fn reads_wait_for_a_place_and_the_first_to_come_is_the_first_to_go() {
             let readers = readers.clone();
             async move { readers.admit(ReadKind::Query, soon()).await }
         });
-        // In line now.
+        // Polling joins the queue.
         assert!(futures_util::poll!(&mut permit).is_pending());
         let order = order.clone();
         waiting.push(async move {
             let permit = permit.await.unwrap();
-            assert_eq!(order.fetch_add(1, Ordering::SeqCst), i, "nobody overtakes");
+            assert_eq!(order.fetch_add(1, Ordering::SeqCst), i, "FIFO order");
             drop(permit);
         });
     }
     drop(held);
-    // Who comes now is behind them.
+    // A new request cannot jump the queue.
     assert!(readers.try_permit().is_none());
     futures_util::future::join_all(waiting).await;
     assert!(readers.try_permit().is_some());
 }
 
 #[test]
-fn a_read_is_ended_from_outside_and_says_by_what() {
+fn a_cancelled_read_reports_the_cause() {
     let engine = Engine::new();
     let readers = readers(&engine, 4);
     let begin = |cancel: &Cancel| {
@@ -291,23 +291,23 @@ fn a_read_is_ended_from_outside_and_says_by_what() {
     wait_until(|| readers.running() == 1);
     cancel.cancel();
     assert_eq!(read.join().unwrap().unwrap_err().code(), "CANCELLED");
-    // Also before it begins, while a gate holds it back, and by whom it asks.
+    // Cancel before the start, while blocked by a gate, and through a callback.
     assert_eq!(begin(&cancel).join().unwrap().unwrap_err().code(), "CANCELLED");
     let (gate, cancel) = (readers.gate(), Cancel::new());
     let read = begin(&cancel);
     cancel.cancel();
     assert_eq!(read.join().unwrap().unwrap_err().code(), "CANCELLED");
     drop(gate);
-    let asked = Arc::new(AtomicU64::new(0));
+    let checks = Arc::new(AtomicU64::new(0));
     let cancel = Cancel::with_check({
-        let asked = asked.clone();
-        move || asked.fetch_add(1, Ordering::SeqCst) < 3
+        let checks = checks.clone();
+        move || checks.fetch_add(1, Ordering::SeqCst) < 3
     });
     let begun = Instant::now();
     assert_eq!(begin(&cancel).join().unwrap().unwrap_err().code(), "CANCELLED");
-    assert_eq!(asked.load(Ordering::SeqCst), 4);
+    assert_eq!(checks.load(Ordering::SeqCst), 4);
     assert!(begun.elapsed() >= Duration::from_millis(200));
-    // The end of the pool ends all.
+    // Closing the pool cancels all reads.
     let read = begin(&Cancel::new());
     wait_until(|| readers.running() == 1);
     readers.close();
@@ -316,11 +316,11 @@ fn a_read_is_ended_from_outside_and_says_by_what() {
 }
 
 #[test]
-fn a_read_within_a_read_leaves_it_as_it_was() {
+fn a_nested_read_preserves_outer_cancellation() {
     let engine = Engine::new();
     let readers = readers(&engine, 4);
     let inner = Arc::new(AtomicU64::new(0));
-    // A signal's handler may read, too.
+    // A signal handler may run a nested read.
     let cancel = Cancel::with_check({
         let (readers, inner) = (readers.clone(), inner.clone());
         move || {
@@ -333,7 +333,7 @@ fn a_read_within_a_read_leaves_it_as_it_was() {
     assert_eq!((error.code(), inner.load(Ordering::SeqCst)), ("CANCELLED", 3));
 }
 
-/// One instruction may take long: an interrupt is seen between two of them, a deadline now and then.
+/// Interrupts are checked between instructions, and deadlines periodically.
 #[test]
 fn reads_of_slow_instructions_end_in_time() {
     let engine = Engine::new();
@@ -358,8 +358,8 @@ fn reads_of_slow_instructions_end_in_time() {
         assert_eq!(read.join().unwrap().unwrap_err().code(), "CANCELLED");
         begin.elapsed()
     };
-    // A busy machine does not hold it up each time.
-    assert!((0..3).any(|_| cancelled() < Duration::from_millis(500)), "it goes on for long");
+    // Allow three attempts on a busy machine.
+    assert!((0..3).any(|_| cancelled() < Duration::from_millis(500)), "slow cancellation");
     let begin = Instant::now();
     let deadline = begin + Duration::from_millis(100);
     assert_eq!(readers.query(&slow.as_str().into(), deadline).unwrap_err().code(), "TIMEOUT");

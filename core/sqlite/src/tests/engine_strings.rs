@@ -1,4 +1,4 @@
-//! The string functions that replace SQLite's give the same answers, and cost what they say.
+//! The replacement string functions match SQLite's results and charge the budget.
 
 use super::*;
 
@@ -14,9 +14,9 @@ impl Random {
         ((z ^ (z >> 31)) % n as u64) as usize
     }
 
-    /// A value of any type, mostly text of few different characters, some of them no UTF-8.
+    /// A random literal: mostly text from a small alphabet, including invalid UTF-8.
     pub(super) fn literal(&mut self, most: usize) -> String {
-        const PIECES: &[&[u8]] = &[
+        const CHUNKS: &[&[u8]] = &[
             b"a",
             b"A",
             b"b",
@@ -48,10 +48,10 @@ impl Random {
             2 => return format!("{}.5", self.below(9)),
             _ => {}
         }
-        let chunks = if self.below(3) == 0 { 4 } else { PIECES.len() };
+        let chunks = if self.below(3) == 0 { 4 } else { CHUNKS.len() };
         let mut hex = String::new();
         for _ in 0..self.below(most) {
-            for byte in PIECES[self.below(chunks)] {
+            for byte in CHUNKS[self.below(chunks)] {
                 hex.push_str(&format!("{byte:02x}"));
             }
         }
@@ -60,7 +60,7 @@ impl Random {
 }
 
 #[test]
-fn string_functions_answer_as_sqlites_own() {
+fn string_functions_match_sqlite() {
     let engine = Engine::new();
     let (writer, reader) = (&engine.conn, &engine.reader());
     let theirs = rusqlite::Connection::open_in_memory().unwrap();
@@ -83,8 +83,8 @@ fn string_functions_answer_as_sqlites_own() {
             6 => format!("{b} LIKE {a}"),
             7 => format!("substr({a}, {})", random.below(16) as i64 - 8),
             8 => {
-                let mut place = || random.below(20) as i64 - 10;
-                format!("substring({a}, {}, {})", place(), place())
+                let mut offset = || random.below(20) as i64 - 10;
+                format!("substring({a}, {}, {})", offset(), offset())
             }
             9 => format!("{a} LIKE {b} ESCAPE {c}"),
             10 => format!("unhex({a}, {b})"),
@@ -98,7 +98,7 @@ fn string_functions_answer_as_sqlites_own() {
 }
 
 #[test]
-fn what_is_no_character_in_unicode_is_one_for_like() {
+fn like_distinguishes_unicode_noncharacters() {
     let sql = "SELECT char(65535) LIKE char(65533) OR char(65534) GLOB char(65535)";
     assert_eq!(Engine::new().one(sql), Value::Integer(0));
 }
@@ -125,7 +125,7 @@ fn one_call_cannot_stall_the_writer() {
     let engine = Engine::new();
     let call =
         |call| Statement::new(format!("SELECT {call}"), vec![Value::from("a".repeat(100_000))]);
-    Budget::pretend(Some(5000));
+    Budget::inject(Some(5000));
     engine.run(call("length(?1)"));
     for sql in [
         "trim(?1, 'a')",

@@ -11,7 +11,7 @@ fn a_second_statement_is_refused_without_being_compiled() {
     assert_eq!(engine.refused(text).code(), "SQL_MULTIPLE_STATEMENTS");
     let error = execute::read(&engine.reader(), &"select 1; select * from missing".into());
     assert_eq!(error.unwrap_err().into_error().code(), "SQL_MULTIPLE_STATEMENTS");
-    assert!(precheck::refuse_early(&[text.into()]).is_err());
+    assert!(precheck::precheck_statements(&[text.into()]).is_err());
     for text in ["insert into t values (2);;; -- x\n/* ; */", ";;insert into t values (3) ; "] {
         engine.run(text);
     }
@@ -19,7 +19,7 @@ fn a_second_statement_is_refused_without_being_compiled() {
 }
 
 #[test]
-fn what_looks_like_a_blank_at_the_end_belongs_to_the_name() {
+fn trailing_unicode_whitespace_is_part_of_a_name() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     engine.run("CREATE TABLE t\u{a0}(a)");

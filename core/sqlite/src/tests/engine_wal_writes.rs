@@ -4,10 +4,9 @@ use quorumlite_base::value::Value;
 
 use super::*;
 
-/// A cache so small that a transaction writes pages to the log before it ends, reads them back, and
-/// writes some of them there again.
+/// A small cache makes the transaction spill pages to the WAL, read them back and rewrite some.
 #[test]
-fn a_transaction_larger_than_the_cache_is_whole() {
+fn a_transaction_larger_than_the_cache_is_intact() {
     let engine = Engine::new();
     engine.conn.execute_batch("PRAGMA cache_size = 10").unwrap();
     engine.run("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)");
@@ -40,7 +39,7 @@ fn a_transaction_larger_than_the_cache_is_whole() {
             engine.reader().query_row("PRAGMA integrity_check", [], |r| r.get(0)).unwrap();
         assert_eq!(check, "ok");
     }
-    // What a restart finds: the log is read from its beginning, checksums and all.
+    // Simulate a restart, which reads the whole WAL and verifies its checksums.
     let Engine { conn, path, _dir } = engine;
     let copy = _dir.path().join("copy");
     std::fs::copy(&path, &copy).unwrap();
@@ -52,16 +51,16 @@ fn a_transaction_larger_than_the_cache_is_whole() {
     assert!(count > 5000, "{count}");
 }
 
-/// A crash leaves frames of a transaction without its end. Recovery reads them, and the next
-/// transaction goes over them: wherever it ends, its last frame must be in the file.
+/// A crash leaves uncommitted frames. Recovery reads them, and the next transaction overwrites
+/// them. Its last frame must reach the file, whatever its length.
 #[test]
-fn a_transaction_over_the_remains_of_another_is_whole() {
+fn a_transaction_overwrites_uncommitted_frames() {
     const FRAME: u64 = 24 + 4096;
     for left in 1..6 {
         let engine = Engine::new();
         engine.run("CREATE TABLE t(a)");
         let wal = engine.path.with_extension("replica-wal");
-        // All that is committed is in the main file: after recovery nothing else is read of the log.
+        // Checkpoint, so that no committed page is read from the WAL after recovery.
         engine.conn.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(())).unwrap();
         let begun = 32;
         engine.run("INSERT INTO t VALUES (zeroblob(60000))");

@@ -60,7 +60,7 @@ use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;
 use crate::runtime::{budget, command_context};
 
-/// A writer and a directory that lives as long.
+/// A writer connection and its temporary directory.
 struct Engine {
     conn: Connection,
     path: std::path::PathBuf,

@@ -1,4 +1,4 @@
-//! Entries that are applied before the log has committed them, and one text that comes many times.
+//! Applying entries before they commit, and repeated SQL within a batch.
 
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
@@ -13,8 +13,8 @@ fn with_table() -> Replica {
     replica
 }
 
-/// All that a connection might remember, and commands that have the transaction begun again.
-fn eventful() -> Entry {
+/// An entry that changes connection caches and forces a transaction restart.
+fn complex_entry() -> Entry {
     let texts = [
         "INSERT INTO t(v) VALUES (1)",
         "INSERT INTO t(v) VALUES (1)",
@@ -28,45 +28,45 @@ fn eventful() -> Entry {
     entry(2, (1..).zip(texts).map(|(sequence, sql)| command(9, sequence, 0, &[sql])).collect())
 }
 
-fn told(results: &[CommandResult]) -> String {
+fn debug_text(results: &[CommandResult]) -> String {
     format!("{results:?}")
 }
 
 #[test]
-fn what_is_applied_ahead_is_seen_only_once_it_is_committed() {
+fn apply_ahead_is_invisible_until_commit() {
     let (mut ahead, mut usual) = (with_table(), with_table());
-    let (database, mut asked) = (ahead.db.clone(), 0);
+    let (database, mut checks) = (ahead.db.clone(), 0);
     let mut is_committed = || {
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
         let (rows, index) = database.readers().query(&"SELECT v FROM t".into(), deadline).unwrap();
         assert_eq!((rows.len(), index), (0, 1));
-        asked += 1;
+        checks += 1;
         true
     };
-    let results = ahead.writer.apply_ahead(eventful(), &mut is_committed).unwrap().unwrap();
-    assert_eq!(asked, 1);
-    assert_eq!(told(&results), told(&usual.apply(eventful())));
+    let results = ahead.writer.apply_ahead(complex_entry(), &mut is_committed).unwrap().unwrap();
+    assert_eq!(checks, 1);
+    assert_eq!(debug_text(&results), debug_text(&usual.apply(complex_entry())));
     assert_eq!(ahead.state(), usual.state());
     assert_eq!(ahead.count("t"), 1);
 }
 
 #[test]
-fn an_entry_that_is_not_committed_leaves_nothing() {
-    // The same entry comes after all; or another one, with the same identities, in its place.
+fn an_uncommitted_entry_has_no_effect() {
+    // Either the same entry commits later, or another with the same request IDs replaces it.
     let other = ["INSERT INTO words VALUES ('later')", "INSERT INTO t(v) VALUES (1)"];
     let other = (1..).zip(other).map(|(sequence, sql)| command(9, sequence, 0, &[sql]));
-    for next in [eventful(), entry(2, other.collect())] {
+    for next in [complex_entry(), entry(2, other.collect())] {
         let (mut ahead, mut usual) = (with_table(), with_table());
-        assert!(ahead.writer.apply_ahead(eventful(), &mut || false).unwrap().is_none());
+        assert!(ahead.writer.apply_ahead(complex_entry(), &mut || false).unwrap().is_none());
         assert_eq!(ahead.state(), usual.state());
         ahead.check_memory();
-        assert_eq!(told(&ahead.apply(next.clone())), told(&usual.apply(next)));
+        assert_eq!(debug_text(&ahead.apply(next.clone())), debug_text(&usual.apply(next)));
         assert_eq!(ahead.state(), usual.state());
     }
 }
 
 #[test]
-fn a_text_that_comes_again_has_its_own_parameters_and_the_schema_of_its_place() {
+fn repeated_sql_uses_current_parameters_and_schema() {
     let insert = |v: i64| Statement::new("INSERT INTO t(v) VALUES (?) RETURNING *", [v.into()]);
     let mut replica = with_table();
     let mut batch = |sequence, statements: Vec<Statement>| {

@@ -1,5 +1,4 @@
-//! What ALTER TABLE does beyond the table: it goes through all texts of the schema, and gives the tables of virtual
-//! tables new names.
+//! Side effects of ALTER TABLE: it reparses the whole schema and renames shadow tables.
 
 use super::state_support::*;
 
@@ -22,7 +21,7 @@ fn trigger(name: &str, statements: &str) -> String {
 
 /// The estimated cost is charged before SQLite starts.
 #[test]
-fn a_long_trigger_does_not_stall_all_nodes_when_another_table_is_altered() {
+fn alter_table_is_charged_for_long_triggers() {
     let sums = vec!["new.a + new.b"; 100].join(", ");
     let long = trigger("g", &vec![format!("SELECT {sums}"); 6].join("; "));
     let common = format!("INSERT INTO log WITH c AS (SELECT {sums} FROM t) SELECT 1 FROM c");
@@ -56,14 +55,14 @@ fn a_long_trigger_does_not_stall_all_nodes_when_another_table_is_altered() {
     }
 }
 
-/// Each text is short, but the widest is copied for each way that leads to it.
+/// Each view is short, but the wide one is expanded once for each path to it.
 #[test]
-fn short_views_of_a_wide_one_do_not_stall_all_nodes_when_a_table_is_altered() {
+fn alter_table_is_charged_for_nested_views() {
     let mut r = replica();
     r.execute(&[&format!("CREATE VIEW v0 AS SELECT 1 AS x{}", ", 1 + 1 + 1 + 1".repeat(10))])
         .unwrap();
     for n in 1..=30 {
-        // Five that double, and all others use the last of those.
+        // The first five views double in size; the rest use the fifth.
         let from = if n <= 5 { format!("v{0} l, v{0} r", n - 1) } else { "v5 l, v5 r".to_owned() };
         r.execute(&[&format!("CREATE VIEW v{n} AS SELECT l.x FROM {from}")]).unwrap();
     }
@@ -75,7 +74,7 @@ fn short_views_of_a_wide_one_do_not_stall_all_nodes_when_a_table_is_altered() {
 }
 
 #[test]
-fn a_schema_with_a_hundred_triggers_of_five_kilobytes_is_altered() {
+fn alter_table_succeeds_with_a_hundred_large_triggers() {
     let mut r = replica();
     let statement = "UPDATE t SET a = new.a + 1, b = coalesce(new.b, (SELECT max(x) FROM u WHERE u.y = new.a)) \
                      WHERE t.a = new.a AND t.b IS NOT new.b";
@@ -90,9 +89,9 @@ fn a_schema_with_a_hundred_triggers_of_five_kilobytes_is_altered() {
         .unwrap();
 }
 
-/// Nobody could read, write or drop it any more.
+/// Such a table could no longer be read, written or dropped.
 #[test]
-fn no_virtual_table_gets_a_name_that_makes_its_own_tables_reserved_ones() {
+fn shadow_tables_cannot_get_reserved_names() {
     let mut r = Replica::new();
     for module in ["fts5(a)", "rtree(a, b, c)"] {
         r.execute(&[&format!("CREATE VIRTUAL TABLE f USING {module}")]).unwrap();
@@ -100,7 +99,7 @@ fn no_virtual_table_gets_a_name_that_makes_its_own_tables_reserved_ones() {
             ("_quorumlite", "FORBIDDEN_INTERNAL_TABLE", "FORBIDDEN_INTERNAL_TABLE"),
             ("\"_QuorumLite\"", "FORBIDDEN_INTERNAL_TABLE", "FORBIDDEN_INTERNAL_TABLE"),
             ("pragma", "FORBIDDEN_INTERNAL_TABLE", "FORBIDDEN_STATEMENT"),
-            // SQLite sees to these itself.
+            // SQLite rejects this name itself.
             ("sqlite", "SQLITE_ERROR", "SQLITE_ERROR"),
         ] {
             let rename = r.execute(&[&format!("ALTER TABLE f RENAME TO {name}")]);
@@ -114,7 +113,7 @@ fn no_virtual_table_gets_a_name_that_makes_its_own_tables_reserved_ones() {
     }
 }
 
-/// For these SQLite looks at the rows that there are, by a pragma that is not for statements of users.
+/// SQLite validates existing rows with a pragma that is forbidden in user writes.
 #[test]
 fn columns_with_checks_are_added() {
     let mut r = Replica::new();
@@ -135,7 +134,7 @@ fn columns_with_checks_are_added() {
     assert_eq!(own.code(), "FORBIDDEN_PRAGMA");
 }
 
-/// How long its definition is does not matter: it has no virtual columns.
+/// The limit on definition length applies only to tables with virtual columns.
 #[test]
 fn a_wide_full_text_index_is_renamed() {
     let mut replica = Replica::new();

@@ -1,4 +1,4 @@
-//! Applying: all or nothing, exactly once, in time that never goes back.
+//! Apply is atomic and exactly-once, and its clock is monotonic.
 
 use quorumlite_base::error::ErrorKind;
 use quorumlite_base::statement::Statement;
@@ -13,14 +13,14 @@ use crate::storage::database::Database;
 use crate::vfs::disk_full;
 
 #[test]
-fn what_was_applied_survives_a_crash_and_what_was_not_does_not() {
+fn only_committed_writes_survive_a_crash() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let result = r.execute(&["INSERT INTO t VALUES (7) RETURNING a"]).unwrap().remove(0);
     assert_eq!((result.rows_affected, result.last_insert_rowid, result.index), (1, 1, 2));
     assert_eq!(result.rows.values(), [[Value::Integer(7)]]);
     assert_eq!(r.db.applied_index(), 2);
-    // A transaction that the crash cuts off.
+    // This transaction is still open at the crash.
     let conn = r.writer.conn.as_ref().unwrap();
     conn.execute_batch("BEGIN IMMEDIATE; INSERT INTO t VALUES (8)").unwrap();
     let r = r.reopen();
@@ -53,7 +53,7 @@ fn blank_and_membership_entries_move_the_position() {
 }
 
 #[test]
-fn a_command_applies_as_a_whole_and_names_the_statement_that_failed() {
+fn a_command_is_atomic_and_names_the_failed_statement() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a UNIQUE)", "INSERT INTO t VALUES (1)"]).unwrap();
     let e = r
@@ -68,7 +68,7 @@ fn a_command_applies_as_a_whole_and_names_the_statement_that_failed() {
     assert_eq!(r.query("SELECT a FROM t"), [[Value::Integer(1)]]);
     let e = r.execute(&["INSERT INTO t VALUES (1)"]).unwrap_err();
     assert!(e.message().starts_with("UNIQUE"), "{e}");
-    // OR FAIL keeps rows of the statement that fails; the command takes them back.
+    // OR FAIL keeps the rows before the failure, but the command rolls them back.
     let e = r.execute(&["INSERT OR FAIL INTO t VALUES (5), (1)"]);
     assert_eq!(code(&e), "SQLITE_CONSTRAINT_UNIQUE");
     assert_eq!(r.count("t"), 1);
@@ -136,7 +136,7 @@ fn a_deferred_foreign_key_fails_the_command_that_breaks_it() {
                 command(1, 1, 0, &["INSERT INTO c VALUES (1)"]),
                 command(1, 2, 0, &["INSERT INTO c VALUES (2)", "INSERT INTO p VALUES (2)"]),
                 command(1, 3, 0, &["PRAGMA defer_foreign_keys = ON", "INSERT INTO i VALUES (3)"]),
-                // The setting does not outlive its command: this one fails at once.
+                // The setting ended with its command, so the first statement fails.
                 command(1, 4, 0, &["INSERT INTO i VALUES (4)", "INSERT INTO p VALUES (4)"]),
                 command(
                     1,
@@ -164,7 +164,7 @@ fn a_deferred_foreign_key_fails_the_command_that_breaks_it() {
 }
 
 #[test]
-fn time_never_goes_back() {
+fn command_time_is_monotonic() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(at)"]).unwrap();
     let now = ["INSERT INTO t VALUES (strftime('%s', 'now'))"];
@@ -183,14 +183,14 @@ fn time_never_goes_back() {
 }
 
 #[test]
-fn a_repeated_command_answers_what_it_answered_first() {
+fn a_retry_returns_the_original_result() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a UNIQUE)"]).unwrap();
     let insert = ["INSERT INTO t VALUES (1) RETURNING a, 'x', 2.5, NULL, x'00ff'"];
     let first = r.apply(entry(2, vec![command(7, 5, 3, &insert)])).remove(0).unwrap();
     let failed = r.apply(entry(3, vec![command(7, 6, 3, &insert)])).remove(0).unwrap_err();
     for round in 0..2u64 {
-        // In one entry with a new command of the same client, too.
+        // The retries share an entry with a new command from the same client.
         let again = r.apply(entry(
             4 + round,
             vec![
@@ -218,7 +218,7 @@ fn a_repeated_command_answers_what_it_answered_first() {
 }
 
 #[test]
-fn a_repeat_within_one_entry_is_not_applied() {
+fn a_duplicate_within_one_entry_is_not_applied() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let c = command(7, 1, 0, &["INSERT INTO t VALUES (1)"]);
@@ -228,7 +228,7 @@ fn a_repeat_within_one_entry_is_not_applied() {
 }
 
 #[test]
-fn an_acknowledged_result_is_dropped_and_its_repeat_refused() {
+fn an_acknowledged_request_id_expires() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let insert = ["INSERT INTO t VALUES (1)"];
@@ -246,13 +246,13 @@ fn an_acknowledged_result_is_dropped_and_its_repeat_refused() {
         r = r.reopen();
     }
     assert_eq!(r.count("t"), 5);
-    // Nonsense from a client changes nothing for the rest of its own commands.
+    // An invalid acknowledgement does not affect the client's later commands.
     r.apply(entry(9, vec![command(7, 6, u64::MAX, &insert)])).remove(0).unwrap();
     r.apply(entry(10, vec![command(7, 7, 0, &insert)])).remove(0).unwrap();
 }
 
 #[test]
-fn large_rows_are_not_kept_for_a_repeat() {
+fn large_results_are_not_kept_for_retries() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let insert = ["INSERT INTO t VALUES (hex(zeroblob(4000))) RETURNING a"];
@@ -275,7 +275,7 @@ fn large_rows_are_not_kept_for_a_repeat() {
 }
 
 #[test]
-fn an_entry_with_huge_results_is_recorded_all_the_same() {
+fn an_entry_with_huge_results_is_deduplicated() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let many = vec!["INSERT INTO t VALUES (1)"; 5000];
@@ -285,7 +285,7 @@ fn an_entry_with_huge_results_is_recorded_all_the_same() {
     assert_eq!(code(&again), "RESULT_DROPPED");
     assert_eq!(r.count("t"), 5000);
 
-    // More than is kept of one entry.
+    // Exceed the limit on stored results per entry.
     let rows = ["SELECT hex(zeroblob(2000))"];
     let wrong = format!("SELECT '{}' FROM nowhere_{}", "x".repeat(5000), "y".repeat(5000));
     let commands: Vec<_> = (0..1600)
@@ -307,18 +307,18 @@ fn an_entry_with_huge_results_is_recorded_all_the_same() {
 }
 
 #[test]
-fn a_full_disk_stops_the_node_and_becomes_no_result() {
+fn a_full_disk_stops_the_node_without_a_result() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let before = r.state();
     let insert = || entry(2, vec![command(1, 1, 0, &["INSERT INTO t VALUES (1)"])]);
-    disk_full::pretend(true);
+    disk_full::inject(true);
     let failed = r.writer.apply(vec![insert()]);
-    disk_full::pretend(false);
+    disk_full::inject(false);
     let e = failed.unwrap_err();
     assert_eq!((e.kind(), e.code()), (ErrorKind::Unavailable, "SQLITE_FULL"));
     assert!(!e.retryable());
-    // The disk has room again, but nobody knows what it kept.
+    // The disk has free space again, but its contents are uncertain.
     let e = r.writer.apply(vec![insert()]).unwrap_err();
     assert_eq!(e.code(), "SQLITE_FULL");
     assert!(r.db.barrier().is_err());
@@ -330,24 +330,24 @@ fn a_full_disk_stops_the_node_and_becomes_no_result() {
 }
 
 #[test]
-fn a_statement_without_end_fails_its_command_and_no_other() {
+fn an_endless_statement_fails_only_its_command() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                    INSERT INTO t SELECT i FROM n";
     let commands = ["INSERT INTO t VALUES (1)", endless, "INSERT INTO t VALUES (2)", "SELECT 1"];
     let commands = (1..).zip(commands).map(|(n, sql)| command(7, n, 0, &[sql])).collect();
-    Budget::pretend(Some(1_000_000));
+    Budget::inject(Some(1_000_000));
     let results = r.apply(entry(2, commands));
-    Budget::pretend(None);
+    Budget::inject(None);
     assert_eq!(results.iter().map(|c| c.is_ok()).collect::<Vec<_>>(), [true, false, true, true]);
     assert_eq!(r.query("SELECT a FROM t"), [[Value::Integer(1)], [Value::Integer(2)]]);
     r.check_memory();
 }
 
-/// Each result holds them.
+/// Each result includes its column names.
 #[test]
-fn names_of_columns_count_towards_what_a_write_returns() {
+fn column_names_count_towards_the_result_limit() {
     let mut r = Replica::new();
     r.execute(&[&format!("CREATE TABLE w({})", "x".repeat(500_000))]).unwrap();
     r.execute(&["SELECT * FROM w"; 10]).unwrap();
@@ -355,29 +355,29 @@ fn names_of_columns_count_towards_what_a_write_returns() {
     assert_eq!(error.code(), "BUSY_RESULT_TOO_LARGE");
 }
 
-/// The setting is content: of the commands after it, of other replicas, of the next open, and undone
-/// with what it is part of.
+/// The setting is replicated data: it applies to later commands, survives restarts and rolls back
+/// with its command.
 #[test]
 fn the_budget_is_a_replicated_setting() {
-    const LOOK: &str = "PRAGMA quorumlite_write_steps";
-    // Some 4 million steps.
+    const GET_BUDGET: &str = "PRAGMA quorumlite_write_steps";
+    // About 4 million steps.
     const LONG: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 400000) \
                         INSERT INTO t SELECT count(*) FROM n";
     let set = |steps: u64| format!("PRAGMA quorumlite_write_steps = {steps}");
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
-    assert_eq!(r.query(LOOK), [[Value::Integer(250_000_000)]]);
+    assert_eq!(r.query(GET_BUDGET), [[Value::Integer(250_000_000)]]);
     r.execute(&[LONG]).unwrap();
 
     let low = set(1_000_000);
-    // It is not that of the command in which it is set.
-    assert_eq!(r.execute(&[&low, LONG, LOOK]).unwrap()[0].rows_affected, 0);
-    assert_eq!(r.query(LOOK), [[Value::Integer(1_000_000)]]);
+    // The new budget does not apply to the command that sets it.
+    assert_eq!(r.execute(&[&low, LONG, GET_BUDGET]).unwrap()[0].rows_affected, 0);
+    assert_eq!(r.query(GET_BUDGET), [[Value::Integer(1_000_000)]]);
     assert_eq!(r.execute(&[LONG]).unwrap_err().code(), "SQL_TOO_LONG");
     r = r.reopen();
     assert_eq!(r.execute(&[LONG]).unwrap_err().code(), "SQL_TOO_LONG");
 
-    // Undone with its command, even if that takes its transaction with it.
+    // It rolls back with its command, also if the whole transaction aborts.
     let high = set(300_000_000);
     for failing in ["INSERT INTO missing VALUES (1)", "INSERT OR ROLLBACK INTO t(rowid) VALUES (1)"]
     {
@@ -398,24 +398,24 @@ fn the_budget_is_a_replicated_setting() {
 }
 
 #[test]
-fn the_client_used_least_recently_is_forgotten_first() {
+fn the_least_recently_used_client_is_evicted() {
     let limits = Limits { clients: 3, results_per_client: 2, ..Limits::default() };
     let mut r = Replica::with_limits(limits);
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let insert = ["INSERT INTO t VALUES (1)"];
-    // One entry for 1, 2, 3 (which pushes the first one out), then 1 again, then 4 pushes 2 out.
+    // Clients 1 to 3 evict the setup client. Client 1 writes again, so 4 evicts 2.
     r.apply(entry(2, (1..=3).map(|c| command(c, 10, 0, &insert)).collect()));
     r.apply(entry(3, vec![command(1, 11, 0, &insert)]));
     r.apply(entry(4, vec![command(4, 10, 0, &insert)]));
     assert_eq!(r.count("t"), 5);
     r.check_memory();
     let mut r = r.reopen();
-    // 1 is known still, 2 is not.
+    // Client 1 is still known; client 2 is not.
     r.apply(entry(5, vec![command(1, 10, 0, &insert)]));
     assert_eq!(r.count("t"), 5);
     r.apply(entry(6, vec![command(2, 10, 0, &insert)]));
     assert_eq!(r.count("t"), 6);
-    // Of the many results of one client the last stay, and the others count as expired.
+    // Only a client's latest results are kept. Earlier ones expire.
     for sequence in 11..=14 {
         r.apply(entry(sequence - 4, vec![command(2, sequence, 0, &insert)]));
     }
@@ -499,7 +499,7 @@ fn each_command_draws_from_its_own_seed() {
 }
 
 #[test]
-fn a_command_sees_nothing_of_the_one_before() {
+fn change_counters_reset_between_commands() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)", "CREATE TABLE seen(c, r)"]).unwrap();
     let look = ["INSERT INTO seen SELECT changes(), last_insert_rowid()"];
@@ -511,7 +511,7 @@ fn a_command_sees_nothing_of_the_one_before() {
 }
 
 #[test]
-fn users_do_not_reach_what_belongs_to_the_state_machine() {
+fn users_cannot_modify_internal_state() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     for sql in [
@@ -541,7 +541,7 @@ fn a_rolled_back_analyze_does_not_change_plans() {
     r.execute(&["WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 5000) \
          INSERT INTO t SELECT i % 2, i FROM n"])
         .unwrap();
-    // Of a command that follows: it is what must not depend on what was rolled back.
+    // The plan that a later command gets, which must not depend on rolled-back work.
     let plan = |r: &mut Replica| -> String {
         r.execute(&["SELECT 1"]).unwrap();
         let sql = "EXPLAIN QUERY PLAN SELECT * FROM t WHERE a = 1 AND b > 10 AND b < 4000";
@@ -552,7 +552,7 @@ fn a_rolled_back_analyze_does_not_change_plans() {
     assert_eq!(plan(&mut r), before);
     r.execute(&["ANALYZE", "INSERT OR ROLLBACK INTO t VALUES (1, 1)"]).unwrap_err();
     assert_eq!(plan(&mut r), before);
-    // The test can fail: an ANALYZE that stands does change it.
+    // Control: a committed ANALYZE does change the plan.
     r.execute(&["ANALYZE"]).unwrap();
     assert_ne!(plan(&mut r), before);
     let after = plan(&mut r);

@@ -1,5 +1,4 @@
-//! The same bytes on every node: one named test for each thing that plain SQLite computes again on
-//! each machine.
+//! Replicas are byte-identical: one test for each source of nondeterminism in plain SQLite.
 
 use std::process::Command as Process;
 
@@ -12,8 +11,8 @@ use crate::apply::entry::Entry;
 /// 2001-02-03 04:05:06.789 UTC, the time of every command here.
 const TIME_US: i64 = 981_173_106_789_000;
 
-/// Applies each of `commands` (statements divided by `;;`) on two replicas, one command at a time
-/// and all at once with a restart before, checks that they are equal, and returns one of them.
+/// Applies `commands` (statements separated by `;;`) to two replicas: one by one, and batched after
+/// a restart. Asserts that the replicas are equal and returns one.
 fn on_two_replicas(commands: &[&str]) -> Replica {
     let log: Vec<Entry> = commands
         .iter()
@@ -149,7 +148,7 @@ fn changes_and_last_insert_rowid_after_a_restart() {
 }
 
 #[test]
-fn analyze_leaves_the_state_machines_tables_out() {
+fn analyze_skips_internal_tables() {
     let r = on_two_replicas(&[
         "CREATE TABLE t(a);;INSERT INTO t VALUES (1), (2), (3)",
         "ANALYZE",
@@ -186,14 +185,13 @@ fn analyze_writes_its_rows_in_one_order() {
     assert!(names.len() > 13, "{names:?}");
 }
 
-/// What the planner knows must be what the file says, or a node that was started later plans
-/// otherwise.
+/// Cached statistics must match the file, or a restarted node would choose different plans.
 #[test]
-fn statistics_in_memory_are_those_of_the_file() {
+fn cached_statistics_match_the_file() {
     let many = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 3000) \
                 INSERT INTO t SELECT i % 2, i FROM n";
     for last in [
-        // The rows of statistics go, and SQLite still remembers how large the table was.
+        // The statistics are deleted, but SQLite still caches the table's size.
         "DELETE FROM t;;ANALYZE",
         "DROP INDEX ta;;DROP INDEX tb",
         "DROP TABLE sqlite_stat1",
@@ -228,7 +226,7 @@ fn statistics_in_memory_are_those_of_the_file() {
 
 const ZONE: &str = "QUORUMLITE_TEST_ZONE_CHILD";
 
-/// Not a test of its own: what [`same_rows_under_tokyo_and_new_york`] starts with another TZ.
+/// The child process of [`same_rows_under_tokyo_and_new_york`], run with another TZ.
 #[test]
 fn in_another_time_zone() {
     if std::env::var_os(ZONE).is_none() {
@@ -276,6 +274,6 @@ fn same_rows_under_tokyo_and_new_york() {
     for other in &results {
         assert_eq!((&other.0, &other.1), (rows, hash));
     }
-    // The test can fail: these two, which need no zone files, do read different clocks.
+    // Control: these two zones, which need no zone files, have different local times.
     assert_ne!(results[2].2, results[3].2);
 }

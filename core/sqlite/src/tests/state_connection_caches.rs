@@ -4,7 +4,7 @@ use quorumlite_base::error::ErrorKind;
 
 use super::state_support::*;
 
-/// Applies `setup` to two replicas, opens one of them again, applies each of `batches` to both, and compares.
+/// Applies `setup` to two replicas, restarts one, and compares them after each batch.
 fn assert_equal_after_a_restart(setup: &[String], batches: &[&[&str]]) {
     let mut running = Replica::new();
     let mut restarted = Replica::new();
@@ -26,10 +26,10 @@ fn texts(sql: &[&str]) -> Vec<String> {
     sql.iter().map(|sql| (*sql).to_owned()).collect()
 }
 
-/// What is near to the bound of compiling is decided by a run of the whole command: a full-text index that was
-/// written in the middle of it would have another segment.
+/// Near the compile limit, the whole command is rerun to decide the result. Flushing a full-text
+/// index partway through would add a segment.
 #[test]
-fn a_full_text_index_is_written_identically_whoever_has_compiled_what() {
+fn fts_segments_are_independent_of_the_statement_cache() {
     let wide: Vec<String> = (0..1500).map(|i| format!("c{i}")).collect();
     let mut setup = texts(&[
         "CREATE VIRTUAL TABLE docs USING fts5(body)",
@@ -47,14 +47,14 @@ fn a_full_text_index_is_written_identically_whoever_has_compiled_what() {
         "INSERT INTO log VALUES (changes())",
         "INSERT INTO docs VALUES ('y')",
     ];
-    // From the first on one of them has it compiled.
+    // Only the replica that keeps running has this statement cached.
     setup.push("SELECT * FROM v4".into());
     assert_equal_after_a_restart(&setup, &[&batch, &batch]);
 }
 
-/// An R*Tree asks for the statistics when it connects, which some replicas have done before.
+/// An R*Tree reads statistics when it connects, which some replicas have already done.
 #[test]
-fn statistics_of_the_same_command_count_for_virtual_tables() {
+fn virtual_tables_use_statistics_from_the_same_command() {
     let many = |table: &str, n: u32, values: &str| {
         format!(
             "INSERT INTO {table} WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT {n}) \
@@ -74,9 +74,9 @@ fn statistics_of_the_same_command_count_for_virtual_tables() {
     assert_equal_after_a_restart(&setup, &[&["ANALYZE", join]]);
 }
 
-/// Both come to half of the budget, or neither: the pages that are free are not the same on both.
+/// Replicas have different free pages, but both or neither must reach half the budget.
 #[test]
-fn free_pages_do_not_count() {
+fn free_pages_do_not_affect_the_budget() {
     let blobs = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1100) \
                  SELECT zeroblob(100000) FROM n";
     let insert = format!("INSERT INTO files {blobs}");
@@ -97,18 +97,18 @@ fn free_pages_do_not_count() {
     for each in entries() {
         one_by_one.apply(each)[0].as_ref().unwrap();
     }
-    // As a node does that catches up.
-    let mut at_once = Replica::new();
-    for results in at_once.writer.apply(entries().collect()).unwrap() {
+    // Apply in one batch, like a node that is catching up.
+    let mut batched = Replica::new();
+    for results in batched.writer.apply(entries().collect()).unwrap() {
         results[0].as_ref().unwrap();
     }
-    assert_eq!(one_by_one.count("docs_data"), at_once.count("docs_data"));
-    assert_eq!(one_by_one.state(), at_once.state());
+    assert_eq!(one_by_one.count("docs_data"), batched.count("docs_data"));
+    assert_eq!(one_by_one.state(), batched.state());
 }
 
-/// FTS5 counts the rows of the next segment, also those without a word, for which it writes none.
+/// FTS5 counts empty rows towards the next segment, although it writes no segment for them.
 #[test]
-fn an_empty_document_is_forgotten_with_its_command() {
+fn an_empty_document_does_not_affect_later_segments() {
     let setup = texts(&[
         "CREATE VIRTUAL TABLE d USING fts5(b, content='', contentless_delete=1)",
         "INSERT INTO d(rowid, b) VALUES (1, '')",
@@ -116,13 +116,13 @@ fn an_empty_document_is_forgotten_with_its_command() {
     assert_equal_after_a_restart(&setup, &[&["INSERT INTO d(rowid, b) VALUES (2, 'x')"]]);
 }
 
-/// SQLite bounds the depth of views only where it does not know their columns yet.
+/// SQLite checks the depth of views only if their columns are not cached.
 #[test]
-fn how_deep_views_may_be_nested_does_not_depend_on_which_are_known() {
+fn the_view_depth_limit_is_independent_of_caching() {
     let mut setup =
         texts(&["CREATE TABLE log(a)", "CREATE TABLE t(a)", "CREATE VIEW v0 AS SELECT a FROM t"]);
     let view = |i: u32| format!("CREATE VIEW v{i} AS SELECT a FROM v{}", i - 1);
-    // A long text may ask more.
+    // Longer SQL gets a higher compile limit.
     let room = format!("/* {} */", "x".repeat(8000));
     setup.extend((1..=600).map(view));
     setup.push(format!("SELECT a FROM v600 {room}"));
@@ -141,9 +141,9 @@ fn how_deep_views_may_be_nested_does_not_depend_on_which_are_known() {
     assert_eq!(format!("{:?}", results[0]), format!("{:?}", results[1]));
 }
 
-/// SQLite lets nobody write to the tables that a virtual one keeps its content in, by their names.
+/// SQLite identifies shadow tables by name and makes them read-only.
 #[test]
-fn a_table_is_free_again_once_the_virtual_one_is_gone() {
+fn drop_and_rename_release_shadow_table_names() {
     let setup = texts(&[
         "CREATE TABLE texts(id INTEGER PRIMARY KEY, a)",
         "CREATE TABLE f_content(id INTEGER PRIMARY KEY, a)",
@@ -157,9 +157,9 @@ fn a_table_is_free_again_once_the_virtual_one_is_gone() {
     assert_equal_after_a_restart(&setup, &[&batch]);
 }
 
-/// What is compiled while foreign keys are deferred lacks a check, and must not be found again.
+/// A statement compiled with deferred foreign keys lacks a check, and must not be reused.
 #[test]
-fn deferred_foreign_keys_are_forgotten_when_sqlite_rolls_back_by_itself() {
+fn an_automatic_rollback_resets_deferred_foreign_keys() {
     let mut running = Replica::new();
     let mut restarted = Replica::new();
     let delete = "DELETE FROM p WHERE id = 1 + 0";
@@ -185,10 +185,10 @@ fn deferred_foreign_keys_are_forgotten_when_sqlite_rolls_back_by_itself() {
     assert_eq!(running.state(), restarted.state());
 }
 
-/// FTS5 numbers the cursors of a connection, and counts what it reads: the column that is called like the table
-/// tells both.
+/// FTS5 numbers cursors and counts reads per connection. The hidden column named after the table
+/// exposes both.
 #[test]
-fn the_numbers_of_cursors_and_reads_are_not_written() {
+fn fts_cursor_ids_and_read_counts_do_not_diverge() {
     let search = "SELECT f, highlight(f, 0, '[', ']') FROM f WHERE f MATCH 'one' ORDER BY rank";
     let setup = texts(&[
         "CREATE VIRTUAL TABLE f USING fts5(x)",
@@ -199,7 +199,7 @@ fn the_numbers_of_cursors_and_reads_are_not_written() {
     ]);
     let reads = "INSERT INTO log SELECT f, 0 FROM f WHERE f MATCH '*reads'";
     let found = format!("INSERT INTO log {search}");
-    // Another column may say which search is meant, too.
+    // Any column can supply the cursor ID.
     let by_number = "INSERT INTO log SELECT 0, highlight(rowid, 0, '[', ']') FROM f WHERE x MATCH 'one' LIMIT 1";
     assert_equal_after_a_restart(
         &setup,
@@ -213,9 +213,9 @@ fn the_numbers_of_cursors_and_reads_are_not_written() {
     );
 }
 
-/// An index may take its content from a view, which nothing bounds but the budget of who asks for it.
+/// External content may be an endless view, limited only by the budget of its reader.
 #[test]
-fn the_content_of_a_full_text_index_is_not_read_unasked() {
+fn external_content_is_read_only_on_demand() {
     let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i AS id, 'x' AS body FROM n";
     let mut setup = texts(&["CREATE TABLE log(a, b)"]);
     setup.push(format!("CREATE VIEW endless AS {endless}"));
@@ -239,9 +239,9 @@ fn the_content_of_a_full_text_index_is_not_read_unasked() {
     assert_eq!(running.query(log), restarted.query(log));
 }
 
-/// What a search in a write needs runs before the write begins.
+/// The setup for a full-text search runs before the write starts.
 #[test]
-fn a_search_in_a_write_leaves_its_counts_alone() {
+fn a_search_in_a_write_preserves_change_counters() {
     let setup = texts(&["CREATE VIRTUAL TABLE f USING fts5(x)", "CREATE TABLE log(a)"]);
     let batch = [
         "INSERT INTO f VALUES ('one'), ('one')",
@@ -255,8 +255,7 @@ fn a_search_in_a_write_leaves_its_counts_alone() {
     assert_eq!(results.iter().map(|r| r.rows_affected).collect::<Vec<_>>(), [2, 1, 0]);
 }
 
-/// An index that was just connected does not know how often its options were changed, and writes that at its
-/// beginning.
+/// A newly connected index has not loaded its configuration change counter, which a rebuild writes.
 #[test]
 fn a_full_text_index_is_rebuilt_with_its_options() {
     let rank = "INSERT INTO f(f, rank) VALUES ('rank', 'bm25(3.0)')";
@@ -271,7 +270,7 @@ fn a_full_text_index_is_rebuilt_with_its_options() {
     assert_equal_after_a_restart(&setup, &[&[rebuild]]);
     assert_equal_after_a_restart(&setup, &[&["INSERT INTO docs VALUES ('rebuild')"]]);
     assert_equal_after_a_restart(&setup, &[&["INSERT INTO f VALUES ('two')", rank, rebuild]]);
-    // A command that fails has its tables connected again, too.
+    // A failed command also reconnects its virtual tables.
     let mut failed = Replica::new();
     let mut spared = Replica::new();
     for replica in [&mut failed, &mut spared] {
@@ -286,9 +285,9 @@ fn a_full_text_index_is_rebuilt_with_its_options() {
     assert_eq!(failed.tables(), spared.tables());
 }
 
-/// A full-text index keeps the table of its words as large as it has become.
+/// FTS5 never shrinks its hash table of terms.
 #[test]
-fn a_bound_on_memory_counts_what_a_full_text_index_has_kept() {
+fn the_memory_limit_counts_retained_fts_memory() {
     let unindexed: Vec<String> = (0..7).map(|i| format!("u{i}")).collect();
     let words = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 600000) \
                  SELECT group_concat(printf('x%x', i), ' ') FROM n";
@@ -309,7 +308,7 @@ fn a_bound_on_memory_counts_what_a_full_text_index_has_kept() {
         }
     }
     let mut restarted = restarted.reopen();
-    // With the table these are too much, without it they are not.
+    // These values exceed the limit only together with the hash table.
     let mut values = vec!["hex(zeroblob(8000000))"; 6];
     values.push("hex(zeroblob(2000000))");
     let insert = format!(
@@ -322,10 +321,10 @@ fn a_bound_on_memory_counts_what_a_full_text_index_has_kept() {
     }
 }
 
-/// SQLite has a new virtual table take part in the savepoints from the next one on: what it holds back would outlive the
-/// rollback of the command.
+/// A new virtual table takes part only in later savepoints, so its pending data would survive the
+/// command's rollback.
 #[test]
-fn a_full_text_index_is_made_and_filled_by_a_command_that_fails() {
+fn a_failed_command_rolls_back_a_new_virtual_table() {
     let make = "CREATE VIRTUAL TABLE g USING fts5(x)";
     let matches = |r: &mut Replica, word: &str| {
         r.query(&format!("SELECT count(*) FROM g WHERE g MATCH '{word}'"))
@@ -355,7 +354,7 @@ fn a_full_text_index_is_made_and_filled_by_a_command_that_fails() {
     r.execute(&["INSERT INTO g(g) VALUES ('integrity-check')"]).unwrap();
 }
 
-/// Rust, and the cache of compiled statements with it, takes more for blanks than SQLite does.
+/// Rust, and so the statement cache, treats more characters as whitespace than SQLite does.
 #[test]
 fn unicode_whitespace_does_not_reach_internal_statements() {
     let mut r = Replica::new();
@@ -378,9 +377,9 @@ fn unicode_whitespace_does_not_reach_internal_statements() {
     assert_eq!(r.count("t"), 0);
 }
 
-/// Of a view SQLite remembers the types that its columns had, which decide what a trigger is given.
+/// SQLite caches a view's column types, which determine the values that a trigger receives.
 #[test]
-fn the_types_of_a_view_are_those_of_its_table_now() {
+fn view_column_types_follow_the_current_schema() {
     let table = |kind: &str| format!("CREATE TABLE t(a INTEGER PRIMARY KEY, b {kind})");
     let (text, integer) = (table("TEXT"), table("INTEGER"));
     let setup = texts(&[
@@ -401,7 +400,7 @@ fn the_types_of_a_view_are_those_of_its_table_now() {
 }
 
 #[test]
-fn statistics_are_gone_however_their_table_was_written() {
+fn dropping_statistics_is_case_insensitive() {
     let setup = texts(&[
         "CREATE TABLE t(id INTEGER PRIMARY KEY, a, b, v)",
         "CREATE TABLE o(id INTEGER PRIMARY KEY, v)",
@@ -418,10 +417,10 @@ fn statistics_are_gone_however_their_table_was_written() {
     );
 }
 
-/// A rollback empties the schema in SQLite's memory, in which it looks for names that are taken. How many entries are
-/// applied in one transaction is another number on each node.
+/// A rollback clears the cached schema, in which SQLite looks for reserved names. Nodes differ in
+/// how many entries they apply per transaction.
 #[test]
-fn which_names_are_taken_does_not_depend_on_what_was_applied_together() {
+fn reserved_names_are_independent_of_batching() {
     let log = [
         vec!["CREATE TABLE t(x)", "CREATE VIRTUAL TABLE docs USING fts5(a, content='')"],
         vec!["CREATE TABLE z(a)"],
@@ -438,9 +437,9 @@ fn which_names_are_taken_does_not_depend_on_what_was_applied_together() {
     assert_eq!(together.tables(), apart.tables());
 }
 
-/// What an index has read it keeps until the transaction after that in which it was made.
+/// A new index keeps its cached state until the next transaction.
 #[test]
-fn a_new_full_text_index_is_rebuilt_identically_whatever_is_applied_together() {
+fn an_fts_rebuild_is_independent_of_batching() {
     for (content, anew) in [("", "rebuild"), (", content=''", "delete-all")] {
         let texts = [
             format!("CREATE VIRTUAL TABLE f USING fts5(a{content})"),
@@ -460,7 +459,7 @@ fn a_new_full_text_index_is_rebuilt_identically_whatever_is_applied_together() {
 /// After a change of the schema SQLite disconnects virtual tables with each rollback to a savepoint, until the
 /// transaction ends.
 #[test]
-fn a_change_of_the_schema_before_it_does_not_show_in_an_index() {
+fn an_earlier_schema_change_does_not_affect_an_fts_rebuild() {
     let rebuild = "INSERT INTO f(f) VALUES ('rebuild')";
     for change in
         ["CREATE TABLE x(a)", "CREATE INDEX i ON t(a)", "ALTER TABLE t ADD COLUMN b DEFAULT 1"]
@@ -489,9 +488,9 @@ fn a_change_of_the_schema_before_it_does_not_show_in_an_index() {
     }
 }
 
-/// What a search for many words takes is charged, and does not grow with the square of them.
+/// The cost of a search is charged, and is not quadratic in the number of terms.
 #[test]
-fn to_rank_by_many_words_costs_as_much_as_they_occur() {
+fn ranking_cost_is_linear_in_hits() {
     let mut replica = Replica::new();
     replica.execute(&["CREATE VIRTUAL TABLE f USING fts5(x)", "CREATE TABLE log(a)"]).unwrap();
     replica.execute(&[&format!("INSERT INTO f VALUES ('{}')", "a ".repeat(200))]).unwrap();

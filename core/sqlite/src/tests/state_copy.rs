@@ -11,7 +11,7 @@ use crate::storage::content_hash::content_hash;
 use crate::storage::dump;
 use crate::{check_copy, functions, vacuum_copy};
 
-/// Whatever a database may have in it.
+/// Covers every kind of schema object and value.
 const SCHEMA: &[&str] = &[
     "CREATE TABLE parent(id INTEGER PRIMARY KEY AUTOINCREMENT, rowid TEXT)",
     "CREATE TABLE child(id REFERENCES parent, twice AS (id * 2), thrice AS (id * 3) STORED, at DEFAULT CURRENT_TIMESTAMP)",
@@ -68,7 +68,7 @@ impl Copies {
     }
 }
 
-/// As any program opens it that knows nothing of us, and may only read.
+/// Opens the file read-only with plain SQLite.
 fn plain(path: &Path) -> Connection {
     let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY;
     let conn = Connection::open_with_flags(path, flags).unwrap();
@@ -83,10 +83,10 @@ fn hash(path: &Path) -> String {
     content_hash(&plain(path)).unwrap().0
 }
 
-/// A text of statements in a new file.
+/// Runs the SQL script `text` in a new database.
 fn load(text: &Path, to: &Path) {
     let conn = Connection::open(to).unwrap();
-    // An index is made with one of ours.
+    // One index uses a Quorumlite function.
     functions::install(&conn).unwrap();
     conn.execute_batch(&fs::read_to_string(text).unwrap()).unwrap();
 }
@@ -115,7 +115,7 @@ fn a_copy_has_all_of_the_content_and_nothing_internal() {
         fs::read_dir(&copies.path).unwrap().map(|e| e.unwrap().file_name()).collect();
     names.sort();
     assert_eq!(names, ["compact", "copy"]);
-    // The node goes on.
+    // The replica is still usable.
     r.execute(&["INSERT INTO pair VALUES (1, 2)"]).unwrap();
     assert!(r.db.checkpoint().unwrap().complete);
 }
@@ -124,7 +124,7 @@ fn a_copy_has_all_of_the_content_and_nothing_internal() {
 fn a_copy_erases_internal_pages() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
-    // Its row is kept for who asks again.
+    // The deduplication table stores the returned row.
     r.execute(&["INSERT INTO t VALUES (1) RETURNING 'between us ' || 'two'"]).unwrap();
     let copies = Copies::new();
     r.db.copy_to(&copies.at("copy"), &Cancel::new()).unwrap();
@@ -137,7 +137,7 @@ fn a_copy_erases_internal_pages() {
 }
 
 #[test]
-fn a_dump_makes_the_same_content_again() {
+fn a_dump_round_trips() {
     let r = replica();
     let (copies, check_cancelled) = (Copies::new(), Cancel::new());
     let [full, copy, text, loaded, again] =
@@ -177,9 +177,9 @@ fn a_dump_makes_the_same_content_again() {
     assert_eq!(rows(&loaded, "PRAGMA integrity_check"), ["ok"]);
 }
 
-/// Another node is being sent the older state, and shall go on to be.
+/// The older image may be in transfer to another node, and must stay readable.
 #[test]
-fn a_copy_has_what_was_written_since_an_image_was_made() {
+fn a_copy_includes_writes_after_an_open_image() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let image = r.db.image().unwrap();
@@ -205,7 +205,7 @@ fn an_image_ends_when_an_installation_changes_its_file() {
     fs::write(&path, incoming.read(0, incoming.len() as usize).unwrap()).unwrap();
     receiver.writer.install(&path).unwrap();
     assert_eq!(image.read(0, 4096).unwrap_err().code(), "BUSY_IMAGE");
-    // The next one is of the new database.
+    // The next copy contains the new database.
     let copies = Copies::new();
     receiver.db.copy_to(&copies.at("copy"), &Cancel::new()).unwrap();
     assert_eq!(hash(&copies.at("copy")), sender.db.content_hash().unwrap().0);
@@ -213,7 +213,7 @@ fn an_image_ends_when_an_installation_changes_its_file() {
 }
 
 #[test]
-fn a_copy_ends_when_it_is_cancelled_and_says_where_it_is_damaged() {
+fn a_copy_reports_corruption_and_cancellation() {
     let r = replica();
     let (copies, cancel) = (Copies::new(), Cancel::new());
     let copy = copies.at("copy");

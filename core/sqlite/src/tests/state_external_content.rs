@@ -1,5 +1,5 @@
-//! Full-text indexes whose texts are in another table or view: what FTS5 compiles for them by itself is the same for
-//! a replica that has done so before, and for one that has not.
+//! External-content full-text indexes: FTS5's internal statements behave identically whether or not
+//! a replica has them cached.
 
 use super::state_support::*;
 
@@ -8,9 +8,9 @@ fn refusal(replica: &mut Replica, sql: &str) -> String {
     format!("{} {}", error.code(), error.message())
 }
 
-/// Its SELECT would take the memory and the time of whoever searches first after a start.
+/// Compiling the view would be charged to the first search after a restart.
 #[test]
-fn the_content_is_no_view_that_takes_much_to_compile() {
+fn complex_content_views_are_refused() {
     let mut replica = Replica::new();
     replica.execute(&["CREATE TABLE v0(id INTEGER PRIMARY KEY, a)"]).unwrap();
     for i in 1..=14 {
@@ -23,7 +23,7 @@ fn the_content_is_no_view_that_takes_much_to_compile() {
     replica.execute(&[&index("v2")]).unwrap();
     let error = refusal(&mut replica, &index("v14"));
     assert!(error.contains("SQL_TOO_COMPLEX") && error.contains("f_v14"), "{error}");
-    // The index may be there first.
+    // The index may be created before the view.
     replica.execute(&[&index("later")]).unwrap();
     let later = "CREATE VIEW later AS SELECT * FROM";
     let error = refusal(&mut replica, &format!("{later} v14"));
@@ -35,15 +35,15 @@ fn the_content_is_no_view_that_takes_much_to_compile() {
 }
 
 #[test]
-fn the_content_tells_nothing_of_one_node() {
+fn content_cannot_expose_node_local_state() {
     let mut replica = Replica::new();
     replica.execute(&["CREATE VIRTUAL TABLE g USING fts5(a)"]).unwrap();
     replica.execute(&["CREATE VIEW reads AS SELECT 1 AS id, g AS a FROM g('*reads')"]).unwrap();
     for (options, what) in [
-        ("a, content='reads', content_rowid='id'", "searched"),
-        ("g, content='g'", "searched"),
-        ("a, con=g, content_row=g", "searched"),
-        ("name, rootpage, content='sqlite_schema'", "place in one node's file"),
+        ("a, content='reads', content_rowid='id'", "hidden column"),
+        ("g, content='g'", "hidden column"),
+        ("a, con=g, content_row=g", "hidden column"),
+        ("name, rootpage, content='sqlite_schema'", "is a page number"),
         ("position, content='_quorumlite_meta'", "replicated state machine"),
     ] {
         let error = refusal(&mut replica, &format!("CREATE VIRTUAL TABLE f USING fts5({options})"));
@@ -52,23 +52,23 @@ fn the_content_tells_nothing_of_one_node() {
     replica.execute(&["CREATE VIRTUAL TABLE f USING fts5(a, content='g')"]).unwrap();
 }
 
-/// A string in double quotes may be a column today and a text once that is switched on.
+/// The view would compile once double-quoted strings are enabled.
 #[test]
-fn a_view_that_does_not_compile_yet_tells_nothing_either() {
+fn content_views_with_double_quoted_strings_are_checked() {
     let mut replica = Replica::new();
     replica.execute(&["CREATE VIRTUAL TABLE g USING fts5(a)"]).unwrap();
     replica
         .execute(&["CREATE VIEW v AS SELECT 1 AS id, \"text\" AS b, g AS a FROM g('*reads')"])
         .unwrap();
     let index = "CREATE VIRTUAL TABLE f USING fts5(a, content='v', content_rowid='id')";
-    assert!(refusal(&mut replica, index).contains("searched"));
-    // The switch is as it was.
+    assert!(refusal(&mut replica, index).contains("hidden column"));
+    // The switch is unchanged.
     assert!(refusal(&mut replica, "SELECT \"text\"").contains("text"));
 }
 
-/// SQLite asks more about a virtual table where it has not connected it yet.
+/// SQLite makes more authorizer calls for a virtual table that is not yet connected.
 #[test]
-fn what_the_content_takes_does_not_depend_on_a_restart() {
+fn content_complexity_is_independent_of_restarts() {
     let trees: Vec<String> = (0..80).map(|i| format!("r{i}")).collect();
     let parts = trees.chunks(10).map(|trees| format!("SELECT 1 AS a FROM {}", trees.join(", ")));
     let view = format!("CREATE VIEW v AS {}", parts.collect::<Vec<_>>().join(" UNION ALL "));

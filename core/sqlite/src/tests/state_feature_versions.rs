@@ -1,4 +1,4 @@
-//! The feature version: part of the content, and known to whoever goes on with it.
+//! The feature version is replicated data, and a build must support it to apply entries.
 
 use std::sync::atomic::Ordering;
 
@@ -18,19 +18,19 @@ fn feature_versions(oldest: u32, newest: u32) -> FeatureVersions {
 }
 
 #[test]
-fn a_feature_version_that_was_raised_is_there_after_a_restart_and_never_falls() {
+fn the_feature_version_is_durable_and_monotonic() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     assert_eq!(r.writer.applied().feature_version(), FIRST_FEATURE_VERSION);
     r.writer.support(feature_versions(FIRST_FEATURE_VERSION, FIRST_FEATURE_VERSION + 2)).unwrap();
     r.apply(raise(2, FIRST_FEATURE_VERSION + 2));
     let raised = r.writer.applied().raised;
-    // Two leaders may have come to it one after the other.
+    // Successive leaders may each raise the version.
     r.apply(raise(3, FIRST_FEATURE_VERSION + 2));
     r.apply(raise(4, FIRST_FEATURE_VERSION + 1));
     assert_eq!((r.writer.applied().raised, r.state().applied.raised), (raised, raised));
     assert_eq!(r.db.last_of_other_feature_versions(), 2);
-    // Versions that know no feature versions know format 1 only, and open no other.
+    // Builds that predate feature versions open only format 1.
     let format = "SELECT value FROM _quorumlite_meta WHERE key = 'format_version'";
     let conn = r.writer.conn.as_ref().unwrap();
     assert_eq!(conn.query_row(format, [], |row| row.get::<_, i64>(0)).unwrap(), 2);
@@ -49,7 +49,7 @@ fn a_feature_version_that_was_raised_is_there_after_a_restart_and_never_falls() 
 }
 
 #[test]
-fn an_empty_database_is_of_no_feature_version() {
+fn an_empty_database_has_no_feature_version() {
     let mut r = Replica::new();
     let feature_version = |r: &Replica| r.db.feature_version().load(Ordering::Acquire);
     assert_eq!(feature_version(&r), 0);
@@ -57,15 +57,15 @@ fn an_empty_database_is_of_no_feature_version() {
     assert_eq!(feature_version(&r), FIRST_FEATURE_VERSION);
     let r = r.reopen();
     assert_eq!(feature_version(&r), FIRST_FEATURE_VERSION);
-    // It is committed, and counts.
-    r.db.will_be_raised(FIRST_FEATURE_VERSION + 1);
+    // A raise counts as soon as it is committed.
+    r.db.feature_version_committed(FIRST_FEATURE_VERSION + 1);
     assert_eq!(
         (feature_version(&r), r.db.last_of_earlier_feature_versions()),
         (FIRST_FEATURE_VERSION + 1, u64::MAX)
     );
 }
 
-/// Two leaders, one after the other, may have raised it, the second one to less.
+/// The second of two successive leaders may propose a lower version.
 #[test]
 fn a_feature_version_does_not_fall_within_one_transaction() {
     let (six, seven) = (FIRST_FEATURE_VERSION + 1, FIRST_FEATURE_VERSION + 2);
@@ -77,18 +77,18 @@ fn a_feature_version_does_not_fall_within_one_transaction() {
 }
 
 #[test]
-fn nothing_is_applied_of_a_feature_version_that_the_build_does_not_know() {
+fn unsupported_feature_versions_are_not_applied() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let e = r.writer.apply(vec![raise(2, FIRST_FEATURE_VERSION + 1)]).unwrap_err();
     assert_eq!(e.code(), "FORMAT_TOO_NEW");
     let mut r = r.reopen();
     assert_eq!(r.writer.applied().position, Some(at(1)), "it is applied by a newer version");
-    assert!(r.db.halted().is_none(), "that is no fault of the entry");
+    assert!(r.db.halted().is_none(), "the entry is not at fault");
     r.writer.support(feature_versions(FIRST_FEATURE_VERSION, FIRST_FEATURE_VERSION + 1)).unwrap();
     r.apply(raise(2, FIRST_FEATURE_VERSION + 1));
 
-    // The log from before a feature version, which a later version has forgotten.
+    // An entry from a feature version that this build no longer supports.
     let mut r = Replica::new();
     r.writer
         .support(feature_versions(FIRST_FEATURE_VERSION + 1, FIRST_FEATURE_VERSION + 1))

@@ -4,7 +4,7 @@ use super::state_support::*;
 
 /// Each of these leaves SQLite's counter below zero, which its COMMIT refuses.
 #[test]
-fn a_parent_that_comes_for_a_row_that_was_never_counted_does_not_stop_the_node() {
+fn a_negative_violation_count_does_not_stop_the_node() {
     let tree = "CREATE TABLE p(id INTEGER PRIMARY KEY, up INT REFERENCES p(id) ON DELETE SET NULL \
                 DEFERRABLE INITIALLY DEFERRED)";
     let child = "CREATE TABLE c(id INTEGER PRIMARY KEY, p INT REFERENCES p(id) DEFERRABLE INITIALLY DEFERRED)";
@@ -21,9 +21,9 @@ fn a_parent_that_comes_for_a_row_that_was_never_counted_does_not_stop_the_node()
     assert_eq!((replica.count("p"), replica.count("c")), (7, 3));
 }
 
-/// Applied in one transaction, the second would make up for what the first has left.
+/// In a shared transaction, a negative counter would hide the next command's violation.
 #[test]
-fn a_command_does_not_pay_for_the_one_before_it() {
+fn violation_counts_are_per_command() {
     let tree = "CREATE TABLE p(id INTEGER PRIMARY KEY, up INT REFERENCES p(id) ON DELETE SET NULL \
                 DEFERRABLE INITIALLY DEFERRED)";
     let commands: [&[&str]; 6] = [
@@ -39,8 +39,8 @@ fn a_command_does_not_pay_for_the_one_before_it() {
             |(sql, i): (&&[&str], u64)| entry(i, vec![command(u128::from(i) << 64, 1, 0, sql)]);
         commands.iter().zip(1..).map(of).collect::<Vec<_>>()
     };
-    let mut at_once = Replica::new();
-    let together: Vec<_> = at_once.writer.apply(entries()).unwrap().into_iter().flatten().collect();
+    let mut batched = Replica::new();
+    let together: Vec<_> = batched.writer.apply(entries()).unwrap().into_iter().flatten().collect();
     let mut one_by_one = Replica::new();
     let apart: Vec<_> = entries().into_iter().flat_map(|each| one_by_one.apply(each)).collect();
     for results in [together, apart] {
@@ -48,12 +48,12 @@ fn a_command_does_not_pay_for_the_one_before_it() {
             results.iter().map(|r| r.as_ref().map_or_else(|e| e.code(), |_| "ok")).collect();
         assert_eq!(codes, ["ok", "ok", "ok", "ok", "ok", "SQLITE_CONSTRAINT_FOREIGNKEY"]);
     }
-    assert_eq!(at_once.state(), one_by_one.state());
+    assert_eq!(batched.state(), one_by_one.state());
 }
 
-/// The index holds the string 'b', and then there is a column of that name.
+/// The index contains the string "b", which then becomes a column name.
 #[test]
-fn a_column_that_is_added_may_have_the_name_of_a_string_in_an_index() {
+fn a_new_column_may_shadow_a_string_in_an_index() {
     let mut replica = Replica::new();
     for sql in [
         "PRAGMA quorumlite_dqs_ddl = ON",
@@ -71,7 +71,7 @@ fn a_column_that_is_added_may_have_the_name_of_a_string_in_an_index() {
     assert_eq!(replica.query("PRAGMA integrity_check"), [["ok".into()]]);
 }
 
-/// So is what is a literal as long as no column is called so.
+/// `true`, `false` and double-quoted strings are literals only while no column has that name.
 #[test]
 fn a_column_may_have_the_name_of_a_literal_in_an_index() {
     let table = "CREATE TABLE t(id INTEGER PRIMARY KEY, a, x, g AS (a || \"b\"))";
@@ -97,8 +97,8 @@ fn a_column_may_have_the_name_of_a_literal_in_an_index() {
     }
 }
 
-/// REPLACE deletes row 1, whose foreign key action changes row 2, which is just being updated: SQLite then writes back what
-/// that was before, and leaves the index alone.
+/// REPLACE deletes row 1, whose foreign key action changes row 2 during its update. SQLite then
+/// writes back the old value without updating the index.
 #[test]
 fn an_index_that_sqlite_damages_does_not_stop_the_node() {
     let schema = [
@@ -120,18 +120,18 @@ fn an_index_that_sqlite_damages_does_not_stop_the_node() {
         &["DELETE FROM t"],
         &[two, damage, "DELETE FROM t WHERE id = 2", "INSERT INTO t VALUES (7, 'x', NULL)"],
     ];
-    let mut at_once = Replica::new();
-    for result in at_once.writer.apply(entries(&commands)).unwrap().into_iter().flatten() {
+    let mut batched = Replica::new();
+    for result in batched.writer.apply(entries(&commands)).unwrap().into_iter().flatten() {
         result.unwrap();
     }
     let mut one_by_one = Replica::new();
     for each in entries(&commands) {
         one_by_one.apply(each)[0].as_ref().unwrap();
     }
-    assert_eq!(at_once.state(), one_by_one.state());
-    assert_eq!(at_once.query("SELECT id FROM t"), [[7.into()]]);
+    assert_eq!(batched.state(), one_by_one.state());
+    assert_eq!(batched.query("SELECT id FROM t"), [[7.into()]]);
 
-    // One that cannot be executed at all fails alike on all.
+    // A command that fails even after the repair fails identically on all replicas.
     one_by_one
         .execute(&["INSERT INTO t VALUES (1, 'a', NULL), (2, 'b', 1), (3, 'c', NULL)"])
         .unwrap();
@@ -141,7 +141,7 @@ fn an_index_that_sqlite_damages_does_not_stop_the_node() {
 }
 
 #[test]
-fn a_table_is_not_renamed_to_what_it_could_not_be_called_at_first() {
+fn a_table_cannot_be_renamed_to_a_reserved_name() {
     let mut replica = Replica::new();
     replica.execute(&["CREATE TABLE t(a)"]).unwrap();
     for name in ["pragma_table_xinfo", "\"PRAGMA_foreign_key_list\"", "[json_each]"] {
@@ -152,7 +152,7 @@ fn a_table_is_not_renamed_to_what_it_could_not_be_called_at_first() {
 }
 
 #[test]
-fn a_word_is_a_literal_again_when_its_column_goes() {
+fn dropping_a_column_restores_the_shadowed_literal() {
     let mut replica = Replica::new();
     for sql in [
         "CREATE TABLE t(a, true)",
@@ -166,7 +166,7 @@ fn a_word_is_a_literal_again_when_its_column_goes() {
 }
 
 #[test]
-fn a_full_text_index_that_could_never_be_written_is_not_made() {
+fn an_unwritable_full_text_index_is_refused() {
     let mut replica = Replica::new();
     let create = "CREATE VIRTUAL TABLE f USING fts5(a, b UNINDEXED, content='', contentless_unindexed=1, locale=1)";
     assert_eq!(code(&replica.execute(&[create])), "FORBIDDEN_STATEMENT");

@@ -30,7 +30,7 @@ fn filled(rows: usize) -> Replica {
 
 fn copy(image: &Image, path: &Path) {
     let mut bytes = Vec::new();
-    // Not a divisor of anything.
+    // A prime size, so that reads are not page-aligned.
     while let chunk = image.read(bytes.len() as u64, 10_007).unwrap()
         && !chunk.is_empty()
     {
@@ -60,7 +60,7 @@ fn a_checkpoint_makes_what_was_applied_durable() {
 }
 
 #[test]
-fn a_read_holds_a_checkpoint_up_but_not_the_writer() {
+fn a_read_blocks_checkpoints_but_not_writes() {
     let mut r = filled(10);
     assert!(r.db.checkpoint_truncate(GATE_WAIT).unwrap());
     let path = folder(&r).join("quorumlite.replica");
@@ -78,10 +78,9 @@ fn a_read_holds_a_checkpoint_up_but_not_the_writer() {
     assert!(r.db.checkpoint_truncate(GATE_WAIT).unwrap());
 }
 
-/// What a crash finds at each of these moments: the main file and the write-ahead log, not the
-/// shared memory.
+/// Simulates crashes by copying the main file and the WAL, but not the shared memory.
 #[test]
-fn a_restarted_log_is_written_over_from_its_beginning() {
+fn a_restarted_wal_is_overwritten_in_place() {
     let mut r = filled(1000);
     let crash = |r: &Replica| {
         let dir = tempfile::tempdir().unwrap();
@@ -155,7 +154,7 @@ fn complete_checkpoints_succeed_under_hot_reads_and_writes() {
     assert_eq!(check, [[Value::Text("ok".into())]]);
 }
 
-/// While an image is read the write-ahead log cannot be emptied: that has an end.
+/// An open image prevents WAL truncation, so it is aborted at a size limit.
 #[test]
 fn an_image_yields_when_too_much_is_written() {
     let mut r = filled(10);
@@ -168,12 +167,12 @@ fn an_image_yields_when_too_much_is_written() {
         }
         r.execute(&["INSERT INTO t(b) VALUES (zeroblob(50000))"]).unwrap();
         written += 50_000;
-        assert!(written < 3 << 20, "the image goes on for ever");
+        assert!(written < 3 << 20, "the image was not aborted");
     };
     assert_eq!((refused.kind(), refused.code()), (ErrorKind::Busy, "BUSY_IMAGE"));
     assert!(refused.retryable() && written > 700_000, "{written}");
     let busy = r.db.shared.checkpointer.lock();
-    let read = r.db.applied_of_image().expect("also beside a checkpoint");
+    let read = r.db.image_applied().expect("also beside a checkpoint");
     assert_eq!(read.index(), image.applied().index());
     drop(busy);
     drop(image);
@@ -184,7 +183,7 @@ fn an_image_yields_when_too_much_is_written() {
 }
 
 #[test]
-fn an_image_is_the_state_at_its_position_while_writes_go_on() {
+fn an_image_is_isolated_from_concurrent_writes() {
     let mut r = filled(2000);
     let members = bytes::Bytes::from_static(b"m");
     let membership = EntryKind::Membership(members.clone());
@@ -199,12 +198,12 @@ fn an_image_is_the_state_at_its_position_while_writes_go_on() {
             "CREATE TABLE IF NOT EXISTS u(a)",
         ])
         .unwrap();
-        // Held back.
+        // The image blocks checkpoints.
         assert!(!r.db.checkpoint().unwrap().complete);
         assert!(!r.db.checkpoint_truncate(Duration::ZERO).unwrap());
     }
     assert_eq!(r.db.durable(), Some(at(3)));
-    // A second image at the same time is the first.
+    // Concurrent callers share one image.
     assert_eq!(r.db.image().unwrap().applied().position, Some(at(3)));
 
     let dir = tempfile::tempdir().unwrap();
@@ -243,7 +242,7 @@ fn an_installed_image_replaces_the_state() {
         assert_eq!(to.db.durable(), applied.position);
         assert_eq!(to.state(), from.state());
         assert!(to.try_query("SELECT * FROM old").is_err());
-        // And life goes on: reads, writes, checkpoints, images, restarts.
+        // Reads, writes, checkpoints, images and restarts still work.
         for r in [&mut from, &mut to] {
             r.execute(&["INSERT INTO t(b) VALUES ('after')"]).unwrap();
         }
@@ -255,7 +254,7 @@ fn an_installed_image_replaces_the_state() {
 }
 
 #[test]
-fn an_installed_image_is_of_the_directory_that_it_came_to() {
+fn an_installed_image_gets_the_receivers_directory_id() {
     let (mut from, mut to) = (filled(10), Replica::new());
     let [sender, receiver] = [[1; 16], [2; 16]];
     from.writer.set_owner(sender).unwrap();
@@ -280,11 +279,11 @@ fn an_image_that_is_being_read_outlives_an_installation() {
     let path = to.db.incoming_path();
     copy(&from.db.image().unwrap(), &path);
     to.writer.install(&path).unwrap();
-    // The new database is free of the old image's hold.
+    // The old image does not block checkpoints of the new database.
     to.execute(&["INSERT INTO t(b) VALUES (1)"]).unwrap();
     assert!(to.db.checkpoint_truncate(GATE_WAIT).unwrap());
     if cfg!(windows) {
-        // There it had to let go of its file.
+        // On Windows the image had to close its file.
         assert_eq!(old.read(0, 4096).unwrap_err().code(), "BUSY_IMAGE");
     } else {
         let copied = to.dir.path().join("copy");
@@ -299,7 +298,7 @@ fn an_image_that_is_being_read_outlives_an_installation() {
 
 #[test]
 #[cfg(unix)]
-fn an_image_ends_with_an_installation_that_leaves_its_file_in_use() {
+fn a_failed_installation_aborts_open_images() {
     let from = filled(300);
     let mut to = filled(10);
     let old = to.db.image().unwrap();
@@ -308,7 +307,7 @@ fn an_image_ends_with_an_installation_that_leaves_its_file_in_use() {
     let lock = to.writer.check_image(&path).unwrap();
     fs::remove_file(&path).unwrap();
     to.writer.swap(&path, &lock).unwrap_err();
-    // The database of before goes on, and a checkpoint changes what the image would read.
+    // The old database stays in use, and a checkpoint overwrites the image's pages.
     to.execute(&["INSERT INTO t(b) VALUES (1)"]).unwrap();
     assert!(to.db.checkpoint_truncate(GATE_WAIT).unwrap());
     assert_eq!(to.count("t"), 11);
@@ -347,7 +346,7 @@ fn reads_wait_for_an_installation_and_then_see_the_new_state() {
 }
 
 #[test]
-fn a_damaged_image_is_refused_and_the_old_state_lives_on() {
+fn a_damaged_image_leaves_the_old_state_intact() {
     let from = filled(1000);
     let image = from.db.image().unwrap();
     let sound = image.read(0, usize::MAX).unwrap();
@@ -415,7 +414,7 @@ fn an_image_older_than_the_database_is_refused() {
     assert_eq!(to.count("t"), 2);
 }
 
-/// Does the steps of an installation up to a point, as a crash would leave them.
+/// Simulates a crash after each step of an installation.
 #[test]
 fn a_crash_during_an_installation_leaves_the_old_or_the_new_state() {
     let from = filled(300);
@@ -456,7 +455,7 @@ fn a_crash_during_an_installation_leaves_the_old_or_the_new_state() {
 }
 
 #[test]
-fn after_close_every_call_says_closed() {
+fn every_call_fails_after_close() {
     let r = filled(10);
     r.db.close();
     r.db.close();
@@ -470,9 +469,9 @@ fn after_close_every_call_says_closed() {
     assert_eq!(r.try_query("SELECT 1").unwrap_err().kind(), ErrorKind::Closed);
 }
 
-/// SQLite works them out when it checks the file, and may fail there.
+/// SQLite evaluates generated columns during an integrity check, which may fail.
 #[test]
-fn generated_columns_that_fail_are_no_damage_of_an_image() {
+fn failing_generated_columns_are_not_image_corruption() {
     let mut r = Replica::new();
     for sql in [
         "CREATE TABLE t(a)",

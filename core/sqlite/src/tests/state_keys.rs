@@ -1,4 +1,4 @@
-//! Idempotency keys at the state machine: what is kept of them is a function of the log.
+//! Idempotency keys: their retention depends only on the log.
 
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
@@ -23,7 +23,7 @@ fn replica(keys: i64, bytes: i64) -> Replica {
     r
 }
 
-/// Applies `sql` with `key` at `time`, always from a client that nobody knows.
+/// Applies `sql` with `key` at `time`, from a new client each time.
 fn write(r: &mut Replica, time: i64, key: &str, sql: &str) -> CommandResult {
     let index = r.writer.applied().index() + 1;
     let statements = vec![Statement::from(sql)];
@@ -37,7 +37,7 @@ fn write(r: &mut Replica, time: i64, key: &str, sql: &str) -> CommandResult {
 }
 
 #[test]
-fn a_key_that_comes_again_answers_what_it_answered_first() {
+fn a_repeated_key_returns_the_original_result() {
     let mut r = replica(100, 1 << 20);
     let first = write(&mut r, 1, "k", INSERT).unwrap();
     assert_eq!(first[0].last_insert_rowid, 1);
@@ -57,7 +57,7 @@ fn a_key_that_comes_again_answers_what_it_answered_first() {
         };
         let request = of(&params);
         params.reverse();
-        assert_eq!(of(&params), request, "their order says nothing");
+        assert_eq!(of(&params), request, "order is irrelevant");
         request
     };
     assert_ne!(named(["a", "b"]), named(["b", "a"]));
@@ -76,7 +76,7 @@ fn a_failed_write_leaves_its_key_unused() {
 }
 
 #[test]
-fn rows_that_are_too_large_to_keep_are_said_to_be_gone() {
+fn oversized_results_are_reported_as_dropped() {
     let mut r = replica(100, 1 << 20);
     let insert = "INSERT INTO t(b) VALUES (zeroblob(9000)) RETURNING b";
     let first = write(&mut r, 1, "k", insert).unwrap();
@@ -86,13 +86,13 @@ fn rows_that_are_too_large_to_keep_are_said_to_be_gone() {
 }
 
 #[test]
-fn a_key_is_kept_for_a_day_by_the_time_of_the_log() {
+fn a_key_expires_after_a_day_of_log_time() {
     let mut r = replica(100, 1 << 20);
     write(&mut r, 0, "k", INSERT).unwrap();
     write(&mut r, 24 * HOUR - 1, "next", INSERT).unwrap();
     write(&mut r, 24 * HOUR - 1, "k", INSERT).unwrap();
     assert_eq!(r.count("t"), 2);
-    // Old ones go when new ones come.
+    // Inserting a key removes expired ones.
     write(&mut r, 24 * HOUR, "later", INSERT).unwrap();
     write(&mut r, 24 * HOUR, "k", INSERT).unwrap();
     assert_eq!(r.count("t"), 4);
@@ -101,7 +101,7 @@ fn a_key_is_kept_for_a_day_by_the_time_of_the_log() {
 }
 
 #[test]
-fn of_too_many_keys_the_oldest_go_but_none_that_is_young() {
+fn the_oldest_keys_are_evicted_after_a_minimum_age() {
     for (keys, bytes) in [(3, 1 << 20), (100, 300)] {
         let mut r = replica(keys, bytes);
         for key in ["a", "b", "c"] {
@@ -143,7 +143,7 @@ fn a_transaction_whose_key_has_committed_is_not_applied_again() {
     assert_eq!(r.count("t"), 1);
 }
 
-/// Also where no other key has come meanwhile.
+/// A key expires even if no other key was inserted meanwhile.
 #[test]
 fn a_key_that_is_used_every_25_hours_is_new_each_time() {
     let mut r = replica(100, 1 << 20);
@@ -154,7 +154,7 @@ fn a_key_that_is_used_every_25_hours_is_new_each_time() {
     }
 }
 
-/// Who was told that there was no room must not find the write later.
+/// A write rejected with `BUSY_KEYS` must never take effect later.
 #[test]
 fn a_late_duplicate_after_busy_keys_is_not_applied() {
     let mut r = replica(1, 1 << 20);

@@ -22,7 +22,7 @@ fn numbers(n: usize) -> String {
 }
 
 #[test]
-fn a_large_parameter_finds_its_row_in_a_large_table() {
+fn a_large_parameter_works_with_a_table_scan() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE files(path TEXT, content)"]).unwrap();
     let sql = format!("{}INSERT INTO files SELECT 'file ' || i, 'x' FROM n", numbers(100_000));
@@ -47,9 +47,9 @@ fn a_large_parameter_finds_its_row_in_a_large_table() {
     );
 }
 
-/// As 100,000 rows would with the budget that a command has: a fiftieth of both.
+/// Models 100,000 rows with the default budget, both divided by 50.
 #[test]
-fn many_rows_of_some_size_are_copied_and_changed() {
+fn many_large_rows_are_copied_and_updated() {
     let mut r = Replica::new();
     let columns = "(id INTEGER PRIMARY KEY, seen, body)";
     r.execute(&[&format!("CREATE TABLE a{columns}"), &format!("CREATE TABLE b{columns}")]).unwrap();
@@ -64,7 +64,7 @@ fn many_rows_of_some_size_are_copied_and_changed() {
 }
 
 #[test]
-fn a_long_list_is_gathered() {
+fn large_aggregates_fit_the_limits() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a, b)", "CREATE TABLE lists(all_of_them)"]).unwrap();
     run(

@@ -1,4 +1,4 @@
-//! Indexes that SQLite has left damaged are made again, each by itself, and only where the command needs them.
+//! Indexes corrupted by SQLite are rebuilt individually, and only if the command needs them.
 
 use quorumlite_base::error::ErrorKind;
 
@@ -6,8 +6,8 @@ use super::state_support::*;
 use super::state_transactions::{begin, run};
 use crate::runtime::budget::Budget;
 
-/// REPLACE deletes row 1, whose foreign key action changes row 2, which is just being updated.
-fn damaged(r: &mut Replica, table: &str, unique: &str) {
+/// REPLACE deletes row 1, whose foreign key action changes row 2 during its update.
+fn corrupt_index(r: &mut Replica, table: &str, unique: &str) {
     for sql in [
         format!(
             "CREATE TABLE {table}(id INTEGER PRIMARY KEY, u UNIQUE, p {unique} REFERENCES {table} ON DELETE SET NULL, \
@@ -21,9 +21,9 @@ fn damaged(r: &mut Replica, table: &str, unique: &str) {
     }
 }
 
-/// The index on `a.p` has let in two rows with the same value, so it cannot be made again.
-fn let_in_twice(r: &mut Replica) {
-    damaged(r, "a", "UNIQUE");
+/// The corrupt unique index on `a.p` accepts a duplicate, so it cannot be rebuilt.
+fn insert_duplicate(r: &mut Replica) {
+    corrupt_index(r, "a", "UNIQUE");
     r.execute(&["INSERT INTO a(id, u, p) VALUES (1, 'c', NULL)"]).unwrap();
     r.execute(&["INSERT INTO a(id, u, p) VALUES (3, 'd', 1)"]).unwrap();
 }
@@ -31,22 +31,22 @@ fn let_in_twice(r: &mut Replica) {
 #[test]
 fn an_index_that_cannot_be_rebuilt_does_not_block_the_others() {
     let mut r = Replica::new();
-    let_in_twice(&mut r);
-    damaged(&mut r, "b", "");
+    insert_duplicate(&mut r);
+    corrupt_index(&mut r, "b", "");
     r.execute(&["DELETE FROM b WHERE id = 2"]).unwrap();
     assert_eq!(r.count("b"), 0);
-    // Until one of the two rows is gone.
+    // The rebuild fails until one of the duplicates is deleted.
     assert_eq!(code(&r.execute(&["DELETE FROM a WHERE id = 2"])), "SQLITE_CORRUPT_INDEX");
     r.execute(&["DELETE FROM a WHERE id = 3"]).unwrap();
     r.execute(&["DELETE FROM a WHERE id = 2"]).unwrap();
     assert_eq!(r.query("PRAGMA integrity_check"), [["ok".into()]]);
 }
 
-/// It ends there, and returns what helps.
+/// The transaction aborts, and its error recommends REINDEX.
 #[test]
-fn a_transaction_that_meets_a_damaged_index_says_what_to_do() {
+fn a_corrupt_index_aborts_a_transaction_with_advice() {
     let mut r = Replica::new();
-    damaged(&mut r, "b", "");
+    corrupt_index(&mut r, "b", "");
     let delete = "DELETE FROM b WHERE id = 2".into();
     let error = run(&begin(&r.db).unwrap(), &delete).unwrap_err();
     assert!(error.message().contains("execute(\"REINDEX\")"), "{error}");
@@ -54,12 +54,12 @@ fn a_transaction_that_meets_a_damaged_index_says_what_to_do() {
     assert!(run(&begin(&r.db).unwrap(), &delete).unwrap().outcome.is_ok());
 }
 
-/// That of `b` is still damaged after a command that had to do with `a` alone.
+/// The index of `b` stays corrupt after a command that uses only `a`.
 #[test]
 fn only_the_indexes_of_the_tables_concerned_are_rebuilt() {
     let mut r = Replica::new();
-    damaged(&mut r, "a", "");
-    damaged(&mut r, "b", "");
+    corrupt_index(&mut r, "a", "");
+    corrupt_index(&mut r, "b", "");
     r.execute(&["DELETE FROM a WHERE id = 2"]).unwrap();
     let problems = r.query("PRAGMA integrity_check");
     assert!(format!("{problems:?}").contains("b_p"), "{problems:?}");
@@ -68,14 +68,14 @@ fn only_the_indexes_of_the_tables_concerned_are_rebuilt() {
 }
 
 #[test]
-fn a_command_may_damage_an_index_in_some_places_and_not_in_any_number() {
+fn index_repairs_per_command_are_limited() {
     let again = [
         "INSERT INTO b(id, u, p) VALUES (1, 'a', NULL), (2, 'b', 1)",
         "UPDATE OR REPLACE b SET u = 'a' WHERE id = 2",
         "DELETE FROM b WHERE id = 2",
     ];
     let mut r = Replica::new();
-    damaged(&mut r, "b", "");
+    corrupt_index(&mut r, "b", "");
     r.execute(&["DELETE FROM b"]).unwrap();
     r.execute(&again.repeat(4)).unwrap();
     assert_eq!(code(&r.execute(&again.repeat(5))), "SQLITE_CORRUPT_INDEX");
@@ -83,12 +83,12 @@ fn a_command_may_damage_an_index_in_some_places_and_not_in_any_number() {
     assert_eq!(r.query("PRAGMA integrity_check"), [["ok".into()]]);
 }
 
-/// The row that is deleted is found, and its index is damaged as on every node. But the table cannot be read to its end,
-/// which is a local failure: others carry the command out.
+/// The index is corrupt on every node, but only this node cannot read the whole table to rebuild
+/// it. That is a local failure: the other nodes apply the command.
 #[test]
-fn a_node_that_cannot_make_an_index_again_stops() {
+fn a_local_failure_during_reindex_stops_the_node() {
     let mut r = Replica::new();
-    damaged(&mut r, "b", "");
+    corrupt_index(&mut r, "b", "");
     for id in 10..60 {
         let insert =
             format!("INSERT INTO b(id, filler) VALUES ({id}, '{}')", "filler ".repeat(200));
@@ -114,8 +114,8 @@ fn a_node_that_cannot_make_an_index_again_stops() {
     assert_eq!((stopped.kind(), stopped.code()), (ErrorKind::Corruption, "SQLITE_CORRUPT"));
 }
 
-/// SQLite 3.55 leaves the entry of an index on an expression in place, follows it to a row that is just being written, and
-/// takes the file for damaged.
+/// SQLite 3.55 leaves a stale entry in an expression index, follows it to a row that is being
+/// written, and reports corruption.
 #[test]
 fn spurious_corruption_does_not_stop_the_node() {
     let mut r = Replica::new();
@@ -143,7 +143,7 @@ fn spurious_corruption_does_not_stop_the_node() {
     assert_eq!(r.query("PRAGMA integrity_check"), [["ok".into()]]);
 }
 
-/// Whether the file is sound does not depend on a full-text index that disagrees with its content.
+/// A full-text index that disagrees with its content does not make the file corrupt.
 #[test]
 fn an_inconsistent_index_is_not_file_corruption() {
     let mut r = Replica::new();
@@ -166,9 +166,9 @@ fn an_inconsistent_index_is_not_file_corruption() {
     r.execute(&["INSERT INTO cat VALUES (5, 'e', NULL)"]).unwrap();
 }
 
-/// SQLite compares an index with what the connection that asks has read of it last.
+/// SQLite checks an index against the connection's cached state, which may be stale.
 #[test]
-fn a_full_text_index_that_grows_is_sound() {
+fn a_growing_full_text_index_passes_integrity_checks() {
     let mut r = Replica::new();
     r.execute(&["CREATE VIRTUAL TABLE f USING fts5(a)"]).unwrap();
     for text in ["one", "two", "three"] {
@@ -179,8 +179,8 @@ fn a_full_text_index_that_grows_is_sound() {
     }
 }
 
-/// On a sound file: see [`spurious_corruption_does_not_stop_the_node`].
-const LOST: &str = "UPDATE cat SET id = id";
+/// Reports corruption in a valid file: see [`spurious_corruption_does_not_stop_the_node`].
+const FALSE_CORRUPTION: &str = "UPDATE cat SET id = id";
 const CATS: [&str; 3] = [
     "CREATE TABLE cat(id INTEGER PRIMARY KEY, name TEXT, parent INTEGER REFERENCES cat(id))",
     "CREATE INDEX lower_name ON cat(lower(name)) WHERE parent IS NOT NULL",
@@ -188,22 +188,22 @@ const CATS: [&str; 3] = [
 ];
 
 #[test]
-fn a_command_that_is_long_and_finds_damage_comes_to_its_end() {
+fn a_long_command_with_spurious_corruption_terminates() {
     let mut r = Replica::new();
     r.execute(&CATS).unwrap();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
-    Budget::pretend(Some(1_000_000));
-    // More than half of that.
+    Budget::inject(Some(1_000_000));
+    // Uses more than half of the budget.
     let long = "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 40000) SELECT i FROM n";
-    let error = r.execute(&[long, LOST]).unwrap_err();
-    Budget::pretend(None);
+    let error = r.execute(&[long, FALSE_CORRUPTION]).unwrap_err();
+    Budget::inject(None);
     assert_eq!(error.code(), "SQLITE_CORRUPT");
     assert_eq!(r.count("t"), 0);
 }
 
-/// What was compiled while they were deferred lacks the check.
+/// Statements compiled while foreign keys were deferred lack the check.
 #[test]
-fn foreign_keys_are_checked_at_once_again_after_damage() {
+fn a_corruption_error_resets_deferred_foreign_keys() {
     let setup = [
         "CREATE TABLE p(id INTEGER PRIMARY KEY)",
         "CREATE TABLE c(p REFERENCES p ON DELETE RESTRICT)",
@@ -218,6 +218,6 @@ fn foreign_keys_are_checked_at_once_again_after_damage() {
     for sql in setup {
         r.execute(&[sql]).unwrap();
     }
-    r.execute(&["PRAGMA defer_foreign_keys = ON", delete, LOST]).unwrap_err();
+    r.execute(&["PRAGMA defer_foreign_keys = ON", delete, FALSE_CORRUPTION]).unwrap_err();
     assert_eq!(r.execute(&[delete]).unwrap_err().code(), "SQLITE_CONSTRAINT_TRIGGER");
 }

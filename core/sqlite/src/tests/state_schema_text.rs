@@ -5,16 +5,16 @@ use quorumlite_base::statement::ExecuteResult;
 
 use super::state_support::*;
 
-/// The outcome of a command that may fail, but never as the node; equal after it is opened again.
+/// The command's error code, or "done". Panics on a node failure.
 fn outcome(r: &mut Replica, sql: &str) -> String {
     let result: Result<Vec<ExecuteResult>> = r.execute(&[sql]);
     result.map_or_else(|e| e.code().to_string(), |_| "done".to_string())
 }
 
-/// Looking through what a statement made is not charged to the statement: there is no number of rows at
-/// which it has enough for itself, and not for that.
+/// Schema checks are not charged to the statement, so no row count lets the statement succeed and
+/// the checks fail.
 #[test]
-fn what_a_command_has_left_of_its_budget_does_not_matter_to_the_checks_after_it() {
+fn schema_checks_ignore_the_remaining_budget() {
     let mut r = Replica::new();
     r.execute(&["PRAGMA quorumlite_write_steps = 5000000"]).unwrap();
     let columns: Vec<String> = (1..=2000).map(|n| format!("i AS c{n}")).collect();
@@ -41,11 +41,11 @@ fn what_a_command_has_left_of_its_budget_does_not_matter_to_the_checks_after_it(
     }
 }
 
-/// The schema keeps texts that are longer than those which made them.
+/// The SQL stored in the schema can be longer than the statement that produced it.
 #[test]
-fn a_schema_whose_text_grows_too_long_is_the_commands_error() {
+fn oversized_schema_sql_fails_the_command() {
     let mut r = Replica::new();
-    // Each is there twice in a join, with a name of its own.
+    // The join has each column twice, under distinct names.
     let names: Vec<String> = (0..50).map(|n| format!("\"{}{n}\"", "x".repeat(15_000))).collect();
     let long = "y\"".repeat(300_000);
     let trigger = format!(
@@ -78,7 +78,7 @@ fn a_schema_whose_text_grows_too_long_is_the_commands_error() {
 
 /// A statement of 20 KB in the schema, read again late in a command.
 #[test]
-fn a_schema_that_is_read_late_in_a_command_is_read_whole() {
+fn a_schema_reload_succeeds_late_in_a_command() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     r.execute(&[&format!("CREATE VIEW v AS SELECT '{}'", "x".repeat(20_000))]).unwrap();

@@ -11,7 +11,7 @@ fn is_locked(result: rusqlite::Result<()>) -> bool {
 }
 
 #[test]
-fn another_connection_of_the_same_copy_finds_the_file_locked() {
+fn a_second_connection_finds_the_file_locked() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (1)"]).unwrap();
     let path = r.db.shared.files.main.clone();
@@ -22,14 +22,14 @@ fn another_connection_of_the_same_copy_finds_the_file_locked() {
             assert!(is_locked(other.execute_batch(sql)), "{sql}");
         }
         drop(other);
-        // Neither was the log taken away nor the lock.
+        // Closing that connection removed neither the WAL nor the lock.
         r.execute(&["INSERT INTO t VALUES (2)"]).unwrap();
         assert!(path.with_extension("replica-wal").exists());
     }
     let mut r = r.reopen();
     assert_eq!(r.count("t"), 3);
     r.execute(&["INSERT INTO t VALUES (3)"]).unwrap();
-    // Once the node is closed the file is anybody's.
+    // After the node closes, any connection can open the file.
     let Replica { dir, db, writer, .. } = r;
     db.close();
     drop((writer, db));

@@ -1,5 +1,5 @@
-//! The state is a pure function of the log: however entries are put into transactions, whenever a
-//! replica restarts, or gets its state as an image, all end up with the same bytes.
+//! The state is a pure function of the log: batching, restarts and snapshot installation never
+//! change the resulting bytes.
 
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -89,13 +89,13 @@ const STATEMENTS: &[&str] = &[
 ];
 
 /// Without virtual tables, lone statements run without a savepoint.
-fn is_of_virtual_tables(sql: &str) -> bool {
+fn uses_virtual_tables(sql: &str) -> bool {
     ["VIRTUAL", "words", "notes", "boxes"].iter().any(|word| sql.contains(word))
 }
 
 pub(super) fn statement(virtual_tables: bool) -> impl Strategy<Value = Statement> {
     let all = STATEMENTS.iter().copied();
-    let of_log: Vec<_> = all.filter(|sql| virtual_tables || !is_of_virtual_tables(sql)).collect();
+    let of_log: Vec<_> = all.filter(|sql| virtual_tables || !uses_virtual_tables(sql)).collect();
     (any::<Index>(), 0..20i64).prop_map(move |(which, number)| {
         let sql = *which.get(&of_log);
         let params = if sql.contains("?1") { vec![Value::Integer(number)] } else { Vec::new() };
@@ -123,8 +123,8 @@ prop_compose! {
         let (mut statements, mut steps) = (statements, steps);
         steps.truncate(statements.len());
         if let [.., last] = &mut steps[..] && seed % 3 == 0 {
-            // What came before it is rolled back, or kept.
-            last.act = if seed % 2 == 0 { StepKind::Return } else { StepKind::Release };
+            // Roll back or release the preceding steps.
+            last.act = if seed % 2 == 0 { StepKind::RollBack } else { StepKind::Release };
             steps.insert(0, Step { act: StepKind::Savepoint, ..Step::default() });
             statements.insert(0, Statement::from(""));
         }
@@ -132,7 +132,7 @@ prop_compose! {
     }
 }
 
-/// Of a transaction that was tried elsewhere. Most statements succeed.
+/// A step of a speculatively executed transaction. Most statements succeed.
 fn a_step() -> impl Strategy<Value = Step> {
     let error = |code: &str, message: &str| {
         Just(Some(digest_error(&Error::new(ErrorKind::Sql, code.to_owned(), message))))
@@ -167,7 +167,7 @@ fn a_kind(virtual_tables: bool) -> impl Strategy<Value = EntryKind> {
 fn a_log(virtual_tables: bool) -> impl Strategy<Value = Vec<Entry>> {
     let schema = SCHEMA.iter().copied();
     let schema: Vec<_> =
-        schema.filter(|sql| virtual_tables || !is_of_virtual_tables(sql)).collect();
+        schema.filter(|sql| virtual_tables || !uses_virtual_tables(sql)).collect();
     prop::collection::vec(a_kind(virtual_tables), 1..30).prop_map(move |kinds| {
         let first = entry(1, vec![command(100, 1, 0, &schema)]);
         let rest =
@@ -207,7 +207,7 @@ proptest! {
     })]
 
     #[test]
-    fn all_ways_to_apply_a_log_end_up_equal(log in prop_oneof![a_log(true), a_log(false)], events in events()) {
+    fn state_is_independent_of_batching_and_restarts(log in prop_oneof![a_log(true), a_log(false)], events in events()) {
         let mut one_by_one = Replica::with_limits(LIMITS);
         let mut expected = Vec::new();
         for entry in &log {
@@ -215,10 +215,10 @@ proptest! {
         }
         one_by_one.check_memory();
 
-        let mut at_once = Replica::with_limits(LIMITS);
-        prop_assert_eq!(&text(at_once.writer.apply(log.clone()).unwrap()), &expected);
-        at_once.check_memory();
-        same(&at_once, &one_by_one);
+        let mut batched = Replica::with_limits(LIMITS);
+        prop_assert_eq!(&text(batched.writer.apply(log.clone()).unwrap()), &expected);
+        batched.check_memory();
+        assert_same_state(&batched, &one_by_one);
 
         let mut mixed = Replica::with_limits(LIMITS);
         let mut results = Vec::new();
@@ -234,17 +234,17 @@ proptest! {
                 Event::Checkpoint => {
                     mixed.db.checkpoint().unwrap();
                 }
-                Event::Image => mixed = moved(&mixed),
+                Event::Image => mixed = restore_from_image(&mixed),
             }
         }
         prop_assert!(rest.is_empty());
         prop_assert_eq!(&results, &expected);
-        same(&mixed, &one_by_one);
+        assert_same_state(&mixed, &one_by_one);
         mixed.check_memory();
     }
 }
 
-fn moved(from: &Replica) -> Replica {
+fn restore_from_image(from: &Replica) -> Replica {
     let mut to = Replica::with_limits(LIMITS);
     let image = from.db.image().unwrap();
     let path = to.db.incoming_path();
@@ -254,18 +254,18 @@ fn moved(from: &Replica) -> Replica {
     to
 }
 
-fn same(a: &Replica, b: &Replica) {
-    // The tables first: they tell more than a hash.
+fn assert_same_state(a: &Replica, b: &Replica) {
+    // Compare tables first, for a more useful failure message.
     assert_eq!(a.tables(), b.tables());
     assert_eq!(a.state(), b.state());
 }
 
-/// A rollback that takes ANALYZE with it must leave no trace, however many entries it rolls back.
+/// A rolled-back ANALYZE must have no effect, however many entries the rollback covers.
 #[test]
 fn a_rolled_back_analyze_creates_no_statistics() {
     let log = [
         entry(1, vec![command(100, 1, 0, SCHEMA)]),
-        // Applied before, so a repeat; and one that fails.
+        // The second statement fails, which rolls back the ANALYZE.
         entry(2, vec![command(5, 1, 0, &["ANALYZE", "INSERT INTO nowhere VALUES (1)"])]),
         entry(3, vec![command(6, 1, 0, &["INSERT INTO t(id, v) VALUES (1, 'x')"])]),
         entry(4, vec![command(7, 1, 0, &["INSERT OR ROLLBACK INTO t(id, v) VALUES (1, 'y')"])]),
@@ -277,12 +277,12 @@ fn a_rolled_back_analyze_creates_no_statistics() {
     }
     together.writer.apply(log.to_vec()).unwrap();
     assert!(apart.query("SELECT 1 FROM sqlite_schema WHERE name LIKE 'sqlite_stat%'").is_empty());
-    same(&apart, &together);
+    assert_same_state(&apart, &together);
 }
 
-/// FTS5 keeps some options in memory too, and a rollback does not bring back what they were.
+/// FTS5 caches some options, and a rollback does not restore them.
 #[test]
-fn options_of_a_full_text_index_end_with_the_command_that_failed() {
+fn a_failed_command_rolls_back_fts_options() {
     let set = |option: &str| format!("INSERT INTO words(words, rank) VALUES ({option})");
     let (rank, deletes) = (set("'rank', 'bm25(100.0)'"), set("'secure-delete', 1"));
     let fill = "INSERT INTO words WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 900) \
@@ -308,5 +308,5 @@ fn options_of_a_full_text_index_end_with_the_command_that_failed() {
         restarts.writer.apply(vec![entry.clone()]).unwrap();
         restarts = restarts.reopen();
     }
-    same(&stays, &restarts);
+    assert_same_state(&stays, &restarts);
 }

@@ -38,7 +38,7 @@ impl Replica {
         Replica { dir, db, writer, limits }
     }
 
-    /// Drops everything without any goodbye, as a crash of the process does, and opens again.
+    /// Simulates a process crash: drops the replica without closing it, then reopens it.
     pub(super) fn reopen(self) -> Replica {
         let Replica { dir, db, writer, limits } = self;
         drop((db, writer));
@@ -69,8 +69,7 @@ impl Replica {
         self.query(&format!("SELECT count(*) FROM {table}"))[0][0].as_i64().unwrap()
     }
 
-    /// All that must be equal on all replicas that have applied the same entries: the content, and
-    /// what the state machine keeps about the log.
+    /// The content and log metadata, which must be equal on replicas that applied the same entries.
     pub(super) fn state(&self) -> State {
         let conn = connection::open_reader(&self.db.shared.files.main).unwrap();
         State {
@@ -81,7 +80,7 @@ impl Replica {
         }
     }
 
-    /// Every row of every table of the content, for a look at where replicas differ.
+    /// Every row of every user table, to show where replicas differ.
     pub(super) fn tables(&self) -> Vec<String> {
         let names = self.query(
             "SELECT name, sql FROM sqlite_schema WHERE type = 'table' \
@@ -96,7 +95,7 @@ impl Replica {
         all
     }
 
-    /// Checks that what is in memory is what a restart would find.
+    /// Checks that the in-memory deduplication table matches the stored one.
     pub(super) fn check_memory(&self) {
         let conn = connection::open_reader(&self.db.shared.files.main).unwrap();
         let rebuilt = DedupTable::load(&conn, self.limits).unwrap();
@@ -108,7 +107,7 @@ impl Replica {
     }
 }
 
-/// The rows of both tables; `None` if no command had a key.
+/// The rows of both idempotency key tables; empty if no command had a key.
 fn keys(conn: &Connection) -> Vec<String> {
     let mut all = Vec::new();
     for table in ["_quorumlite_key_order", "_quorumlite_keys"] {
@@ -128,7 +127,7 @@ pub(super) struct State {
     pub content: (String, u64),
     pub applied: Applied,
     pub kept: Vec<String>,
-    /// What is kept of idempotency keys.
+    /// The stored idempotency keys.
     pub keys: Vec<String>,
 }
 

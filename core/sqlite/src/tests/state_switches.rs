@@ -23,10 +23,10 @@ fn set(r: &mut Replica, switch: &str) {
 }
 
 #[test]
-fn foreign_keys_are_off_for_all_where_configured() {
+fn foreign_keys_can_be_disabled() {
     let mut r = replica();
     assert_eq!(code(&r.execute(&[ORPHAN])), "SQLITE_CONSTRAINT_FOREIGNKEY");
-    // In force from the next command on.
+    // The switch takes effect with the next command.
     let off = "PRAGMA quorumlite_foreign_keys = OFF";
     assert_eq!(code(&r.execute(&[off, ORPHAN])), "SQLITE_CONSTRAINT_FOREIGNKEY");
     assert_eq!(r.query("PRAGMA quorumlite_foreign_keys"), [[Value::Integer(1)]]);
@@ -37,7 +37,7 @@ fn foreign_keys_are_off_for_all_where_configured() {
     for ask in ["PRAGMA quorumlite_foreign_keys", "PRAGMA foreign_keys"] {
         assert_eq!(r.query(ask), [[Value::Integer(0)]], "{ask}");
     }
-    // The way of those who rebuild a table: its children stay.
+    // Rebuilding a parent table keeps its child rows.
     r.execute(&["INSERT INTO t(id) VALUES (7)"]).unwrap();
     r.execute(&[
         "CREATE TABLE new(id INTEGER PRIMARY KEY, v, w)",
@@ -51,7 +51,7 @@ fn foreign_keys_are_off_for_all_where_configured() {
 }
 
 #[test]
-fn double_quoted_strings_are_taken_where_configured() {
+fn double_quoted_strings_can_be_enabled() {
     let mut r = replica();
     let view = "CREATE VIEW texts AS SELECT \"text\" AS a";
     let check = "CREATE TABLE c(a CHECK (a <> \"no\"))";
@@ -68,7 +68,7 @@ fn double_quoted_strings_are_taken_where_configured() {
     assert_eq!(r.query("SELECT v FROM t WHERE v = \"text\""), text);
     assert_eq!(r.query("SELECT a FROM texts"), text);
     let mut r = r.reopen();
-    // Before anything was written.
+    // The switch applies before the first write after a restart.
     assert_eq!(r.query("SELECT \"text\""), text);
     assert_eq!(code(&r.execute(&["INSERT INTO c VALUES (\"no\")"])), "SQLITE_CONSTRAINT_CHECK");
     set(&mut r, "dqs_dml = OFF");
@@ -77,9 +77,9 @@ fn double_quoted_strings_are_taken_where_configured() {
     assert_eq!(code(&r.execute(&[TEXT])), "SQLITE_ERROR");
 }
 
-/// Rolled back with its transaction, a switch is as it was.
+/// A rollback restores the switch's previous value.
 #[test]
-fn a_switch_that_is_rolled_back_is_not_in_force() {
+fn a_rolled_back_switch_has_no_effect() {
     let mut r = replica();
     let commands = vec![
         command(
@@ -101,9 +101,9 @@ fn a_switch_that_is_rolled_back_is_not_in_force() {
     assert_eq!(done, [false, false, true, true, false, true, false]);
 }
 
-/// SQLite works out once what the columns of a view are.
+/// SQLite caches the columns of a view.
 #[test]
-fn a_replica_that_restarts_after_a_switch_knows_no_less_of_views() {
+fn a_switch_resets_cached_view_columns() {
     let prepare = [
         "PRAGMA quorumlite_dqs_dml = ON",
         "CREATE VIEW v(a) AS SELECT \"x\"",

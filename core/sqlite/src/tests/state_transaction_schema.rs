@@ -8,14 +8,14 @@ use super::state_support::*;
 use super::state_transactions::{AT, begin, integer, run, soon, step, transaction};
 use crate::apply::step::{Observed, Step, StepKind, digest_error};
 
-/// SQLite forgets that the schema was changed in the open transaction once its schema is read again there: what it
-/// remembers from then on outlives a rollback.
+/// Reloading the schema inside a transaction clears SQLite's schema-changed flag, so the cached
+/// schema survives a rollback.
 #[test]
-fn a_schema_that_was_rolled_back_is_not_remembered() {
+fn a_rolled_back_schema_is_not_cached() {
     let add = "ALTER TABLE t ADD COLUMN b";
     let taken = "INSERT INTO t(a) VALUES (1)";
     let first = || entry(1, vec![command(1, 1, 0, &["CREATE TABLE t(a UNIQUE)", taken])]);
-    // The last one fails without a savepoint, and all that is applied with it is rolled back and begun again.
+    // The last entry fails without a savepoint, so the whole batch is rolled back and rerun.
     let unique = "UNIQUE constraint failed: t.a";
     let unique = Error::new(ErrorKind::Constraint, "SQLITE_CONSTRAINT_UNIQUE", unique);
     let failed = Observed { error: Some(digest_error(&unique)), ..Observed::default() };
@@ -49,14 +49,14 @@ fn a_schema_that_was_rolled_back_is_not_remembered() {
     }
 }
 
-/// SQLite tells schemas apart by their versions, which may be the same by accident.
+/// SQLite identifies schemas by version numbers, which may coincide.
 #[test]
-fn the_schema_of_a_transaction_that_was_rolled_back_is_not_that_of_the_next() {
+fn a_rolled_back_schema_does_not_affect_the_next_transaction() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let snapshot = begin(&r.db).unwrap();
     run(&snapshot, &"CREATE TABLE u(a, b)".into()).unwrap().outcome.unwrap();
-    // After this SQLite does not know any more that the transaction has changed it.
+    // This clears SQLite's schema-changed flag.
     snapshot.savepoint(soon(), &Cancel::new()).unwrap();
     snapshot.return_to_savepoint(soon(), &Cancel::new()).unwrap();
     assert_eq!(integer(&snapshot, "SELECT count(a) FROM u"), 0);
@@ -66,9 +66,9 @@ fn the_schema_of_a_transaction_that_was_rolled_back_is_not_that_of_the_next() {
     assert_eq!(integer(&begin(&r.db).unwrap(), "SELECT a FROM u"), 2);
 }
 
-/// There they have another place, or none.
+/// In the stale schema, the statistics tables are missing or have other root pages.
 #[test]
-fn statistics_are_not_looked_for_in_a_schema_that_was_rolled_back() {
+fn statistics_are_not_loaded_with_a_stale_schema() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let snapshot = begin(&r.db).unwrap();
@@ -83,7 +83,7 @@ fn statistics_are_not_looked_for_in_a_schema_that_was_rolled_back() {
 #[test]
 fn a_transaction_plans_with_the_statistics_that_replicas_have() {
     const FIRST: &str = "SELECT id FROM t WHERE a = 1 AND b = 1 LIMIT 1";
-    // All replicas must find what was found during speculative execution.
+    // Asserts that apply returns the same row as speculative execution.
     fn first(r: &mut Replica) -> i64 {
         let statement = Statement::from(FIRST);
         let executed = run(&begin(&r.db).unwrap(), &statement).unwrap();
@@ -111,7 +111,7 @@ fn a_transaction_plans_with_the_statistics_that_replicas_have() {
         r.execute(&["DELETE FROM t", two, rows, "ANALYZE"]).unwrap();
         assert_eq!(first(&mut r), expected);
     }
-    // Those of a transaction that was rolled back are nobody's.
+    // Statistics from a rolled-back transaction are discarded.
     let snapshot = begin(&r.db).unwrap();
     for sql in ["DELETE FROM t WHERE id > 2", &many_a, "ANALYZE"] {
         run(&snapshot, &sql.into()).unwrap().outcome.unwrap();
@@ -120,8 +120,8 @@ fn a_transaction_plans_with_the_statistics_that_replicas_have() {
     assert_eq!(first(&mut r), 2);
 }
 
-/// What the planner knows of the tables after a change of the schema is in memory, and some replicas read it again when
-/// something is rolled back.
+/// The planner caches statistics after a schema change, and some replicas reload them on a
+/// rollback.
 #[test]
 fn replicas_plan_identically_after_a_change_of_the_schema() {
     let setup = [
@@ -144,7 +144,7 @@ fn replicas_plan_identically_after_a_change_of_the_schema() {
     for replica in [&mut running, &mut restarted] {
         setup[..2].iter().for_each(|sql| drop(replica.execute(&[sql]).unwrap()));
     }
-    // It has never had a virtual table.
+    // The new connection has never used a virtual table.
     let mut restarted = restarted.reopen();
     for replica in [&mut running, &mut restarted] {
         setup[2..].iter().for_each(|sql| drop(replica.execute(&[sql]).unwrap()));
@@ -170,7 +170,7 @@ fn replicas_plan_identically_after_a_change_of_the_schema() {
     assert_eq!(running.tables(), restarted.tables());
 }
 
-/// ANALYZE is compiled to take samples, and writes past its memory if it is not.
+/// ANALYZE must be compiled with sampling enabled, or it writes out of bounds.
 #[test]
 fn a_transaction_analyzes_a_table() {
     let mut r = Replica::new();
@@ -184,9 +184,9 @@ fn a_transaction_analyzes_a_table() {
     assert_eq!(integer(&snapshot, "SELECT count(*) FROM sqlite_stat1"), 1);
 }
 
-/// SQLite forgets the schema with a savepoint only where it still knows that the transaction has changed it.
+/// Rolling back to a savepoint resets the cached schema only if the schema-changed flag is set.
 #[test]
-fn what_a_savepoint_did_to_the_schema_is_rolled_back_for_the_next_command() {
+fn a_savepoint_rollback_restores_the_schema() {
     for (change, after) in [
         ("ALTER TABLE t ADD COLUMN c", "INSERT INTO t VALUES (3)"),
         ("ALTER TABLE t ADD COLUMN c", "ALTER TABLE t ADD COLUMN c"),
@@ -197,12 +197,12 @@ fn what_a_savepoint_did_to_the_schema_is_rolled_back_for_the_next_command() {
         let statements =
             ["INSERT INTO t VALUES (1)", "", change, "SELECT 1", ""].map(Statement::from);
         let steps =
-            [StepKind::Run, StepKind::Savepoint, StepKind::Run, StepKind::Run, StepKind::Return]
+            [StepKind::Run, StepKind::Savepoint, StepKind::Run, StepKind::Run, StepKind::RollBack]
                 .map(act)
                 .to_vec();
         let log = [
             entry(1, vec![command(1, 1, 0, &["CREATE TABLE t(a)"])]),
-            // The last one in the same entry as well.
+            // Another command follows in the same entry.
             entry(
                 2,
                 vec![transaction(2, statements.to_vec(), steps), command(1, 3, 0, &["SELECT 2"])],
@@ -228,7 +228,7 @@ fn what_a_savepoint_did_to_the_schema_is_rolled_back_for_the_next_command() {
     run(&snapshot, &"CREATE TABLE x(a, b)".into()).unwrap().outcome.unwrap();
 }
 
-/// What is compiled to see whether it writes must not be found when it runs: of these nobody is told then.
+/// Reusing the statement compiled for the read-only check would skip the check of column names.
 #[test]
 fn speculative_execution_refuses_random_column_names() {
     let mut r = Replica::new();

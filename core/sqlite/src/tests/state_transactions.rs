@@ -41,7 +41,7 @@ pub(super) fn integer(snapshot: &Snapshot, sql: &str) -> i64 {
     executed.outcome.unwrap().rows.values()[0][0].as_i64().unwrap()
 }
 
-/// With all that its caller could have seen.
+/// A step whose caller observed every result.
 pub(super) fn step((statement, executed): (&Statement, &SpeculativeOutcome)) -> Step {
     let seen = match &executed.outcome {
         Ok(outcome) => Observed {
@@ -59,8 +59,8 @@ pub(super) fn transaction(index: u64, statements: Vec<Statement>, steps: Vec<Ste
     Command { statements: statements.into(), steps, ..command(u128::from(index) << 64, 1, 0, &[]) }
 }
 
-/// After an ANALYZE during speculative execution SQLite does not find `sqlite_stat4` there, so a transaction that drops it meets a
-/// conflict without anybody else.
+/// After a speculative ANALYZE, SQLite does not find `sqlite_stat4`, so a transaction that drops it
+/// conflicts even without other writers.
 fn executed() -> impl Strategy<Value = Statement> {
     let drops_statistics = |s: &Statement| s.sql.starts_with("DROP TABLE sqlite_stat");
     statement(true).prop_filter("no statistics are dropped", move |s| !drops_statistics(s))
@@ -72,7 +72,7 @@ proptest! {
         ..ProptestConfig::with_cases(quorumlite_base::testing::fuzz::cases(64))
     })]
 
-    /// Without others there is no conflict, whatever the statements are.
+    /// No transaction conflicts without concurrent writers.
     #[test]
     fn apply_matches_speculative_execution(
         before in prop::collection::vec(statement(true), 0..12),
@@ -89,7 +89,7 @@ proptest! {
             let snapshot = begin(&r.db).unwrap();
             let executed: Result<Vec<_>> = statements.iter().map(|s| run(&snapshot, s)).collect();
             drop(snapshot);
-            // It took its transaction with it.
+            // A statement aborted the transaction.
             let Ok(executed) = executed else { continue };
             let steps: Vec<Step> = statements.iter().zip(&executed).map(step).collect();
             let index = r.writer.applied().index() + 1;
@@ -104,10 +104,10 @@ proptest! {
     }
 }
 
-/// Every page that a transaction reads is of one state, though the writer goes on, the write-ahead log has
-/// several regions, is moved into the main file and begins again.
+/// A transaction reads one snapshot while writes continue and the WAL grows to several regions, is
+/// checkpointed and restarts.
 #[test]
-fn a_transaction_reads_one_state_while_the_log_is_written_moved_and_restarted() {
+fn a_snapshot_is_stable_across_writes_and_checkpoints() {
     const ROWS: i64 = 3000;
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE account(id INTEGER PRIMARY KEY, balance INTEGER, pad BLOB)"])
@@ -183,7 +183,7 @@ fn a_snapshot_yields_to_a_checkpoint_that_cannot_wait() {
     run(&snapshot, &"INSERT INTO t VALUES (1)".into()).unwrap().outcome.unwrap();
     r.execute(&["INSERT INTO t VALUES (2)"]).unwrap();
     std::thread::sleep(Duration::from_millis(30));
-    // By now it counts as one that may take long: nobody waits for it.
+    // The snapshot now counts as long-running, so checkpoints do not wait for it.
     let begun = Instant::now();
     assert!(!r.db.checkpoint_truncate(Duration::from_secs(10)).unwrap());
     assert!(begun.elapsed() < Duration::from_secs(5));
@@ -193,7 +193,7 @@ fn a_snapshot_yields_to_a_checkpoint_that_cannot_wait() {
     let error = run(&snapshot, &"SELECT a FROM t".into()).unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Conflict, "CONFLICT_SNAPSHOT_GONE"));
     assert_eq!(r.db.readers().running(), 0);
-    // It is not in the way of the next one either, though its handle is still there.
+    // The remaining handle does not block the next checkpoint.
     r.execute(&["INSERT INTO t VALUES (3)"]).unwrap();
     assert!(r.db.checkpoint_truncate(Duration::from_millis(10)).unwrap());
 }
@@ -214,9 +214,9 @@ fn abandoned_transactions_leave_no_connection_behind() {
     assert_eq!(run(&held, &"SELECT 1".into()).unwrap_err().code(), "CLOSED");
 }
 
-/// Opening one takes longer than a short transaction.
+/// Opening a connection takes longer than a short transaction.
 #[test]
-fn the_connections_of_many_transactions_are_kept_as_long_as_they_are_needed() {
+fn the_pool_keeps_connections_while_demand_lasts() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let idle_after = |transactions: usize| {
@@ -230,7 +230,7 @@ fn the_connections_of_many_transactions_are_kept_as_long_as_they_are_needed() {
 }
 
 #[test]
-fn a_transaction_may_not_change_more_than_it_can_keep_in_memory() {
+fn transaction_size_is_limited() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let snapshot = begin(&r.db).unwrap();
@@ -247,9 +247,9 @@ fn a_transaction_may_not_change_more_than_it_can_keep_in_memory() {
     assert_eq!(r.query("PRAGMA integrity_check"), [[Value::from("ok")]]);
 }
 
-/// What is all in the main file is read from there alone: the write-ahead log is filled from its beginning again.
+/// A fully checkpointed snapshot reads only the main file, because the WAL is overwritten.
 #[test]
-fn a_state_that_is_in_the_main_file_outlives_the_log_from_which_it_came() {
+fn a_checkpointed_snapshot_survives_a_wal_restart() {
     const ROWS: i64 = 2000;
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(id INTEGER PRIMARY KEY, n INTEGER, pad BLOB)"]).unwrap();
@@ -259,7 +259,7 @@ fn a_state_that_is_in_the_main_file_outlives_the_log_from_which_it_came() {
     )])
     .unwrap();
     let sum = "SELECT sum(n) FROM t";
-    // The connection knows where the pages were in that log.
+    // Make the connection cache page positions in the old WAL.
     assert_eq!(integer(&begin(&r.db).unwrap(), sum), ROWS);
     assert!(r.db.checkpoint().unwrap().complete);
     let snapshot = begin(&r.db).unwrap();
@@ -272,7 +272,7 @@ fn a_state_that_is_in_the_main_file_outlives_the_log_from_which_it_came() {
     assert_eq!(integer(&begin(&r.db).unwrap(), sum), 4 * ROWS);
 }
 
-/// FTS5 keeps its options in memory, where no savepoint reaches them.
+/// FTS5 caches its options, and savepoints do not restore them.
 #[test]
 fn a_partial_rollback_does_not_affect_later_statements() {
     let fill = "INSERT INTO words WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 90) \
@@ -289,7 +289,7 @@ fn a_partial_rollback_does_not_affect_later_statements() {
         .apply(entry(3, vec![transaction(3, vec![look.into()], vec![act(StepKind::Run)])]))
         .remove(0)
         .unwrap();
-    let acts = [StepKind::Savepoint, StepKind::Run, StepKind::Return, StepKind::Run];
+    let acts = [StepKind::Savepoint, StepKind::Run, StepKind::RollBack, StepKind::Run];
     let statements = ["", option, "", look].map(Statement::from);
     let command = transaction(3, statements.into(), acts.map(act).into());
     undone.apply(entry(3, vec![command])).remove(0).unwrap();
@@ -297,9 +297,9 @@ fn a_partial_rollback_does_not_affect_later_statements() {
     assert_eq!(plain.count("log"), 3);
 }
 
-/// An import that passes over rows that fail: reading the schema again for each of them is more than it may cost.
+/// Models an import that skips failing rows. A schema reload per row would exceed the budget.
 #[test]
-fn rows_that_fail_in_a_transaction_cost_no_more_than_themselves() {
+fn failed_rows_do_not_reload_the_schema() {
     const ROWS: usize = 600;
     let mut r = Replica::new();
     r.execute(SCHEMA).unwrap();
@@ -317,7 +317,7 @@ fn rows_that_fail_in_a_transaction_cost_no_more_than_themselves() {
     let of_one = [
         (StepKind::Savepoint, ""),
         (StepKind::Run, "INSERT INTO once VALUES (2)"),
-        (StepKind::Return, ""),
+        (StepKind::RollBack, ""),
     ];
     let mut all = vec![(fails, insert); ROWS];
     all.extend(of_one.map(|(a, sql)| (act(a), sql.into())).into_iter().cycle().take(3 * ROWS));
@@ -326,9 +326,9 @@ fn rows_that_fail_in_a_transaction_cost_no_more_than_themselves() {
     assert_eq!(r.count("once"), 1);
 }
 
-/// Whatever another replica saw elsewhere, all of them refuse it alike.
+/// All replicas reject a mismatch with the observed results identically.
 #[test]
-fn a_difference_is_a_conflict_on_all_replicas_identically() {
+fn a_result_mismatch_conflicts_on_every_replica() {
     let log = |seen: Observed| {
         let step = Step { seen, tables: vec!["t".into()], ..Step::default() };
         let insert = Statement::from("INSERT INTO t VALUES (5) RETURNING a");
@@ -343,7 +343,7 @@ fn a_difference_is_a_conflict_on_all_replicas_identically() {
             ),
         ]
     };
-    for (seen, says) in [
+    for (seen, expected_text) in [
         (Observed::default(), None),
         (
             Observed { rows_affected: Some(2), ..Observed::default() },
@@ -361,12 +361,12 @@ fn a_difference_is_a_conflict_on_all_replicas_identically() {
             apart.writer.apply(vec![entry]).unwrap();
             apart = apart.reopen();
         }
-        match (says, &results[1][0]) {
+        match (expected_text, &results[1][0]) {
             (None, Ok(_)) => assert_eq!(together.count("t"), 2),
-            (Some(says), Err(error)) => {
+            (Some(expected_text), Err(error)) => {
                 assert_eq!((error.kind(), error.code()), (ErrorKind::Conflict, "CONFLICT"));
                 assert!(
-                    error.message().contains(&format!("(table t) would now {says}")),
+                    error.message().contains(&format!("(table t) would now {expected_text}")),
                     "{error}"
                 );
                 assert_eq!((error.index(), together.count("t")), (Some(2), 1));
@@ -398,15 +398,15 @@ fn an_evicted_transaction_releases_its_permit() {
     assert_eq!((error.code(), held.len()), ("BUSY_TRANSACTIONS", 4));
     held[0].end(Error::closed());
     held[0] = readers.snapshot(true, soon(), &Cancel::new(), permit().unwrap()).unwrap();
-    // Nor is one that lies idle in the way for long.
+    // An idle transaction is evicted for a waiting one.
     runtime.block_on(readers.admit(ReadKind::Snapshot, soon())).unwrap();
     let gone: Vec<_> = held.iter().filter_map(|s| run(s, &"SELECT 1".into()).err()).collect();
     assert_eq!((gone.len(), gone[0].code()), (1, "CONFLICT_SNAPSHOT_GONE"));
 }
 
-/// However many statements it had: their caller may look at it later.
+/// The results of all statements are kept, because the caller may read them later.
 #[test]
-fn a_repeated_transaction_answers_what_its_statements_did_the_first_time() {
+fn a_retried_transaction_returns_the_original_results() {
     const ROWS: usize = 4000;
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
@@ -421,7 +421,7 @@ fn a_repeated_transaction_answers_what_its_statements_did_the_first_time() {
 }
 
 #[test]
-fn transactions_do_not_write_once_all_of_them_have_changed_too_much() {
+fn total_transaction_memory_is_limited() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     // 60 MB.
@@ -429,7 +429,7 @@ fn transactions_do_not_write_once_all_of_them_have_changed_too_much() {
                 SELECT zeroblob(1000000) FROM n";
     let mut held = Vec::new();
     let error = loop {
-        if let Err(error) = r.db.readers().check_changed() {
+        if let Err(error) = r.db.readers().check_dirty_pages() {
             break error;
         }
         assert!(held.len() < 12);
@@ -440,12 +440,12 @@ fn transactions_do_not_write_once_all_of_them_have_changed_too_much() {
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_TRANSACTIONS_MEMORY"));
     assert!(held.len() >= 8);
     held.pop();
-    r.db.readers().check_changed().unwrap();
+    r.db.readers().check_dirty_pages().unwrap();
 }
 
-/// The read has seen what no replica finds: the transaction goes through exactly where it is left out.
+/// The observed rows match no replica, so the commit succeeds only if the read is skipped.
 #[test]
-fn a_read_is_left_out_only_in_the_very_next_command_after_the_index_that_it_names() {
+fn a_read_is_skipped_only_directly_after_its_index() {
     let mut r = Replica::new();
     r.apply(entry(1, vec![command(1, 1, 0, &["CREATE TABLE t(a)"])]));
     for (index, holds_after, is_first, commits) in [

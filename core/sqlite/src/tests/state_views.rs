@@ -1,8 +1,8 @@
-//! Views that double what is compiled, each time, where SQLite compiles them while a statement runs.
+//! Exponentially expanding views that SQLite compiles during execution.
 
 use super::state_support::*;
 
-/// `depth` views, each of which names the one before it twice, on a view of much text.
+/// Creates `depth` views on a large one. Each refers to its predecessor twice.
 fn doubling(r: &mut Replica, depth: usize) {
     let sum = vec!["1"; 900].join(" + ");
     let columns: Vec<String> = (0..2).map(|n| format!("{sum} AS c{n}")).collect();
@@ -20,7 +20,7 @@ fn doubling(r: &mut Replica, depth: usize) {
 }
 
 #[test]
-fn views_that_double_are_bounded_also_while_a_statement_runs() {
+fn view_expansion_is_limited_during_execution() {
     let mut r = Replica::new();
     doubling(&mut r, 6);
     super::LIMIT_DIVISOR.set(32);
@@ -40,14 +40,14 @@ fn views_that_double_are_bounded_also_while_a_statement_runs() {
         let bounds = ["SQL_TOO_MUCH_MEMORY", "SQL_TOO_COMPLEX"];
         assert!(bounds.contains(&error.code()), "{sql}: {error}");
     }
-    // Whoever takes them away can go on.
+    // Dropping the views makes these statements work again.
     let drops: Vec<String> = (0..=6).rev().map(|n| format!("DROP VIEW v{n}")).collect();
     r.execute(&drops.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
     r.execute(&["ALTER TABLE t RENAME TO u"]).unwrap();
     r.try_query("PRAGMA table_list").unwrap();
 }
 
-/// SQLite looks at every view when a table is altered.
+/// SQLite checks every view when a table is altered.
 #[test]
 fn views_may_name_the_table_valued_pragmas() {
     let mut replica = Replica::new();

@@ -26,7 +26,7 @@ fn log() -> Vec<Entry> {
 }
 
 #[test]
-fn a_voided_entry_is_skipped_identically_however_it_is_met() {
+fn voiding_is_independent_of_batching_and_restarts() {
     let mut together = Replica::new();
     together.writer.void(2);
     let results = together.writer.apply(log()).unwrap();
@@ -45,7 +45,7 @@ fn a_voided_entry_is_skipped_identically_however_it_is_met() {
     assert_eq!(together.count("t"), 1);
     assert_eq!(one_by_one.writer.applied().voided, [2]);
     together.check_memory();
-    // Decided twice, and known again.
+    // Voiding the same entry twice is harmless.
     one_by_one.writer.void(2);
     one_by_one.apply(Entry { position: at(5), kind: EntryKind::Void(2) });
 }
@@ -59,18 +59,18 @@ fn retrying_a_voided_command_gives_the_same_result() {
     let again = replica.apply(entry(5, vec![command(BAD, 2, 0, &["INSERT INTO t VALUES (2)"])]));
     assert_eq!(code(&again[0]), "COMMAND_VOIDED");
     assert_eq!(replica.count("t"), 1);
-    // With an identity of its own it is another write.
+    // A new request ID makes it a different write.
     replica.apply(entry(6, vec![command(BAD, 3, 0, &["INSERT INTO t VALUES (2)"])]));
     assert_eq!(replica.count("t"), 2);
 }
 
 #[test]
-fn a_replica_that_has_applied_what_is_voided_stops() {
+fn a_replica_that_applied_a_voided_entry_stops() {
     let mut replica = Replica::new();
     let error = replica.writer.apply(log()).unwrap_err();
     assert_eq!(error.code(), "CORRUPTION_VOIDED");
     assert_eq!(error.kind(), ErrorKind::Corruption);
-    // That is no reason to halt: it stops again, each time.
+    // This does not count towards a halt: every restart fails the same way.
     for _ in 0..3 {
         replica = replica.reopen();
         assert_eq!(replica.db.halted(), None);
@@ -97,13 +97,13 @@ fn a_text_is_compiled_once_until_the_schema_changes() {
     assert_eq!(unknown(&replica, sql), 0);
     replica.execute(&["CREATE VIEW v AS SELECT 1"]).unwrap();
     assert_eq!(unknown(&replica, sql), 1);
-    // What is merely wrong, or what acts when it is compiled, is left to the replicas.
+    // Invalid SQL and statements with compile-time effects are left to the replicas.
     preflight(&replica, &["INSERT INTO nowhere VALUES (1)", "not SQL", "SELECT", ""]).unwrap();
     assert_eq!(unknown(&replica, "PRAGMA soft_heap_limit(1)"), 0);
     assert_eq!(unknown(&replica, "EXPLAIN PRAGMA soft_heap_limit(1)"), 0);
 }
 
-/// Each of `views` views doubles the tables that it is made of.
+/// Creates `views` views, each joining its predecessor with itself.
 fn doubling_views(replica: &mut Replica, views: usize) {
     replica.execute(&["CREATE TABLE t(a)"]).unwrap();
     replica.execute(&["CREATE VIEW v0 AS SELECT a FROM t"]).unwrap();
@@ -113,7 +113,7 @@ fn doubling_views(replica: &mut Replica, views: usize) {
     }
 }
 
-/// Each view doubles the tables that it is made of.
+/// Each view joins its predecessor with itself.
 #[test]
 fn preflight_refuses_slow_compilations() {
     let mut replica = Replica::new();
@@ -131,24 +131,24 @@ fn preflight_refuses_slow_compilations() {
     assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
 }
 
-/// Each change of the schema has what follows compiled again.
+/// Each schema change forces later statements to be recompiled.
 #[test]
-fn a_write_whose_statements_take_too_long_together_is_refused() {
+fn total_compile_time_is_limited() {
     let mut replica = Replica::new();
     doubling_views(&mut replica, 5);
     let (long, same) = ("INSERT INTO t SELECT a FROM v5", "INSERT INTO t VALUES (1)");
     let change = "CREATE TABLE IF NOT EXISTS t(a)";
     preflight(&replica, &[long, same, change]).unwrap();
     let check = |texts: [&'static str; 2]| {
-        replica.db.preflight().check_time_for_all(texts.into_iter().cycle().take(200_000))
+        replica.db.preflight().check_total_time(texts.into_iter().cycle().take(200_000))
     };
     check([long, same]).unwrap();
     assert_eq!(check([long, change]).unwrap_err().code(), "SQL_TOO_COMPLEX");
 }
 
-/// However many there are at once, none is passed because others take the time.
+/// Contention never lets a statement skip the preflight.
 #[test]
-fn nothing_is_proposed_that_was_not_compiled_first() {
+fn preflight_is_never_skipped() {
     let mut replica = Replica::new();
     doubling_views(&mut replica, 14);
     let db = &replica.db;
@@ -163,7 +163,7 @@ fn nothing_is_proposed_that_was_not_compiled_first() {
             assert_eq!(compiled.join().unwrap().unwrap_err().code(), "SQL_TOO_COMPLEX");
         }
     });
-    // Nor because its own time is up.
+    // An expired deadline does not skip it either.
     let texts = db.preflight().unknown_texts(["INSERT INTO t VALUES (1)"].into_iter());
     let error = db.preflight().check(&texts, Instant::now(), || ()).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout);

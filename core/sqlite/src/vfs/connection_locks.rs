@@ -27,10 +27,9 @@ const EXCLUSIVE: c_int = ffi::SQLITE_LOCK_EXCLUSIVE;
 pub(crate) struct FileLocks {
     /// How many connections hold SHARED or more.
     shared: usize,
-    /// What the one holds that has more than SHARED, if there is one.
+    /// The level of the one connection above SHARED, if any.
     highest: c_int,
-    /// The base VFS has taken the file for this process, which also keeps the index of the write-ahead
-    /// log in memory.
+    /// The base VFS has locked the file for this process, and so keeps the WAL index in memory.
     claimed: bool,
 }
 
@@ -39,7 +38,7 @@ type Files = Vec<(FileId, Weak<Mutex<FileLocks>>)>;
 
 static FILES: Mutex<Files> = Mutex::new(Vec::new());
 
-/// What one connection holds of its file.
+/// One connection's lock on its file.
 #[derive(Debug)]
 pub(crate) struct ConnectionLock {
     file: Arc<Mutex<FileLocks>>,
@@ -59,12 +58,12 @@ impl ConnectionLock {
         code
     }
 
-    /// That of a connection that has just opened the file `name`, and holds nothing yet.
+    /// The unlocked state of a connection that has just opened `name`.
     ///
     /// # Errors
     /// The file is gone.
     pub(crate) fn of(name: &CStr) -> io::Result<ConnectionLock> {
-        let id = FileId::behind(new_files::path(name).ok_or(io::ErrorKind::InvalidInput)?)?;
+        let id = FileId::of_target(new_files::path(name).ok_or(io::ErrorKind::InvalidInput)?)?;
         let _no_fork = ForkGuard::new();
         let mut files = FILES.lock();
         files.retain(|(_, file)| file.strong_count() > 0);
@@ -77,7 +76,7 @@ impl ConnectionLock {
         Ok(ConnectionLock::on(file))
     }
 
-    /// As [`ConnectionLock::of`], where the locks of the file are known.
+    /// As [`ConnectionLock::of`], given the file's lock table.
     pub(crate) fn on(file: Arc<Mutex<FileLocks>>) -> ConnectionLock {
         ConnectionLock { file, level: NONE }
     }
@@ -103,7 +102,7 @@ impl ConnectionLock {
             return false;
         } else if level == EXCLUSIVE && file.shared > 1 {
             if self.level == RESERVED {
-                // No new reader comes in while this one waits for the others.
+                // PENDING blocks new readers while the existing ones finish.
                 (self.level, file.highest) = (PENDING, PENDING);
             }
             return false;
@@ -114,7 +113,7 @@ impl ConnectionLock {
         true
     }
 
-    /// Gives back what is more than `level`, which is SHARED or NONE.
+    /// Downgrades to `level`, which is SHARED or NONE.
     pub(crate) fn unlock(&mut self, level: c_int) {
         if self.level <= level {
             return;

@@ -18,7 +18,7 @@ use super::file::InnerFile;
 
 #[derive(Clone, Copy, PartialEq)]
 struct Opened {
-    /// A child has none of its parent's.
+    /// A forked child ignores its parent's entries.
     process: u32,
     number: c_int,
     id: FileId,
@@ -78,7 +78,7 @@ impl Drop for Descriptor {
     }
 }
 
-/// Whether all descriptors that SQLite has of the file `id` in this process still lead to it.
+/// Whether all of SQLite's descriptors for the file `id` in this process still refer to it.
 pub(crate) fn are_ours(id: FileId) -> bool {
     let process = std::process::id();
     let _no_fork = ForkGuard::new();

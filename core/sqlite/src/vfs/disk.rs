@@ -25,10 +25,9 @@ const UNIX_EPOCH_JULIAN_MS: i64 = 210_866_760_000_000;
 /// 9999-12-31 23:59:59.999, the last instant that SQLite's date functions accept.
 const LAST_JULIAN_MS: i64 = 464_269_060_799_999;
 
-/// The base VFS, where it is not the default one: that which keeps the index of a write-ahead log
-/// within this process. Its own lock on the file, and that of
-/// [`FileLock`](crate::vfs::file_lock::FileLock), keep everybody else away. Windows has
-/// no such VFS: there the index is a file, which nobody else comes to.
+/// The base VFS, if not the default. `unix-excl` keeps the WAL index in process memory; its lock
+/// and the [`FileLock`](crate::vfs::file_lock::FileLock) exclude other users. Windows has no such
+/// VFS, so there the index is a file that only this node opens.
 const BASE: Option<&CStr> = if cfg!(unix) { Some(c"unix-excl") } else { None };
 
 /// The base VFS as it was when ours was registered; its real clock serves reads.
@@ -42,15 +41,15 @@ unsafe impl Sync for DefaultVfs {}
 
 static DEFAULT: OnceLock<Option<DefaultVfs>> = OnceLock::new();
 
-/// Registers the VFS on the first call (not as the default: other users of SQLite in this process
-/// keep theirs) and gives its name. Also puts the gate on local time in place.
+/// Returns the VFS's name. The first call registers it and hooks local time. It does not become the
+/// default, so other SQLite users in this process are unaffected.
 pub(crate) fn name() -> quorumlite_base::error::Result<&'static CStr> {
     match fork::once(&DEFAULT, register) {
         Some(_) => Ok(NAME),
         None => Err(Error::new(
             ErrorKind::Unavailable,
             "SQLITE_VFS",
-            "SQLite could not register its clock: the process is out of memory, or SQLite was \
+            "SQLite could not register the disk VFS: the process is out of memory, or SQLite was \
              built without a default VFS",
         )
         .with_retryable(false)),
@@ -90,8 +89,7 @@ fn register() -> Option<DefaultVfs> {
     Some(DefaultVfs(default))
 }
 
-/// Opens as the default VFS does, and watches the file's writes. Those to a write-ahead log wait for
-/// the end of their transaction. The name of a new file is durable on return.
+/// Opens a file of the base VFS as a [`DiskFile`]. A new file's name is durable on return.
 unsafe extern "C" fn open(
     _: *mut ffi::sqlite3_vfs,
     name: ffi::sqlite3_filename,
@@ -134,7 +132,7 @@ fn command_time() -> Option<i64> {
 /// Milliseconds of the Julian day count.
 unsafe extern "C" fn current_time_int64(_: *mut ffi::sqlite3_vfs, now: *mut i64) -> c_int {
     if let Some(time) = command_time() {
-        // SAFETY: SQLite passes a valid place for the answer.
+        // SAFETY: SQLite passes a valid output pointer.
         unsafe { *now = time };
         return ffi::SQLITE_OK;
     }
@@ -152,7 +150,7 @@ unsafe extern "C" fn current_time_int64(_: *mut ffi::sqlite3_vfs, now: *mut i64)
 /// Days of the Julian day count.
 unsafe extern "C" fn current_time(_: *mut ffi::sqlite3_vfs, now: *mut f64) -> c_int {
     if let Some(time) = command_time() {
-        // SAFETY: SQLite passes a valid place for the answer.
+        // SAFETY: SQLite passes a valid output pointer.
         unsafe { *now = time as f64 / 86_400_000.0 };
         return ffi::SQLITE_OK;
     }
@@ -166,14 +164,13 @@ unsafe extern "C" fn current_time(_: *mut ffi::sqlite3_vfs, now: *mut f64) -> c_
     }
 }
 
-/// What SQLite says when [`local_time`] refuses.
+/// SQLite's error message when [`local_time`] fails.
 pub(crate) const LOCAL_TIME_REFUSED: &str = "local time unavailable";
 
 type LocalTime = unsafe extern "C" fn(*const c_void, *mut c_void) -> c_int;
 
-/// Lets SQLite ask us for the local time. The switch is one of SQLite's test controls, is part of
-/// every build without SQLITE_UNTESTABLE, and holds for the whole process: outside of a command
-/// [`local_time`] answers what SQLite itself would.
+/// Hooks SQLite's local time through a test control, available unless SQLITE_UNTESTABLE is set. The
+/// hook is process-wide, so outside a command [`local_time`] behaves like SQLite's default.
 fn guard_local_time() {
     let replacement: LocalTime = local_time;
     // SAFETY: the control takes an int and, for 2, a function of this type.

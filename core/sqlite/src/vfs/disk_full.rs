@@ -10,19 +10,19 @@ use rusqlite::ffi;
 use crate::runtime::context;
 use crate::vfs::file::{File, InnerFile};
 
-/// Whether a write of this thread found the disk full since [`forget`].
+/// Whether a write of this thread found the disk full since [`clear`].
 pub(crate) fn seen() -> bool {
     context::with(|c| c.disk_full.get())
 }
 
 /// Clears the flag.
-pub(crate) fn forget() {
+pub(crate) fn clear() {
     context::with(|c| c.disk_full.set(false));
 }
 
-/// Makes the writes of this thread find the disk full, or no longer so.
+/// Simulates a full disk for this thread's writes.
 #[cfg(test)]
-pub(crate) fn pretend(full: bool) {
+pub(crate) fn inject(full: bool) {
     context::with(|c| c.injected_disk_full.set(full));
 }
 

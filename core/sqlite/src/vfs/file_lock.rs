@@ -18,19 +18,19 @@ use std::path::Path;
 
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::descriptors::open_above;
-use quorumlite_base::host::folder::{FileId, taken};
+use quorumlite_base::host::folder::{FileId, descriptor_lost};
 use quorumlite_base::host::fork::{CloseOnFork, ForkGuard};
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::sync::Mutex;
 
 use crate::vfs::paths::disk_error;
 
-/// Held as long as it lives.
+/// Released when dropped.
 #[derive(Debug)]
 pub struct FileLock {
-    /// The lock goes with it. None for a file in memory, which nobody else can open.
+    /// Owns the lock. `None` for an in-memory file, which cannot be opened elsewhere.
     file: Option<(CloseOnFork<File>, FileId)>,
-    /// The one that has taken it: a child must not end it.
+    /// The owning process. A forked child must not release the lock.
     #[cfg_attr(
         not(any(target_os = "linux", target_os = "android", target_vendor = "apple")),
         expect(dead_code)
@@ -38,14 +38,14 @@ pub struct FileLock {
     process: u32,
 }
 
-/// Files that were found in use. To close one would take the locks of whoever uses it in this process, and nobody
-/// would find it in use any more.
-static FOUND_IN_USE: Mutex<Vec<Found>> = Mutex::new(Vec::new());
+/// Files found in use stay open. Closing one would release its user's POSIX locks in this process,
+/// and later checks would miss that user.
+static FOUND_IN_USE: Mutex<Vec<OpenedFile>> = Mutex::new(Vec::new());
 
 #[derive(Debug)]
-struct Found {
+struct OpenedFile {
     id: FileId,
-    /// A child has nothing of its parent's but the number.
+    /// A forked child must not reuse its parent's descriptor.
     process: u32,
     file: CloseOnFork<File>,
 }
@@ -54,10 +54,10 @@ impl FileLock {
     /// Locks the database file at `path`, which is not open.
     ///
     /// # Errors
-    /// `CONFIG_DATABASE_IN_USE` if somebody has; otherwise the file cannot be opened.
+    /// `CONFIG_DATABASE_IN_USE` if another connection has it open, or a failure to open it.
     pub fn take(path: &Path) -> Result<FileLock> {
         let process = std::process::id();
-        if MemoryFolder::holds(path) {
+        if MemoryFolder::is_memory_path(path) {
             return Ok(FileLock { file: None, process });
         }
         // A child that was forked in between would keep the lock, or wait forever for the list.
@@ -65,11 +65,11 @@ impl FileLock {
         let open = || {
             let file = open_above(|| File::options().read(true).write(true).open(path))?;
             let file = CloseOnFork::new(file)?;
-            Ok(Found { id: FileId::of(&file)?, process, file })
+            Ok(OpenedFile { id: FileId::of(&file)?, process, file })
         };
         let mut in_use_before = FOUND_IN_USE.lock();
         let at = FileId::at(path).ok();
-        let is_at = |found: &Found| Some(found.id) == at && found.process == process;
+        let is_at = |found: &OpenedFile| Some(found.id) == at && found.process == process;
         let found = match in_use_before.iter().position(is_at) {
             Some(found) => in_use_before.swap_remove(found),
             None => open().map_err(|e| disk_error("open", path, e))?,
@@ -84,18 +84,18 @@ impl FileLock {
             }
             Err(e) => tracing::warn!(
                 path = %path.display(), error = %e,
-                "the file system has no locks that keep other users of SQLite away: do not open \
-                 this file while the node is open"
+                "the file system cannot lock out other SQLite users: do not open this file while \
+                 the node is open"
             ),
         }
         Ok(FileLock { file: Some((found.file, found.id)), process })
     }
 
     /// # Errors
-    /// Where its descriptor was closed by somebody else: others may come to the file now.
+    /// Other code closed the descriptor, so the file is no longer locked.
     pub fn check(&self, path: &Path) -> Result<()> {
         match &self.file {
-            Some((file, id)) if !id.is_of(file) => Err(taken(path)),
+            Some((file, id)) if !id.is_of(file) => Err(descriptor_lost(path)),
             _ => Ok(()),
         }
     }
@@ -105,7 +105,7 @@ impl Drop for FileLock {
     fn drop(&mut self) {
         // As in `take`.
         let _no_fork = ForkGuard::new();
-        // A child that was just forked has the descriptor until it first runs, and with that the lock.
+        // Unlock explicitly: a forked child shares the descriptor until it first runs.
         #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
         if let Some((file, id)) = &self.file
             && self.process == std::process::id()
@@ -137,7 +137,7 @@ fn lock(file: &File) -> io::Result<()> {
     /// `PENDING_BYTE`, with `RESERVED_BYTE` after it.
     const FIRST: libc::off_t = 0x4000_0000;
     const HELD: libc::off_t = 2;
-    /// With the bytes that readers keep locked.
+    /// Includes the shared range that readers lock.
     const ALL: libc::off_t = 512;
 
     set(file, libc::F_WRLCK as _, FIRST, ALL)?;
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_in_this_process_comes_past_the_lock_also_after_a_descriptor_was_closed() {
+    fn the_lock_excludes_this_process_and_survives_a_close() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("database");
         std::fs::write(&path, "").unwrap();
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lock_ends_though_a_copy_of_its_descriptor_is_left_as_in_a_new_child() {
+    fn drop_unlocks_despite_a_duplicate_descriptor() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("database");
         std::fs::write(&path, "").unwrap();
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_was_there_before_is_found() {
+    fn an_existing_reader_is_detected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("database");
         std::fs::write(&path, "").unwrap();

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use quorumlite_base::error::Result;
 #[cfg(unix)]
-use quorumlite_base::host::folder::taken;
+use quorumlite_base::host::folder::descriptor_lost;
 use quorumlite_base::host::folder::{TrackedPath, as_replaced};
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::sync::Mutex;
@@ -18,19 +18,19 @@ use quorumlite_base::sync::Mutex;
 use crate::vfs::descriptors;
 use crate::vfs::paths::disk_error;
 
-/// The main file and the write-ahead log that SQLite has open; none in memory, where nobody can replace them.
+/// The main file and the WAL that SQLite has open. Empty for an in-memory database.
 #[derive(Debug)]
 pub(crate) struct FileNames(Mutex<Vec<TrackedPath>>);
 
 impl FileNames {
-    /// The files that connections have opened just now.
+    /// Records the identities of the files that were just opened.
     pub(crate) fn of(main: &Path, wal: &Path) -> Result<FileNames> {
-        places(main, wal).map(|places| FileNames(Mutex::new(places)))
+        track_paths(main, wal).map(|track_paths| FileNames(Mutex::new(track_paths)))
     }
 
     /// Updates the identities after a snapshot was installed.
     pub(crate) fn renew(&self, main: &Path, wal: &Path) -> Result<()> {
-        *self.0.lock() = places(main, wal)?;
+        *self.0.lock() = track_paths(main, wal)?;
         Ok(())
     }
 
@@ -40,19 +40,19 @@ impl FileNames {
         let failed = |e: io::Error| {
             as_replaced(&e).unwrap_or_else(|| disk_error("find", Path::new("the database"), e))
         };
-        self.0.lock().iter().try_for_each(|place| {
-            place.check().map_err(failed)?;
+        self.0.lock().iter().try_for_each(|tracked| {
+            tracked.check().map_err(failed)?;
             #[cfg(unix)]
-            if !descriptors::are_ours(place.id()) {
-                return Err(taken(place.path()));
+            if !descriptors::are_ours(tracked.id()) {
+                return Err(descriptor_lost(tracked.path()));
             }
             Ok(())
         })
     }
 }
 
-fn places(main: &Path, wal: &Path) -> Result<Vec<TrackedPath>> {
-    if MemoryFolder::holds(main) {
+fn track_paths(main: &Path, wal: &Path) -> Result<Vec<TrackedPath>> {
+    if MemoryFolder::is_memory_path(main) {
         return Ok(Vec::new());
     }
     let of = |path: &Path| TrackedPath::of(path).map_err(|e| disk_error("find", path, e));

@@ -21,7 +21,7 @@ pub(crate) fn folder_of_new(name: Option<&CStr>, flags: c_int) -> Option<PathBuf
     path.parent().map(Path::to_owned)
 }
 
-/// The path that SQLite means.
+/// Converts an SQLite file name to a path.
 #[cfg(unix)]
 pub(crate) fn path(name: &CStr) -> Option<&Path> {
     use std::ffi::OsStr;
@@ -29,7 +29,7 @@ pub(crate) fn path(name: &CStr) -> Option<&Path> {
     Some(Path::new(OsStr::from_bytes(name.to_bytes())))
 }
 
-/// The path that SQLite means.
+/// Converts an SQLite file name to a path.
 #[cfg(not(unix))]
 pub(crate) fn path(name: &CStr) -> Option<&Path> {
     name.to_str().ok().map(Path::new)

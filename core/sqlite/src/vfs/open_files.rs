@@ -11,7 +11,7 @@ pub(crate) fn note(reason: Option<i32>) {
     context::with(|c| c.too_many_files.set(reason.is_some_and(is_too_many_files)));
 }
 
-/// As [`note`], with the reason that the operating system gave last: what SQLite itself would tell.
+/// As [`note`], with the last operating system error.
 pub(crate) fn note_last() {
     note(io::Error::last_os_error().raw_os_error());
 }

@@ -24,15 +24,15 @@ use crate::vfs::memory::vfs::vfs_of;
 const CHECKPOINT_LOCK: c_int = 1;
 const RECOVERY_LOCK: c_int = 2;
 
-/// This VFS, which is all that SQLite sees, and that of all other connections to the same files.
+/// This VFS, followed by the underlying one that other connections use.
 #[repr(C)]
 struct Overlay {
     vfs: ffi::sqlite3_vfs,
     below: *mut ffi::sqlite3_vfs,
 }
 
-/// Whether SQLite wanted to write to a file on this thread since the last call: a transaction has changed more
-/// than its page cache may hold.
+/// Whether a write was refused on this thread since the last call. That means a transaction's
+/// changes outgrew its page cache.
 pub(crate) fn was_refused() -> bool {
     context::with(|c| c.overlay_write_refused.take())
 }
@@ -48,7 +48,7 @@ struct OverlayFile {
 pub(crate) fn name(path: &Path) -> Result<&'static CStr> {
     static ON_DISK: OnceLock<Option<&CStr>> = OnceLock::new();
     static IN_MEMORY: OnceLock<Option<&CStr>> = OnceLock::new();
-    let (registered, name) = match MemoryFolder::holds(path) {
+    let (registered, name) = match MemoryFolder::is_memory_path(path) {
         true => (&IN_MEMORY, c"quorumlite-memory-overlay"),
         false => (&ON_DISK, c"quorumlite-overlay"),
     };
@@ -57,14 +57,14 @@ pub(crate) fn name(path: &Path) -> Result<&'static CStr> {
         Error::new(
             ErrorKind::Unavailable,
             "SQLITE_VFS",
-            "SQLite could not register the files of transactions: the process is out of memory",
+            "SQLite could not register the overlay VFS: the process is out of memory",
         )
         .with_retryable(false)
     })
 }
 
 fn register(name: &'static CStr, below: &CStr) -> Option<&'static CStr> {
-    // SAFETY: finding a VFS has no precondition but that SQLite is initialized, which the name says.
+    // SAFETY: SQLite is initialized, since the VFS named `below` is registered.
     let below = unsafe { ffi::sqlite3_vfs_find(below.as_ptr()) };
     if below.is_null() {
         return None;

@@ -26,12 +26,12 @@ pub(crate) struct Files {
     pub main: PathBuf,
     pub wal: PathBuf,
     pub(crate) shm: PathBuf,
-    /// Where an image is put together, or received.
+    /// The file in which an image is assembled or received.
     pub incoming: PathBuf,
 }
 
 impl Files {
-    /// Makes the folder and removes what an interrupted transfer left.
+    /// Creates the folder, and removes the remains of an interrupted transfer.
     pub(crate) fn prepare(dir: &Path) -> Result<Files> {
         let files = Files::in_directory(dir);
         if !files.folder.is_dir() {
@@ -44,8 +44,8 @@ impl Files {
         Ok(files)
     }
 
-    /// Makes the database's file where it is missing, empty: SQLite would let others read it, and
-    /// gives the files beside it the permissions of this one. Nobody can have it open yet.
+    /// Creates an empty main file if it is missing, and so cannot be open. SQLite would make it
+    /// world-readable, and copies its permissions to the other files.
     fn make_main(&self) -> Result<()> {
         match files::create_new(&self.main) {
             Ok(true) => self.sync_dir(),
@@ -66,9 +66,8 @@ impl Files {
         }
     }
 
-    /// Removes the index of the write-ahead log that an older version, or another user of SQLite, left:
-    /// ours is in memory.
-    pub(crate) fn forget_index(&self) -> Result<()> {
+    /// Removes a WAL index file left by an older version or another program. Ours is in memory.
+    pub(crate) fn remove_wal_index(&self) -> Result<()> {
         if cfg!(unix) { remove(&self.shm) } else { Ok(()) }
     }
 
@@ -76,11 +75,9 @@ impl Files {
         sync_dir(&self.folder)
     }
 
-    /// Puts `image` in place of the database, which is not open and whose write-ahead log
-    /// holds nothing that the main file lacks.
+    /// Replaces the closed and fully checkpointed database with `image`.
     ///
-    /// The old log goes, durably, before the new file comes: after a crash there is the old
-    /// database or the new one, never the new one with the old log.
+    /// The old WAL is durably removed first, so that a crash never pairs it with the new file.
     pub(crate) fn replace_main(&self, image: &Path) -> Result<()> {
         remove(&self.wal)?;
         remove(&self.shm)?;
@@ -97,7 +94,7 @@ fn remove(path: &Path) -> Result<()> {
     }
 }
 
-/// Removes a database that is not open, and all that SQLite would put over the next one of that name.
+/// Removes a closed database and its journals, which SQLite would apply to the next one.
 pub(crate) fn remove_with_journals(path: &Path) -> Result<()> {
     for ending in ["-journal", "-wal", "-shm"] {
         remove(&beside(path, ending))?;
@@ -124,7 +121,7 @@ pub(crate) fn disk_error(verb: &str, path: &Path, e: io::Error) -> Error {
     .with_source(e)
 }
 
-/// The file that SQLite calls like `path`, with `ending`.
+/// Appends `ending` to `path`, as SQLite does for its journal files.
 pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut name = OsString::from(path);
     name.push(ending);
@@ -134,8 +131,7 @@ pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
 /// SQLite's `MAX_PATHNAME`, less what it adds for the names of other files.
 const MAX_PATH_BYTES: usize = 512 - 8;
 
-/// The path as SQLite is to be given it: absolute, since it takes a name that begins with `file:` for a
-/// URI.
+/// Makes `path` absolute, since SQLite parses a name that starts with `file:` as a URI.
 ///
 /// # Errors
 /// `Config` (`CONFIG_DIRECTORY`) if it is longer than SQLite can use.

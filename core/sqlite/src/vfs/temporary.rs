@@ -26,7 +26,7 @@ static NAMES: Mutex<Option<HashMap<PathBuf, &'static CStr>>> = Mutex::new(None);
 #[cfg(windows)]
 static NAMES: Mutex<Option<HashMap<PathBuf, &'static [u8]>>> = Mutex::new(None);
 
-/// While it exists, what this thread opens without a name belongs to one connection.
+/// Attributes this thread's temporary files to one connection until dropped.
 pub(crate) struct TemporaryFiles {
     _scope: Scoped<*mut ffi::sqlite3>,
 }
@@ -47,7 +47,7 @@ impl TemporaryFiles {
 #[cfg(unix)]
 pub(crate) fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
     let Some(folder) = folder() else { return open(std::ptr::null()) };
-    // Held until the file has no name any more.
+    // Held until the file is unlinked.
     let _no_fork = ForkGuard::new();
     let mut names = NAMES.lock();
     let names = names.get_or_insert_with(HashMap::new);
@@ -63,31 +63,31 @@ pub(crate) fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
             name
         }
     };
-    // What a process left that ended between opening and unlinking.
+    // Remove a file left by a crash between opening and unlinking.
     let _ = std::fs::remove_file(folder.join(NAME));
     open(name.as_ptr())
 }
 
-/// On Windows a file keeps its name until it is closed, so there are as many names as there were files at one time.
+/// Windows keeps a file's name until it is closed, so each open file needs its own.
 #[cfg(windows)]
 pub fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
-    /// Beyond these the folder is taken to be of no use.
-    const MOST: u32 = 10_000;
-    /// SQLite looks for parameters after every name, and for so many zeros before it.
-    const AROUND: [u8; 4] = [0; 4];
+    /// After this many names, fall back to the system's directory.
+    const MAX_NAMES: u32 = 10_000;
+    /// SQLite expects URI parameters after a name, and four zero bytes before it.
+    const PADDING: [u8; 4] = [0; 4];
 
     let Some(folder) = folder() else { return open(std::ptr::null()) };
     let mut names = NAMES.lock();
-    // One that is open cannot be removed; another one was left by a power cut.
+    // An open file cannot be removed. Any other was left by a power failure.
     let is_free = |path: &PathBuf| {
         std::fs::remove_file(path).err().is_none_or(|e| e.kind() == std::io::ErrorKind::NotFound)
     };
-    let free = (0..MOST).map(|number| folder.join(format!("{NAME}-{number}"))).find(is_free);
+    let free = (0..MAX_NAMES).map(|number| folder.join(format!("{NAME}-{number}"))).find(is_free);
     let Some(path) = free else { return open(std::ptr::null()) };
     let name = names.get_or_insert_with(HashMap::new).entry(path).or_insert_with_key(|path| {
-        [&AROUND, path.as_os_str().as_encoded_bytes(), &AROUND].concat().leak()
+        [&PADDING, path.as_os_str().as_encoded_bytes(), &PADDING].concat().leak()
     });
-    open(name.as_ptr().wrapping_add(AROUND.len()).cast())
+    open(name.as_ptr().wrapping_add(PADDING.len()).cast())
 }
 
 fn folder() -> Option<PathBuf> {

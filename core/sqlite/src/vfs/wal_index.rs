@@ -1,14 +1,14 @@
 //! [`WalIndex`]: a private copy of the WAL index, valid while a reader holds its snapshot.
 //!
 //! The format is documented (<https://www.sqlite.org/walformat.html>, section 2): two copies of a
-//! header, the checkpoint state, and page numbers with a hash table forevery 4096 frames.
+//! header, the checkpoint state, and page numbers with a hash table for every 4096 frames.
 //!
 //! The copied header may be newer than the reader. The reader's lock keeps the WAL from restarting
 //! and checkpoints from passing its snapshot, so all frames up to that header stay valid. The
 //! exception is a fully checkpointed WAL, which may restart; the copy records that, and SQLite then
 //! reads only the main file.
 //!
-//! For the same reasons, a header saved with the snapshot ([`LogState`]) stays valid. SQLite
+//! For the same reasons, a header saved with the snapshot ([`WalState`]) stays valid. SQLite
 //! ignores later frames in the index.
 
 use std::ffi::{c_int, c_void};
@@ -22,58 +22,57 @@ use rusqlite::{Connection, ffi};
 use crate::runtime::error::code_name;
 use crate::runtime::internal::node_error;
 
-/// Of one region, in bytes and in words.
+/// The size of a region, in bytes and in words.
 pub(crate) const REGION: usize = 32 << 10;
 const WORDS: usize = REGION / 4;
 
-/// Of one copy of the header, in words.
+/// The size of one header copy, in words.
 const HEADER: usize = 12;
-/// What comes after the second copy of it, up to the first page number: how far the log is moved, and the
-/// marks and locks of readers.
+/// The words between the headers and the page numbers: checkpoint progress, read marks and locks.
 const CHECKPOINT: std::ops::Range<usize> = 2 * HEADER..34;
-/// Words of the header: the last frame, and the two that are new whenever the log begins again.
+/// Header word offsets: the last frame, and the salts, which change when the WAL restarts.
 const LAST_FRAME: usize = 4;
 const SALTS: [usize; 2] = [8, 9];
-/// Frames of a region; the first one has so many fewer as the headers take.
+/// Frames per region, and how many of the first region's slots the headers occupy.
 const FRAMES: u32 = 4096;
-const FEWER: u32 = CHECKPOINT.end as u32;
+const HEADER_SLOTS: u32 = CHECKPOINT.end as u32;
 
 /// A torn header is retried by spinning, then by sleeping in case its writer was preempted.
 const ATTEMPTS: u32 = 100;
-const BREAKS: u32 = 50_000;
-const BREAK: Duration = Duration::from_micros(100);
+const SLEEPS: u32 = 50_000;
+const SLEEP: Duration = Duration::from_micros(100);
 
-/// A state of the log: its header, and how far it is moved into the main file.
+/// A state of the WAL: its header and checkpoint progress.
 #[derive(Clone, Copy)]
-pub(crate) struct LogState {
+pub(crate) struct WalState {
     header: [u32; HEADER],
     checkpoint: [u32; CHECKPOINT.end - CHECKPOINT.start],
 }
 
-impl LogState {
+impl WalState {
     /// The current state. `conn` must have read the database before.
     ///
     /// # Errors
     /// A local failure.
-    pub(crate) fn of(conn: &Connection) -> Result<LogState> {
+    pub(crate) fn of(conn: &Connection) -> Result<WalState> {
         let (header, checkpoint) = read_header(Shared::of(conn)?.region(0)?)?;
-        Ok(LogState { header, checkpoint })
+        Ok(WalState { header, checkpoint })
     }
 
-    /// Whether nobody has committed from one to the other.
-    pub(crate) fn is_same(&self, other: &LogState) -> bool {
+    /// Whether there was no commit between the two states.
+    pub(crate) fn is_same(&self, other: &WalState) -> bool {
         self.header == other.header
     }
 }
 
-/// A region; words that the writer may be writing are read as SQLite reads them, one by one.
+/// A region. As in SQLite, it is read word by word, since the writer may be changing it.
 type Region = Vec<AtomicU32>;
 
 #[derive(Default)]
 pub(crate) struct WalIndex {
-    /// SQLite keeps pointers into them until the file is closed: none ever grows.
+    /// SQLite keeps pointers into these until the file is closed, so none is ever resized.
     regions: Vec<Region>,
-    /// Of which log the frames were copied, and up to which one: these never change.
+    /// The WAL's salts and the last frame copied. Frames up to that one never change.
     copied: Option<([u32; 2], u32)>,
 }
 
@@ -86,31 +85,31 @@ impl WalIndex {
         self.regions[i].as_ptr().cast_mut().cast()
     }
 
-    /// Copies the index that `reader` uses, which holds a read transaction since before this call. Nothing
-    /// may be read through this copy meanwhile. Says which state that is.
+    /// Copies the index of `reader`, which must already hold a read transaction, and returns its
+    /// state. No read may use this copy meanwhile.
     ///
     /// # Errors
     /// A local failure.
-    pub(crate) fn copy(&mut self, reader: &Connection) -> Result<LogState> {
-        let state = LogState::of(reader)?;
+    pub(crate) fn copy(&mut self, reader: &Connection) -> Result<WalState> {
+        let state = WalState::of(reader)?;
         self.copy_state(reader, &state).map(|()| state)
     }
 
-    /// As [`WalIndex::copy`], of a `state` in which the log was since `reader` holds its transaction.
+    /// As [`WalIndex::copy`], for a `state` observed during the transaction of `reader`.
     ///
     /// # Errors
     /// A local failure.
-    pub(crate) fn copy_state(&mut self, reader: &Connection, state: &LogState) -> Result<()> {
+    pub(crate) fn copy_state(&mut self, reader: &Connection, state: &WalState) -> Result<()> {
         let shared = Shared::of(reader)?;
-        let LogState { header, checkpoint } = state;
+        let WalState { header, checkpoint } = state;
         self.region(0);
         let own = &self.regions[0];
         for (i, word) in header.iter().chain(header).chain(checkpoint).enumerate() {
             own[i].store(*word, Ordering::Relaxed);
         }
         let last = header[LAST_FRAME];
-        let is_moved = checkpoint[0] == last;
-        if last == 0 || is_moved {
+        let is_checkpointed = checkpoint[0] == last;
+        if last == 0 || is_checkpointed {
             return Ok(());
         }
         let log = SALTS.map(|i| header[i]);
@@ -124,7 +123,7 @@ impl WalIndex {
             self.region(i);
             // The numbers of the new frames, and all of the hash table.
             let word_after =
-                |frame: u32| (frame + FEWER).saturating_sub(i as u32 * FRAMES).min(FRAMES) as usize;
+                |frame: u32| (frame + HEADER_SLOTS).saturating_sub(i as u32 * FRAMES).min(FRAMES) as usize;
             for words in [word_after(known)..word_after(last), FRAMES as usize..WORDS] {
                 for (own, word) in self.regions[i][words.clone()].iter().zip(&source[words]) {
                     own.store(word.load(Ordering::Relaxed), Ordering::Relaxed);
@@ -136,38 +135,37 @@ impl WalIndex {
     }
 }
 
-/// In which region `frame`, counted from 1, has its place.
+/// The region that holds the 1-based `frame`.
 fn region_of(frame: u32) -> usize {
-    ((frame - 1 + FEWER) / FRAMES) as usize
+    ((frame - 1 + HEADER_SLOTS) / FRAMES) as usize
 }
 
-/// The header, and what belongs to it: read between two looks at the header, which is written first when
-/// the log begins again.
+/// Reads the checkpoint state between two equal reads of the header, which a restart writes first.
 fn read_header(
     region: &[AtomicU32],
 ) -> Result<([u32; HEADER], [u32; CHECKPOINT.end - CHECKPOINT.start])> {
     let copy = |from: usize| -> [u32; HEADER] {
         std::array::from_fn(|i| region[from + i].load(Ordering::Relaxed))
     };
-    // In the order that is the opposite of the writer's.
-    let look = || {
+    // Read the two copies in the opposite order to the writer.
+    let try_read = || {
         let first = copy(0);
         fence(Ordering::SeqCst);
         (first == copy(HEADER)).then_some(first)
     };
-    for attempt in 0..ATTEMPTS + BREAKS {
-        if let Some(before) = look() {
+    for attempt in 0..ATTEMPTS + SLEEPS {
+        if let Some(before) = try_read() {
             fence(Ordering::SeqCst);
             let checkpoint =
                 std::array::from_fn(|i| region[CHECKPOINT.start + i].load(Ordering::Relaxed));
             fence(Ordering::SeqCst);
-            if look() == Some(before) {
+            if try_read() == Some(before) {
                 return Ok((before, checkpoint));
             }
         }
         match attempt < ATTEMPTS {
             true => std::hint::spin_loop(),
-            false => env::block_for(BREAK),
+            false => env::block_for(SLEEP),
         }
     }
     Err(node_error("SQLITE_PROTOCOL", "the index of SQLite's write-ahead log keeps changing"))
@@ -187,8 +185,8 @@ impl<'a> Shared<'a> {
     fn region(&self, i: usize) -> Result<&'a [AtomicU32]> {
         let mut address: *mut c_void = std::ptr::null_mut();
         let number = c_int::try_from(i).unwrap_or(c_int::MAX);
-        // SAFETY: the file belongs to a connection that is open and that this thread has to itself; the
-        // arguments are those of SQLite's own calls, and nothing is extended.
+        // SAFETY: the file's connection is open and exclusive to this thread. The arguments match
+        // SQLite's own calls, and nothing is extended.
         let code = unsafe {
             match (*self.file).pMethods.as_ref().and_then(|methods| methods.xShmMap) {
                 Some(map) => map(self.file, number, REGION as c_int, 0, &mut address),
@@ -197,7 +195,7 @@ impl<'a> Shared<'a> {
         };
         if code != ffi::SQLITE_OK || address.is_null() {
             let message =
-                format!("the index of SQLite's write-ahead log lacks a part: {}", code_name(code));
+                format!("cannot map a region of SQLite's WAL index: {}", code_name(code));
             return Err(node_error("SQLITE_IOERR_SHMMAP", message));
         }
         // SAFETY: a region has this size, is aligned to its words, and stays where it is while a
@@ -209,8 +207,8 @@ impl<'a> Shared<'a> {
 /// The file object of the main database.
 pub(crate) fn main_file(conn: &Connection) -> Result<*mut ffi::sqlite3_file> {
     let mut file: *mut ffi::sqlite3_file = std::ptr::null_mut();
-    // SAFETY: the handle is that of an open connection, which this thread has to itself. The operation stores
-    // a `sqlite3_file*` through its argument; the file stays open as long as the connection.
+    // SAFETY: the handle is open and exclusive to this thread. The operation stores a
+    // `sqlite3_file*`, which stays open as long as the connection.
     let code = unsafe {
         ffi::sqlite3_file_control(
             conn.handle(),
@@ -220,7 +218,7 @@ pub(crate) fn main_file(conn: &Connection) -> Result<*mut ffi::sqlite3_file> {
         )
     };
     if code != ffi::SQLITE_OK || file.is_null() {
-        return Err(node_error("SQLITE_MISUSE", "SQLite does not give the file of a connection"));
+        return Err(node_error("SQLITE_MISUSE", "cannot get the connection's database file"));
     }
     Ok(file)
 }
@@ -231,9 +229,9 @@ mod tests {
 
     use super::{HEADER, WORDS, read_header, region_of};
 
-    /// As where the machine has more to do than it can.
+    /// This happens on an overloaded machine.
     #[test]
-    fn a_writer_that_loses_the_processor_within_the_header_is_waited_for() {
+    fn a_torn_header_is_retried() {
         let region: Vec<AtomicU32> = (0..WORDS).map(|_| AtomicU32::new(0)).collect();
         region[0].store(7, Ordering::SeqCst);
         std::thread::scope(|scope| {
@@ -247,7 +245,7 @@ mod tests {
 
     #[test]
     fn the_first_region_has_fewer_frames() {
-        let places = [1, 4062, 4063, 4062 + 4096, 4062 + 4097].map(region_of);
-        assert_eq!(places, [0, 0, 1, 1, 2]);
+        let regions = [1, 4062, 4063, 4062 + 4096, 4062 + 4097].map(region_of);
+        assert_eq!(regions, [0, 0, 1, 1, 2]);
     }
 }

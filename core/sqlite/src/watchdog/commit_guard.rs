@@ -21,11 +21,11 @@ use crate::state::meta::Position;
 /// A leader's request not to commit an entry until it has decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Hold {
-    /// The entry.
+    /// The log index of the held entry.
     pub index: u64,
     /// The term of the leader.
     pub term: u64,
-    /// Its last entry: the decision comes after it.
+    /// The leader's last log index. The decision comes after it.
     pub after: u64,
 }
 
@@ -41,37 +41,37 @@ struct State {
     /// Everything up to this entry is committed, or about to be.
     settled: u64,
     held: Option<Hold>,
-    /// Up to this entry this node may have applied more than it knows, and told callers.
+    /// Entries up to this index may have been applied and acknowledged before a restart.
     answered: u64,
     /// Voided entries that the writer has not seen yet.
     voided: BTreeSet<u64>,
-    /// The last committed entry that this node has heard of.
+    /// The last entry that this node knows to be committed.
     observed: Option<Position>,
     closed: bool,
     abandoned: bool,
-    /// Ends what replaces the database meanwhile, if anything does.
+    /// Cancels the assembly of a replacement database, if one is in progress.
     replacing: Option<Cancel>,
 }
 
-/// How a transaction ended that was not committed.
+/// The reason for a rollback.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum RolledBack {
-    /// For its own reasons.
-    ByItself,
+    /// The watchdog was not involved.
+    Normally,
     /// One of its entries was voided, so its error may come from the interrupt.
     Voided,
     /// The node is closing.
     Abandoned,
 }
 
-/// The transaction that is open.
+/// The open transaction.
 struct Open {
     entries: RangeInclusive<u64>,
     interrupt: InterruptHandle,
 }
 
 impl State {
-    /// Whether something in the open transaction was voided since it began.
+    /// Whether an entry of the open transaction was voided since it began.
     fn is_voided(&self) -> bool {
         let Some(open) = &self.open else { return false };
         self.voided.range(open.entries.clone()).next().is_some()
@@ -90,7 +90,7 @@ impl State {
 }
 
 impl ApplyWatchdog {
-    /// The writer opens a transaction for `entries`. Gives those among them that were voided.
+    /// Registers the writer's transaction for `entries`, and returns those already voided.
     pub fn begin(&self, conn: &Connection, entries: RangeInclusive<u64>) -> BTreeSet<u64> {
         let mut state = self.state.lock();
         state.settled = state.settled.max(entries.start().saturating_sub(1));
@@ -100,11 +100,11 @@ impl ApplyWatchdog {
         voided
     }
 
-    /// Waits until nothing in the open transaction is held. False: something in it was voided, and it
-    /// must be rolled back.
+    /// Waits until no entry of the open transaction is held. Returns false if one was voided, in
+    /// which case the transaction must be rolled back.
     ///
     /// # Errors
-    /// `Closed`: nobody will say what was decided.
+    /// `Closed` if the node closes before a decision, or the transaction was abandoned.
     pub(crate) fn may_commit(&self) -> Result<bool> {
         let mut state = self.state.lock();
         let waits = |s: &mut State| s.is_held() && !s.is_voided() && !s.closed;
@@ -121,7 +121,7 @@ impl ApplyWatchdog {
         Ok(true)
     }
 
-    /// The transaction that was open is rolled back.
+    /// Records the rollback of the open transaction and returns its reason.
     pub(crate) fn rolled_back(&self) -> RolledBack {
         let mut state = self.state.lock();
         let voided = state.is_voided();
@@ -129,7 +129,7 @@ impl ApplyWatchdog {
         match voided {
             _ if state.abandoned => RolledBack::Abandoned,
             true => RolledBack::Voided,
-            false => RolledBack::ByItself,
+            false => RolledBack::Normally,
         }
     }
 
@@ -139,11 +139,11 @@ impl ApplyWatchdog {
         self.state.lock().answered = upto;
     }
 
-    /// Does not commit the entry until the log says what was decided. False if it may be committed
-    /// already, or the decision may have come.
+    /// Blocks the entry's commit until the log shows the leader's decision. Returns false if the
+    /// entry or the decision may already be committed.
     pub fn hold(&self, hold: Hold) -> bool {
         let mut state = self.state.lock();
-        // One of an earlier attempt may come late.
+        // A request from an earlier attempt may arrive late.
         if state.held.is_some_and(|held| (held.term, held.after) > (hold.term, hold.after))
             || hold.index <= state.answered
         {
@@ -157,8 +157,8 @@ impl ApplyWatchdog {
         true
     }
 
-    /// Everything up to `upto` is committed, and may have to wait for the writer for long. Gives the entries
-    /// of which [`ApplyWatchdog::observe`] must be told before more is committed.
+    /// Records that Raft committed up to `upto`, possibly far ahead of the writer. Returns the
+    /// entries to pass to [`ApplyWatchdog::observe`] before the next call.
     pub fn commit(&self, upto: Position) -> Range<u64> {
         let before = self.state.lock().observed.replace(upto);
         before.map_or(0, |at| at.index) + 1..upto.index + 1
@@ -233,9 +233,9 @@ mod tests {
         Position { term, index }
     }
 
-    /// With a transaction for the entries 5 to 7.
+    /// A watchdog with an open transaction for entries 5 to 7.
     fn open() -> (Arc<ApplyWatchdog>, Connection) {
-        // Or statements in this process have no bound on memory.
+        // Otherwise statements in this process would have no memory limit.
         crate::runtime::allocator::install();
         let (watchdog, conn) =
             (Arc::<ApplyWatchdog>::default(), Connection::open_in_memory().unwrap());
@@ -243,7 +243,7 @@ mod tests {
         (watchdog, conn)
     }
 
-    /// What becomes of the transaction once `observe` has been heard, and not before.
+    /// Checks that `may_commit` blocks until `observe` runs, and returns its result.
     fn decided(
         watchdog: &Arc<ApplyWatchdog>,
         observe: impl FnOnce(&ApplyWatchdog),
@@ -263,12 +263,12 @@ mod tests {
         for (entry, decision, commits) in [
             (at(2, 10), Some(6), false),
             (at(2, 10), Some(0), true),
-            // The next leader has not heard of a decision, so there was none.
+            // The next leader's log has no decision, so none was committed.
             (at(3, 10), None, true),
         ] {
             let (watchdog, _conn) = open();
             assert!(watchdog.hold(HOLD));
-            // A decision of before, one about another entry, and an entry after it.
+            // An earlier decision, a decision about another entry, and an ordinary entry.
             assert_eq!(watchdog.commit(at(2, 10)), 1..11);
             watchdog.observe(at(2, 9), Some(0));
             watchdog.observe(at(2, 10), Some(3));
@@ -314,7 +314,7 @@ mod tests {
             move || {
                 std::thread::sleep(Duration::from_millis(20));
                 watchdog.observe(at(2, 10), Some(7));
-                // It may not have begun.
+                // The statement may not have started yet.
                 while !watchdog.state.lock().closed {
                     watchdog.repeat_interrupt();
                 }
@@ -323,7 +323,7 @@ mod tests {
         let ended = conn.query_row(endless, [], |_| Ok(())).unwrap_err();
         assert_eq!(ended.sqlite_error_code(), Some(rusqlite::ErrorCode::OperationInterrupted));
         assert_eq!(watchdog.rolled_back(), RolledBack::Voided);
-        assert_eq!(watchdog.rolled_back(), RolledBack::ByItself);
+        assert_eq!(watchdog.rolled_back(), RolledBack::Normally);
         watchdog.close();
         observed.join().unwrap();
         assert_eq!(watchdog.begin(&conn, 5..=7), BTreeSet::from([7]));

@@ -27,23 +27,23 @@ use quorumlite_base::host::private;
 use quorumlite_base::status::Halted;
 
 use crate::watchdog::marker_file::{
-    FAILED_AT, FILE, Found, HEAD, LENGTH, MarkFile, REASON_AT, RUNNING_AT, Record, Suspect, decode,
+    FAILED_AT, FILE, MarkerContent, HEAD, LENGTH, MarkerFile, REASON_AT, RUNNING_AT, Record, Suspect, decode,
     write,
 };
 use crate::watchdog::monitor::ApplyMonitor;
 
-/// Points of an error, of a crash in a statement that ran by itself, and of any other crash.
+/// The points for an error, a crash in an isolated statement, and any other crash.
 const ERROR: u32 = 3;
 const FULL: u32 = 2;
 const HALF: u32 = 1;
-/// With so many points an entry is not applied any more.
+/// An entry with this many points is no longer applied.
 const HALT: u32 = 5;
 
-const DIED: &str = "the process ended while it was applied";
+const CRASH_REASON: &str = "the process ended while it was applied";
 
-impl Found {
-    /// The suspect there is now, if the database has come as far as `applied`.
-    fn judge(&self, applied: u64, boot: u64) -> Suspect {
+impl MarkerContent {
+    /// Computes the current suspect, given the applied index.
+    fn current_suspect(&self, applied: u64, boot: u64) -> Suspect {
         let Record { first, last, suspect, .. } = self.record;
         let known = if suspect.last > applied { suspect } else { Suspect::default() };
         if last <= applied || self.record.boot != boot {
@@ -78,8 +78,8 @@ impl CrashMarker {
     /// Evaluates the marker that the previous process left in `dir`. An I/O error only disables
     /// crash detection.
     pub fn open(dir: &Path, applied: u64) -> CrashMarker {
-        if MemoryFolder::holds(dir) {
-            // No process comes after this one.
+        if MemoryFolder::is_memory_path(dir) {
+            // An in-memory node is never restarted.
             return CrashMarker::new(
                 ApplyMonitor::new(None, false),
                 Record::default(),
@@ -94,22 +94,22 @@ impl CrashMarker {
             if bytes.len() < LENGTH {
                 file.set_len(LENGTH as u64)?;
             }
-            Ok(MarkFile { id: FileId::of(&file)?, file })
+            Ok(MarkerFile { id: FileId::of(&file)?, file })
         });
         let file = file.inspect_err(|e| {
-            tracing::warn!(error = %e, path = %path.display(), "a crash while applying will not be noticed");
+            tracing::warn!(error = %e, path = %path.display(), "cannot open the crash marker; crash detection is disabled");
         });
         let boot = boot_id();
         let found = decode(&bytes).unwrap_or_default();
         let after_reboot = !bytes.is_empty() && found.record.boot != boot;
-        let suspect = found.judge(applied, boot);
+        let suspect = found.current_suspect(applied, boot);
         let reason = match (suspect.crashes > found.record.suspect.crashes, found.failed) {
-            (true, false) => DIED.to_owned(),
+            (true, false) => CRASH_REASON.to_owned(),
             _ => found.reason,
         };
         if suspect.crashes > 0 {
             let Suspect { first, last, crashes, .. } = suspect;
-            tracing::warn!(first, last, crashes, reason, "applying did not end the last time");
+            tracing::warn!(first, last, crashes, reason, "the previous run stopped during apply");
         }
         let record = Record { first: 0, last: 0, boot, suspect };
         let mark = CrashMarker::new(ApplyMonitor::new(file.ok(), after_reboot), record, reason);
@@ -141,12 +141,12 @@ impl CrashMarker {
         })
     }
 
-    /// Whether this entry is to be applied in a transaction of its own.
+    /// Whether this entry must be applied in its own transaction.
     pub(crate) fn is_suspect(&self, index: u64) -> bool {
         index <= self.record.suspect.last
     }
 
-    /// A transaction begins.
+    /// Records the start of a transaction.
     pub fn begin(&mut self, first: u64, last: u64) {
         self.one_by_one = self.is_suspect(first);
         (self.record.first, self.record.last) = (first, last);
@@ -156,7 +156,7 @@ impl CrashMarker {
         self.monitor.busy.store(self.transactions, Ordering::Release);
     }
 
-    /// A command of this entry begins to run, or has ended.
+    /// Records the start of a command of `entry`, or its end if `None`.
     pub fn command(&self, entry: Option<u64>) {
         if entry.is_some() {
             self.monitor.commands.fetch_add(1, Ordering::Release);
@@ -167,12 +167,12 @@ impl CrashMarker {
         }
     }
 
-    /// This many steps a command may use.
+    /// Sets the step budget of a command.
     pub(crate) fn allow(&self, steps: u64) {
         self.monitor.steps.store(steps, Ordering::Relaxed);
     }
 
-    /// The transaction was committed or rolled back.
+    /// Records that the transaction was committed or rolled back.
     pub fn ended(&mut self, applied: u64) {
         self.idle();
         if self.record.suspect.last <= applied {
@@ -180,7 +180,7 @@ impl CrashMarker {
         }
     }
 
-    /// The node stops for `error`.
+    /// Records that the node stops because of `error`.
     pub fn failed(&mut self, error: &Error) {
         self.idle();
         if !counts(error) {
@@ -196,7 +196,7 @@ impl CrashMarker {
         self.clear();
     }
 
-    /// Nothing is being applied.
+    /// Records that nothing is being applied.
     pub fn clear(&mut self) {
         (self.record.first, self.record.last) = (0, 0);
         self.write_all(false);
@@ -211,7 +211,7 @@ impl CrashMarker {
         let mut out = [0; LENGTH];
         out[..HEAD].copy_from_slice(&self.record.encode());
         out[FAILED_AT as usize] = u8::from(failed);
-        // A zero stays behind the text.
+        // Leave space for a terminating zero.
         let space = &mut out[REASON_AT as usize..LENGTH - 1];
         let reason = &self.reason.as_bytes()[..self.reason.len().min(space.len())];
         space[..reason.len()].copy_from_slice(reason);
@@ -219,14 +219,14 @@ impl CrashMarker {
     }
 }
 
-/// What the file in `dir`, a node's directory that is not open, says is halted.
+/// The halted entry, according to the marker in the closed data directory `dir`.
 pub fn halted_in(dir: &Path, applied: u64) -> Option<Halted> {
     let found = decode(&std::fs::read(dir.join(FILE)).ok()?)?;
-    let suspect = found.judge(applied, boot_id());
+    let suspect = found.current_suspect(applied, boot_id());
     (suspect.first == suspect.last && suspect.points >= HALT).then(|| Halted {
         index: suspect.first,
         attempts: suspect.crashes,
-        reason: if found.reason.is_empty() { DIED.to_owned() } else { found.reason },
+        reason: if found.reason.is_empty() { CRASH_REASON.to_owned() } else { found.reason },
     })
 }
 
@@ -240,10 +240,10 @@ fn counts(error: &Error) -> bool {
     }
 }
 
-/// Tells one run of the machine from another; 0 if the system does not say.
+/// A hash of the system's boot ID, or 0 if it has none.
 fn boot_id() -> u64 {
     let id = quorumlite_base::host::boot::id();
-    // FNV-1a: only has to differ.
+    // FNV-1a is enough to distinguish boots.
     let hash = |h: u64, b: &u8| (h ^ u64::from(*b)).wrapping_mul(0x0100_0000_01b3);
     if id.is_empty() { 0 } else { id.iter().fold(0xcbf2_9ce4_8422_2325, hash) }
 }
@@ -258,7 +258,7 @@ mod tests {
     use crate::watchdog::marker_file::CHECKED;
     use crate::watchdog::monitor::CommandTimer;
 
-    /// What a process leaves that dies in `f`, and what the next one finds.
+    /// Simulates a crash after `f`, and returns the marker that the next process opens.
     fn crash(dir: &Path, applied: u64, f: impl FnOnce(&mut CrashMarker)) -> CrashMarker {
         f(&mut CrashMarker::open(dir, applied));
         CrashMarker::open(dir, applied)
@@ -279,7 +279,7 @@ mod tests {
         let mark = crash(dir.path(), 7, in_a_statement);
         let halted = mark.halted().unwrap();
         assert_eq!((halted.index, halted.attempts), (8, 3));
-        assert_eq!(halted.reason, DIED);
+        assert_eq!(halted.reason, CRASH_REASON);
         assert_eq!(halted_in(dir.path(), 7), Some(halted));
         assert_eq!(CrashMarker::open(dir.path(), 8).halted(), None, "it was applied after all");
     }
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_in_another_entry_begins_again() {
+    fn a_crash_in_another_entry_resets_the_count() {
         let dir = tempfile::tempdir().unwrap();
         crash(dir.path(), 5, |mark| mark.begin(6, 6));
         let mark = crash(dir.path(), 6, in_a_statement);
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_command_that_works_for_long_is_a_runaway() {
+    fn runaways_are_detected_by_cpu_time() {
         let dir = tempfile::tempdir().unwrap();
         let mut mark = CrashMarker::open(dir.path(), 0);
         let (monitor, mut seen) = (mark.monitor(), CommandTimer::default());
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_that_is_not_slow_is_not_called_so() {
+    fn fast_transactions_are_not_flagged_slow() {
         let dir = tempfile::tempdir().unwrap();
         let mut mark = CrashMarker::open(dir.path(), 0);
         let mut seen = 0;

@@ -13,7 +13,7 @@ pub(crate) const MAGIC: [u8; 8] = *b"QLAPPLY1";
 /// The bytes covered by the checksum.
 pub(crate) const CHECKED: usize = 56;
 
-/// What is written for each transaction.
+/// The bytes written for each transaction.
 pub(crate) const HEAD: usize = 64;
 
 pub(crate) const SLOW_AT: u64 = 60;
@@ -26,7 +26,7 @@ pub(crate) const REASON_AT: u64 = 64;
 
 pub(crate) const LENGTH: usize = 512;
 
-/// Entries that were being applied when the process ended, all of them or one.
+/// The range of entries that were being applied when the process ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Suspect {
     pub(crate) first: u64,
@@ -37,16 +37,16 @@ pub(crate) struct Suspect {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Record {
-    /// What is being applied; 0 if nothing is.
+    /// The first entry being applied, or 0 if none is.
     pub(crate) first: u64,
     pub(crate) last: u64,
     pub(crate) boot: u64,
     pub(crate) suspect: Suspect,
 }
 
-/// What a file says.
+/// A decoded marker file.
 #[derive(Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct MarkerContent {
     pub(crate) record: Record,
     pub(crate) slow: bool,
     pub(crate) running: bool,
@@ -70,7 +70,7 @@ impl Record {
     }
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> Option<Found> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<MarkerContent> {
     let word = |at: usize| Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
     let half = |at: usize| Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
     if bytes.get(..8)? != MAGIC || half(CHECKED)? != crc32c::crc32c(bytes.get(..CHECKED)?) {
@@ -81,7 +81,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Found> {
     let flag = |at: u64| bytes.get(at as usize).is_some_and(|b| *b != 0);
     let reason = bytes.get(REASON_AT as usize..).unwrap_or_default();
     let end = reason.iter().position(|b| *b == 0).unwrap_or(reason.len());
-    Some(Found {
+    Some(MarkerContent {
         record: Record { first: word(8)?, last: word(16)?, boot: word(24)?, suspect },
         slow: flag(SLOW_AT),
         running: flag(RUNNING_AT),
@@ -90,19 +90,19 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Found> {
     })
 }
 
-/// The file, and which one it was when it was opened: the application may have closed its number, and another file may
-/// have got that.
+/// The file and its identity when opened. The application may close the descriptor, and another
+/// file may reuse the number.
 #[derive(Debug)]
-pub(crate) struct MarkFile {
+pub(crate) struct MarkerFile {
     pub(crate) file: File,
     pub(crate) id: FileId,
 }
 
-pub(crate) fn write(file: Option<&MarkFile>, at: u64, bytes: &[u8]) {
-    let Some(MarkFile { file, id }) = file else { return };
+pub(crate) fn write(file: Option<&MarkerFile>, at: u64, bytes: &[u8]) {
+    let Some(MarkerFile { file, id }) = file else { return };
     let written =
         check_descriptor(file, *id, Path::new(FILE)).and_then(|()| file.write_all_at(bytes, at));
     if let Err(e) = written {
-        tracing::debug!(error = %e, "the mark of what is being applied was not written");
+        tracing::debug!(error = %e, "cannot write the crash marker");
     }
 }

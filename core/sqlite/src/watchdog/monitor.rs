@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use quorumlite_base::env::threads::ProcessorTime;
 
-use super::marker_file::{MarkFile, SLOW_AT, write};
+use super::marker_file::{MarkerFile, SLOW_AT, write};
 
 /// The minimum CPU time before a command is voided.
-const LEAST: Duration = Duration::from_secs(30);
+const MIN_CPU_TIME: Duration = Duration::from_secs(30);
 
 /// The longest time that one budget step takes on a slow machine.
-const STEP: Duration = Duration::from_nanos(480);
+const MAX_STEP_TIME: Duration = Duration::from_nanos(480);
 
 #[derive(Debug)]
 pub struct ApplyMonitor {
-    pub(crate) file: Option<MarkFile>,
-    /// The number of the transaction that is applied, 0 if none is.
+    pub(crate) file: Option<MarkerFile>,
+    /// The number of the running transaction, or 0 if there is none.
     pub(crate) busy: AtomicU64,
-    /// The entry whose command runs, 0 if none does, and how many have begun to.
+    /// The entry of the running command (0 if none), and the number of commands started.
     pub(crate) entry: AtomicU64,
     pub(crate) commands: AtomicU64,
-    /// What a command may use, in steps.
+    /// The step budget of a command.
     pub(crate) steps: AtomicU64,
     /// The apply thread's CPU clock.
     pub(crate) time: OnceLock<ProcessorTime>,
@@ -33,12 +33,12 @@ pub struct ApplyMonitor {
 #[derive(Debug, Default)]
 pub struct CommandTimer {
     command: u64,
-    /// What the apply thread had used when it was first seen.
+    /// The apply thread's CPU time when the command was first seen.
     since: Duration,
 }
 
 impl ApplyMonitor {
-    pub(crate) fn new(file: Option<MarkFile>, after_reboot: bool) -> ApplyMonitor {
+    pub(crate) fn new(file: Option<MarkerFile>, after_reboot: bool) -> ApplyMonitor {
         ApplyMonitor {
             file,
             busy: AtomicU64::new(0),
@@ -55,18 +55,18 @@ impl ApplyMonitor {
         Some(self.entry.load(Ordering::Acquire)).filter(|entry| *entry > 0)
     }
 
-    /// Whether a transaction is being applied, also between two of its commands.
+    /// Whether a transaction is being applied, even between two commands.
     pub fn is_busy(&self) -> bool {
         self.busy.load(Ordering::Acquire) != 0
     }
 
-    /// Whether the machine was started again since the node was open the last time.
+    /// Whether the machine rebooted since the node was last open.
     pub fn is_after_reboot(&self) -> bool {
         self.after_reboot
     }
 
-    /// The entry whose command has used far more of a processor than its budget stands for, or more than
-    /// `bound`. `seen` is the caller's, from call to call.
+    /// The entry whose command has used far more CPU time than its budget implies, or more than
+    /// `bound`. The caller keeps `seen` between calls.
     pub fn runaway(&self, seen: &mut CommandTimer, bound: Option<Duration>) -> Option<u64> {
         let command = self.commands.load(Ordering::Acquire);
         let entry = self.entry.load(Ordering::Acquire);
@@ -76,16 +76,16 @@ impl ApplyMonitor {
             return None;
         }
         let steps = u32::try_from(self.steps.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
-        let bound = bound.unwrap_or(STEP.saturating_mul(steps).max(LEAST));
+        let bound = bound.unwrap_or(MAX_STEP_TIME.saturating_mul(steps).max(MIN_CPU_TIME));
         (used.saturating_sub(seen.since) > bound).then_some(entry)
     }
 
-    /// Call this twice a second: notes where one transaction takes long. `seen` is what the call
-    /// before returned.
+    /// Flags a slow transaction in the marker. Call this twice a second, passing the previous
+    /// result as `seen`.
     pub fn watch(&self, seen: u64) -> u64 {
         let busy = self.busy.load(Ordering::Acquire);
         if busy != 0 && busy == seen {
-            // At worst this falls on the next transaction, which then counts for less.
+            // At worst this flags the next transaction, whose crash then scores fewer points.
             write(self.file.as_ref(), SLOW_AT, &[1]);
         }
         busy

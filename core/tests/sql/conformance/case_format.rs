@@ -48,7 +48,7 @@ struct RawStep {
     error: Option<ExpectedError>,
 }
 
-/// What the callback of a transaction does, one after the other.
+/// One action of a transaction callback.
 #[derive(Deserialize, Debug)]
 #[serde(untagged)]
 pub enum Action {
@@ -107,7 +107,7 @@ pub struct Case {
     raw: RawCase,
 }
 
-/// Which call a step makes, and of what.
+/// A step's method and arguments.
 pub enum Call {
     Execute(Statement),
     Query(Statement),
@@ -117,7 +117,7 @@ pub enum Call {
     Transaction(Vec<Action>),
 }
 
-/// One call with what must come of it.
+/// One call and its expected outcome.
 pub struct Step {
     pub call: Call,
     pub outcomes: Vec<Outcome>,
@@ -126,7 +126,7 @@ pub struct Step {
     pub in_transaction: Option<bool>,
 }
 
-/// What one statement must give; absent parts are not compared.
+/// A statement's expected result. Absent fields are not compared.
 #[derive(Default)]
 pub struct Outcome {
     columns: Option<Vec<String>>,
@@ -201,7 +201,7 @@ impl Step {
 }
 
 impl Outcome {
-    /// Says how a write's result differs, if it does.
+    /// Describes any mismatch in a write's result.
     pub fn difference(&self, result: &ExecuteResult) -> Option<String> {
         let affected = self.rows_affected.unwrap_or(result.rows_affected);
         if affected != result.rows_affected {
@@ -217,13 +217,13 @@ impl Outcome {
         self.rows_difference(&result.rows)
     }
 
-    /// Says how a number of rows differs, if it does.
+    /// Describes any mismatch in the row count.
     pub fn affected_difference(&self, affected: u64) -> Option<String> {
         let expected = self.rows_affected.filter(|expected| *expected != affected)?;
         Some(format!("rows_affected {affected} instead of {expected}"))
     }
 
-    /// Says how rows differ, if they do.
+    /// Describes any mismatch in the rows.
     pub fn rows_difference(&self, rows: &Rows) -> Option<String> {
         if let Some(columns) = &self.columns
             && columns[..] != rows.columns()[..]

@@ -28,7 +28,7 @@ fn at(consistency: Option<Consistency>) -> ReadOptions {
     ReadOptions { consistency, ..ReadOptions::default() }
 }
 
-/// Runs one step on a node; says what differs.
+/// Runs one step on a node and describes any mismatch.
 async fn run_step(
     node: &Node,
     session: &Session,
@@ -84,7 +84,7 @@ async fn run_step(
     }
 }
 
-/// Runs what a transaction does; gives the rows of its last statement.
+/// Runs a transaction's actions and returns the rows of its last statement.
 async fn run_actions(tx: &Transaction, actions: &[Action]) -> Result<Rows, Error> {
     let mut rows = Rows::default();
     for action in actions {
@@ -128,7 +128,7 @@ async fn compare_hashes(nodes: &[Node]) -> Result<(), String> {
     }
     let mut hashes = Vec::new();
     for node in nodes {
-        // So that the node has applied all that was written.
+        // Wait until the node has applied all writes.
         node.query_with(Statement::from("SELECT 1"), at(Some(Consistency::Linearizable)))
             .await
             .map_err(|e| format!("before hashing: {e:?}"))?;
@@ -183,8 +183,8 @@ fn report(failures: &[String], run: usize) {
     );
 }
 
-/// Runs every case through each of `nodes`, and says what has failed. All share one database: to open one for each would take
-/// longer than all of them do.
+/// Runs every case through each of `nodes` and returns the failures. The cases share one database,
+/// since opening one for each would dominate the run time.
 async fn run_all(nodes: &[Node], place: &str) -> (Vec<String>, usize) {
     let (mut failures, mut runs) = (Vec::new(), 0);
     for (number, case) in cases().iter().enumerate().filter(|(_, c)| c.skipped().is_none()) {

@@ -52,15 +52,15 @@ async fn run_case(db: &mut Database, case: &Json, outcome: &mut Outcome) -> Resu
         (None, None) if rows == strings("expect_rows") => Ok(()),
         (None, None) => Err(format!("got {rows:?}, expected {:?}", strings("expect_rows"))),
         (None, Some(expected)) => Err(format!("succeeded instead of {expected:?}")),
-        (Some(error), Some(expected)) if says(&error, expected) => Ok(()),
+        (Some(error), Some(expected)) if matches_message(&error, expected) => Ok(()),
         (Some(error), expected) => {
             Err(format!("{}: {error}; expected {:?}", error.code(), expected.unwrap_or("rows")))
         }
     }
 }
 
-/// Whether the error carries what SQLite says.
-fn says(error: &Error, expected: &str) -> bool {
+/// Whether the error contains SQLite's message.
+fn matches_message(error: &Error, expected: &str) -> bool {
     let expected = expected.strip_prefix("Parse error: ").unwrap_or(expected);
     !error.code().starts_with("FORBIDDEN") && error.message().contains(expected)
 }

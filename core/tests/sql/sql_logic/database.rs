@@ -8,7 +8,7 @@ use quorumlite::{
 
 use crate::support::{Cluster, equal_content};
 
-/// What may be left of an earlier file: tables, views, and the planner's statistics.
+/// Objects that an earlier file may have left: tables, views and planner statistics.
 const LEFT_OVER: &str = "SELECT type, name FROM sqlite_schema \
     WHERE type IN ('table', 'view') AND (name NOT LIKE '~_quorumlite~_%' ESCAPE '~' \
     AND name NOT LIKE 'sqlite~_%' ESCAPE '~' OR name LIKE 'sqlite~_stat%' ESCAPE '~') ORDER BY sql LIKE 'CREATE VIRTUAL%' DESC, rowid DESC";
@@ -65,7 +65,7 @@ impl Database {
         rows.into_values().remove(0).remove(0)
     }
 
-    /// Drops all there is.
+    /// Drops all objects.
     pub async fn clear(&mut self) {
         let mut batch = vec!["PRAGMA defer_foreign_keys = ON".to_string()];
         let left = self.query(LEFT_OVER).await.expect("the schema");
@@ -94,7 +94,7 @@ impl Database {
     }
 }
 
-/// Errors of the cluster instead of the statement are no results.
+/// Cluster errors do not count as statement results.
 fn judged(error: Error) -> Error {
     let statement = [ErrorKind::Sql, ErrorKind::Constraint, ErrorKind::Forbidden, ErrorKind::Busy];
     assert!(statement.contains(&error.kind()), "the node itself failed: {error:?}");

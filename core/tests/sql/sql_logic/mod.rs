@@ -14,13 +14,13 @@ use std::path::{Path, PathBuf};
 
 use database::Database;
 
-/// What the cluster runs unless QUORUMLITE_SQLLOGICTEST_CLUSTER says otherwise: beginnings of
-/// paths, separated by blanks; `all` for all.
+/// The default for QUORUMLITE_SQLLOGICTEST_CLUSTER: space-separated path prefixes to run on the
+/// cluster, or `all`.
 const CLUSTER_FILES: &str = "sqllogictest/evidence/ turso-sqltests/sqlite-sqltests/strict \
     turso-sqltests/sqlite-sqltests/insert turso-sqltests/sqlite-sqltests/update \
     turso-sqltests/sqlite-sqltests/on_conflict turso-sqltests/turso-sqltests/row-value";
 
-/// What came of a run.
+/// The results of a run.
 #[derive(Default)]
 pub struct Outcome {
     /// Calls of `execute`.
@@ -46,7 +46,7 @@ impl Outcome {
         Outcome { exceptions, ..Outcome::default() }
     }
 
-    /// Notes how a case ended, against what is expected of it.
+    /// Records a case's result and compares it with the expected one.
     pub fn case(&mut self, file: &str, case: &str, result: Result<(), String>) {
         self.cases += 1;
         let excepted = self.exceptions.get(&(file.to_string(), case.to_string()));

@@ -10,7 +10,7 @@ use super::Outcome;
 use super::database::Database;
 use super::split;
 
-/// The engine that `skipif` and `onlyif` speak of.
+/// The engine name for `skipif` and `onlyif`.
 const ENGINE: &str = "sqlite";
 
 /// Runs every record of `text`; a difference is reported with the record's line.
@@ -48,7 +48,7 @@ pub async fn run(db: &mut Database, file: &str, text: &str, outcome: &mut Outcom
     }
 }
 
-/// The record without its conditions; nothing where they exclude this engine.
+/// The record without its conditions, or `None` if they exclude this engine.
 fn applicable<'a, 'b>(record: &'a [(usize, &'b str)]) -> Option<&'a [(usize, &'b str)]> {
     let mut rest = record;
     while let Some(((_, line), after)) = rest.split_first() {
@@ -157,8 +157,8 @@ impl State {
     }
 }
 
-/// One value as its column's type letter wants it. What the original runner leaves to SQLite's own
-/// conversions is left to them here.
+/// Formats a value according to its column's type letter. Uses SQLite's conversions wherever the
+/// original runner does.
 async fn render(db: &mut Database, value: &Value, letter: char) -> Vec<u8> {
     let bytes = match (letter, value) {
         (_, Value::Null) => return b"NULL".to_vec(),

@@ -1,7 +1,7 @@
-//! Text with several SQL statements, taken apart as SQLite's shell does.
+//! Splits SQL into statements like SQLite's shell.
 
-/// The statements of `sql`, without the semicolons that end them. A semicolon within CREATE TRIGGER
-/// ends nothing until the trigger's own END stands before it.
+/// The statements of `sql` without their final semicolons. CREATE TRIGGER ends only at the
+/// semicolon after its END.
 pub fn statements(sql: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut rest = sql;
@@ -51,7 +51,7 @@ fn is_trigger(words: &[String]) -> bool {
     matches!(words[..], ["CREATE", "TRIGGER", ..] | ["CREATE", "TEMP" | "TEMPORARY", "TRIGGER", ..])
 }
 
-/// Words, quoted texts and single characters; blanks and comments are left out.
+/// Words, quoted strings and single characters. Skips whitespace and comments.
 struct Tokens<'a>(&'a str);
 
 impl<'a> Iterator for Tokens<'a> {

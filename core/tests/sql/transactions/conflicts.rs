@@ -2,13 +2,13 @@
 
 use quorumlite::{TransactionOptions, params};
 
-use super::{alone, begin, conflict, read, write};
+use super::{standalone, begin, conflict, read, write};
 use crate::support::integer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_conflicts_only_if_its_value_changed() {
     let (_dir, node) =
-        alone(&["CREATE TABLE t(k INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 5)"]).await;
+        standalone(&["CREATE TABLE t(k INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 5)"]).await;
     for (written, conflicts) in [("5", false), ("6", true)] {
         let transaction = begin(&node);
         assert_eq!(read(&transaction, "SELECT 1").await, 1);
@@ -30,7 +30,7 @@ async fn a_read_conflicts_only_if_its_value_changed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn write_skew_and_phantoms_are_refused() {
-    let (_dir, node) = alone(&[
+    let (_dir, node) = standalone(&[
         "CREATE TABLE doctor(name TEXT PRIMARY KEY, on_call INTEGER)",
         "INSERT INTO doctor VALUES ('ann', 1), ('bob', 1)",
         "CREATE TABLE booking(room INTEGER, hour INTEGER)",
@@ -61,7 +61,7 @@ async fn write_skew_and_phantoms_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn inserts_do_not_conflict_unless_their_rowids_are_read() {
     let (_dir, node) =
-        alone(&["CREATE TABLE t(id INTEGER PRIMARY KEY, a)", "CREATE TABLE u(t, a)"]).await;
+        standalone(&["CREATE TABLE t(id INTEGER PRIMARY KEY, a)", "CREATE TABLE u(t, a)"]).await;
     let mut callers = Vec::new();
     for i in 0..64 {
         let node = node.clone();
@@ -78,7 +78,7 @@ async fn inserts_do_not_conflict_unless_their_rowids_are_read() {
     for caller in callers {
         caller.await.unwrap().unwrap();
     }
-    // What SQL made of the rowids is right all the same.
+    // Values that SQL derived from the rowids are still correct.
     let same = "SELECT count(*) FROM t JOIN u ON u.t = t.id AND u.a = t.a";
     assert_eq!(integer(&node.query(same, ()).await.unwrap()), 64);
 
@@ -94,7 +94,7 @@ async fn inserts_do_not_conflict_unless_their_rowids_are_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_result_read_after_commit_has_the_committed_values() {
-    let (_dir, node) = alone(&["CREATE TABLE t(id INTEGER PRIMARY KEY, a)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(id INTEGER PRIMARY KEY, a)"]).await;
     let transactions = [begin(&node), begin(&node)];
     let mut results = Vec::new();
     for (a, transaction) in (0..).zip(&transactions) {
@@ -121,7 +121,7 @@ async fn a_result_read_after_commit_has_the_committed_values() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_row_order_conflicts_if_an_order_was_requested() {
-    let (_dir, node) = alone(&[
+    let (_dir, node) = standalone(&[
         "CREATE TABLE job(id INTEGER PRIMARY KEY, priority INTEGER)",
         "INSERT INTO job VALUES (1, 1), (2, 2)",
         "CREATE TABLE done(job INTEGER)",
@@ -137,7 +137,7 @@ async fn a_changed_row_order_conflicts_if_an_order_was_requested() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_that_would_fail_for_another_column_is_a_conflict() {
-    let (_dir, node) = alone(&[
+    let (_dir, node) = standalone(&[
         "CREATE TABLE user(name TEXT UNIQUE, email TEXT UNIQUE)",
         "INSERT INTO user VALUES ('ann', 'ann@example.org')",
     ])

@@ -36,12 +36,12 @@ async fn text(node: &Node, sql: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_without_the_function_apply_its_answers_also_when_they_catch_up() {
+async fn nodes_without_the_function_apply_its_recorded_results() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let (here, away) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.nodes[away].close().await.unwrap();
-    // It says that it is deterministic, and is not.
+    // The function is falsely declared deterministic.
     let calls = Arc::new(AtomicI64::new(100));
     let lying = cluster.nodes[here].session(Default::default()).unwrap();
     let next = move |_| Ok(Value::Integer(calls.fetch_add(1, Ordering::Relaxed)));
@@ -79,19 +79,19 @@ async fn nodes_without_the_function_apply_its_answers_also_when_they_catch_up() 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_arguments_conflict_at_commit_but_changed_rows_do_not() {
     let (_dir, node) =
-        alone(&["CREATE TABLE t(k, v)", "INSERT INTO t VALUES (1, 1), (2, 2)"]).await;
+        standalone(&["CREATE TABLE t(k, v)", "INSERT INTO t VALUES (1, 1), (2, 2)"]).await;
     let session = calling(&node);
     run(&session, &["BEGIN", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
     node.execute("UPDATE t SET v = 3 WHERE k = 1", ()).await.unwrap();
-    let said = conflict(session.execute("COMMIT", ()).await.map(|_| 0));
-    assert!(said.contains("call a user-defined function with other values"), "{said}");
+    let detail = conflict(session.execute("COMMIT", ()).await.map(|_| 0));
+    assert!(detail.contains("call a user-defined function with other values"), "{detail}");
 
     run(&session, &["BEGIN", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
     node.execute("UPDATE t SET v = 5 WHERE k = 2", ()).await.unwrap();
     run(&session, &["COMMIT"]).await;
     assert_eq!(text(&node, "SELECT group_concat(v) FROM t").await, "6,5");
 
-    // Outside of a transaction each is tried until it holds.
+    // Outside a transaction, each write is retried on conflict.
     let doubling = (0..4).map(|_| {
         let session = calling(&node);
         tokio::spawn(
@@ -107,7 +107,7 @@ async fn changed_arguments_conflict_at_commit_but_changed_rows_do_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_calls_have_no_effect_and_virtual_tables_release_functions() {
-    let (_dir, node) = alone(&[
+    let (_dir, node) = standalone(&[
         "CREATE TABLE t(a UNIQUE)",
         "CREATE VIRTUAL TABLE docs USING fts5(a)",
         "CREATE VIRTUAL TABLE boxes USING rtree(id, low, high)",
@@ -146,8 +146,8 @@ async fn failed_calls_have_no_effect_and_virtual_tables_release_functions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_writer_remembers_nothing_that_a_restarted_one_does_not_know() {
-    let (_dir, node) = alone(&[
+async fn the_writer_keeps_no_function_state() {
+    let (_dir, node) = standalone(&[
         "CREATE TABLE t(a)",
         "CREATE TABLE u(a, b)",
         "CREATE VIEW doubled AS SELECT twice(a) AS b FROM t",
@@ -164,11 +164,11 @@ async fn the_writer_remembers_nothing_that_a_restarted_one_does_not_know() {
         assert_eq!(error.message(), "no such function: twice", "{then}");
     }
 
-    // An error may say anything. Were it believed, the writer would lose a function of SQL's.
+    // Error text can be forged. Trusting it would make the writer lose a built-in function.
     let session = node.session(Default::default()).unwrap();
     session.set_callbacks(Callbacks::default().function("upper", Some(1), true, twice));
-    let says = "INSERT INTO t SELECT 1 FROM \"no such function: upper\"";
-    assert!(session.execute(says, ()).await.is_err());
+    let misleading = "INSERT INTO t SELECT 1 FROM \"no such function: upper\"";
+    assert!(session.execute(misleading, ()).await.is_err());
     let result = node.execute("INSERT INTO t VALUES (upper('a')) RETURNING a", ()).await.unwrap();
     assert_eq!(result.rows.values(), [[Value::from("A")]]);
     node.close().await.unwrap();
@@ -176,7 +176,7 @@ async fn the_writer_remembers_nothing_that_a_restarted_one_does_not_know() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_on_a_function_is_backed_up_and_loaded_without_it() {
-    let (dir, node) = alone(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (3), (1), (2)"]).await;
+    let (dir, node) = standalone(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (3), (1), (2)"]).await;
     let beside = tempfile::tempdir().unwrap();
     run(&calling(&node), &["CREATE INDEX doubled ON t(twice(first(a)))"]).await;
     let file = beside.path().join("copy.db");
@@ -195,14 +195,14 @@ async fn an_index_on_a_function_is_backed_up_and_loaded_without_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_that_another_function_has_filled_stops_no_node() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (1), (2)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (1), (2)"]).await;
     let (old, new) = (calling(&node), node.session(Default::default()).unwrap());
     new.set_callbacks(
         Callbacks::default().function("twice", Some(1), true, |_| Ok("other".into())),
     );
     run(&old, &["CREATE INDEX doubled ON t(twice(a))", "BEGIN", "DELETE FROM t WHERE a = 1"]).await;
     run(&new, &["REINDEX doubled"]).await;
-    // Whether SQLite finds the entry all the same is its own affair.
+    // SQLite may or may not find the index entry.
     _ = old.execute("COMMIT", ()).await;
     _ = old.execute("DELETE FROM t WHERE a = 2", ()).await;
     run(&old, &["REINDEX", "DELETE FROM t WHERE a < 3", "INSERT INTO t VALUES (7)"]).await;

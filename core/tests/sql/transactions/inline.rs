@@ -10,7 +10,7 @@ const COUNT: &str =
 #[tokio::test(flavor = "multi_thread")]
 async fn known_key_lookups_run_inline() {
     let (_dir, node) =
-        alone(&["CREATE TABLE t(k INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 0)"]).await;
+        standalone(&["CREATE TABLE t(k INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 0)"]).await;
     let transaction = begin(&node);
     let add = "UPDATE t SET v = v + 1 WHERE k = 1";
     for _ in 0..2 {
@@ -27,7 +27,7 @@ async fn known_key_lookups_run_inline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_usually_fast_statement_that_turns_slow_blocks_no_task() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     let transaction = begin(&node);
     for limit in [100_000, -1] {
         for _ in 0..50 {
@@ -47,7 +47,7 @@ async fn a_usually_fast_statement_that_turns_slow_blocks_no_task() {
 async fn a_slow_instruction_blocks_no_task() {
     let fill =
         "INSERT INTO t VALUES ('a'), (printf('%.*c', 50000, 'a')), (printf('%.*c', 4000000, 'a'))";
-    let (_dir, node) = alone(&["CREATE TABLE t(v)", fill]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(v)", fill]).await;
     let sql = "SELECT v LIKE ? FROM t WHERE rowid = ?";
     for (length, row) in [(3000, 2), (50, 3)] {
         for _ in 0..50 {
@@ -62,7 +62,7 @@ async fn a_slow_instruction_blocks_no_task() {
 /// A statement is analyzed for inline execution on its second use.
 #[tokio::test(flavor = "multi_thread")]
 async fn analyzing_a_write_preserves_its_changes() {
-    let (_dir, node) = alone(&["CREATE TABLE t(v)", "INSERT INTO t VALUES (0), (0), (0)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(v)", "INSERT INTO t VALUES (0), (0), (0)"]).await;
     let transaction = begin(&node);
     for _ in 0..4 {
         write(&transaction, "UPDATE t SET v = v + 1").await;

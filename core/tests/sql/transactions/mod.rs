@@ -15,7 +15,7 @@ use quorumlite::{
 
 use crate::support::{self, Cluster, equal_content, eventually, integer, query};
 
-async fn alone(schema: &[&str]) -> (tempfile::TempDir, Node) {
+async fn standalone(schema: &[&str]) -> (tempfile::TempDir, Node) {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path())).await.unwrap();
     node.execute_batch(schema.iter().copied()).await.unwrap();
@@ -34,7 +34,7 @@ async fn write(transaction: &Transaction, sql: &str) {
     transaction.execute(sql, ()).await.unwrap();
 }
 
-/// The code of a conflict, and what it says.
+/// The code and message of a conflict.
 fn conflict(result: Result<u64>) -> String {
     let error = result.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Conflict, "CONFLICT"), "{error}");
@@ -44,7 +44,7 @@ fn conflict(result: Result<u64>) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uncommitted_writes_are_visible_only_to_their_transaction() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a INTEGER PRIMARY KEY, b)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a INTEGER PRIMARY KEY, b)"]).await;
     let transaction = begin(&node);
     let inserted = transaction.execute("INSERT INTO t(b) VALUES (7)", ()).await.unwrap();
     assert_eq!((inserted.rows_affected(), inserted.last_insert_rowid()), (1, 1));
@@ -66,7 +66,7 @@ async fn uncommitted_writes_are_visible_only_to_their_transaction() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_is_rolled_back_or_dropped_leaves_nothing() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     // Raft's reported log position may lag behind a response.
     let before = node.status().unwrap().applied_index;
     for dropped in [false, true] {
@@ -77,7 +77,7 @@ async fn a_transaction_that_is_rolled_back_or_dropped_leaves_nothing() {
             transaction.rollback().await;
         }
     }
-    // One that only reads sends nothing either.
+    // A read-only transaction sends nothing either.
     let transaction = begin(&node);
     assert_eq!(read(&transaction, "SELECT count(*) FROM t").await, 0);
     assert_eq!(transaction.commit().await.unwrap(), before);
@@ -88,7 +88,7 @@ async fn a_transaction_that_is_rolled_back_or_dropped_leaves_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_error_of_a_statement_leaves_the_transaction_as_it_was() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a UNIQUE)", "INSERT INTO t VALUES (1)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a UNIQUE)", "INSERT INTO t VALUES (1)"]).await;
     let transaction = begin(&node);
     write(&transaction, "INSERT INTO t VALUES (2)").await;
     let error = transaction.execute("INSERT OR FAIL INTO t VALUES (3), (1)", ()).await.unwrap_err();
@@ -126,13 +126,13 @@ async fn an_error_of_a_statement_leaves_the_transaction_as_it_was() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_snapshot_fails_statements_but_not_the_commit() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     let options = TransactionOptions {
         idle_timeout: Duration::from_millis(50),
         ..TransactionOptions::default()
     };
     let transaction = node.begin(options).unwrap();
-    // It waits for as long as it likes before its first statement.
+    // There is no time limit before the first statement.
     tokio::time::sleep(Duration::from_millis(200)).await;
     write(&transaction, "INSERT INTO t VALUES (1)").await;
     let error = eventually("its state is given up", || async {
@@ -147,8 +147,8 @@ async fn an_expired_snapshot_fails_statements_but_not_the_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_that_only_reads_keeps_its_state_and_may_ask_whatever_a_query_may() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
+async fn a_read_only_transaction_keeps_its_snapshot_and_accepts_any_query() {
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     let options = TransactionOptions { read_only: true, ..TransactionOptions::default() };
     let transaction = node.begin(options).unwrap();
     assert_eq!(read(&transaction, "SELECT count(*) FROM t").await, 0);
@@ -162,7 +162,7 @@ async fn a_transaction_that_only_reads_keeps_its_state_and_may_ask_whatever_a_qu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_update_is_lost_where_sixteen_callers_on_three_nodes_add_to_one_counter() {
+async fn concurrent_increments_lose_no_update() {
     const CALLERS: i64 = 16;
     const EACH: i64 = 10;
     let cluster = Cluster::start().await;
@@ -254,7 +254,7 @@ async fn a_write_reservation_ends_with_its_transaction_or_expires() {
         let transaction = immediate(node);
         let n = read(&transaction, "SELECT count(*) FROM t").await;
         cluster.nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-        // From there on it is as any other.
+        // It then continues as a normal transaction.
         transaction.execute("INSERT INTO t VALUES (?)", params![n]).await.unwrap();
         conflict(transaction.commit().await);
     }
@@ -265,7 +265,7 @@ async fn a_write_reservation_ends_with_its_transaction_or_expires() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_waits_for_at_most_one_reservation() {
     const WANTED: usize = 24;
-    let (_dir, node) = alone(&["CREATE TABLE t(n INTEGER)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(n INTEGER)"]).await;
     let (has_turn, mut turns) = tokio::sync::mpsc::unbounded_channel();
     let (end, written) = tokio::sync::watch::channel(false);
     let transactions: Vec<_> = (0..WANTED)
@@ -328,7 +328,7 @@ async fn replicas_are_equal_after_transactions_with_randomness_time_triggers_and
         caller.await.unwrap();
     }
     let hash = equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
-    // One that starts again has the same.
+    // A restarted node has the same content.
     cluster.nodes[2].close().await.unwrap();
     cluster.nodes[2] = cluster.open(2).await.unwrap();
     assert_eq!(equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await.hash, hash.hash);
@@ -337,7 +337,7 @@ async fn replicas_are_equal_after_transactions_with_randomness_time_triggers_and
 
 #[tokio::test(flavor = "multi_thread")]
 async fn closing_a_node_ends_its_transactions_and_waits_for_none() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     let idle = begin(&node);
     write(&idle, "INSERT INTO t VALUES (1)").await;
     let busy = begin(&node);
@@ -356,7 +356,7 @@ async fn closing_a_node_ends_its_transactions_and_waits_for_none() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn abandoning_a_statement_ends_its_transaction() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     let transaction = begin(&node);
     write(&transaction, "INSERT INTO t VALUES (1)").await;
     let endless = "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
@@ -365,7 +365,7 @@ async fn abandoning_a_statement_ends_its_transaction() {
         tokio::time::timeout(Duration::from_millis(100), transaction.execute(endless, ())).await;
     assert!(waited.is_err());
     assert_eq!(transaction.commit().await.unwrap_err().code(), "CANCELLED");
-    // Its own deadline ends a statement as well, and with it the transaction.
+    // A statement timeout also ends the transaction.
     let timeout = Some(Duration::from_millis(100));
     let transaction =
         node.begin(TransactionOptions { timeout, ..TransactionOptions::default() }).unwrap();
@@ -375,9 +375,9 @@ async fn abandoning_a_statement_ends_its_transaction() {
     node.close().await.unwrap();
 }
 
-/// Each transaction reads two lists and appends its name to both, with what it has read beside it. If some order
-/// explains all of it, every list that was read is the beginning of the list at the end; and there can be no other
-/// order than that of the lists.
+/// Each transaction reads two lists and appends its name to both, recording what it read. In a
+/// serializable history, every list read is a prefix of the final list, and the lists determine the
+/// serial order.
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_are_serializable_while_leadership_moves() {
     const LISTS: i64 = 4;
@@ -444,7 +444,7 @@ async fn reads_are_serializable_while_leadership_moves() {
         2 * done.iter().map(Vec::len).sum::<usize>(),
         "each once, and nothing else"
     );
-    // What a transaction read comes before it, in all lists: a cycle would be no order.
+    // Everything that a transaction read must precede it in all lists, without cycles.
     let mut after: std::collections::HashMap<&str, Vec<&str>> = std::collections::HashMap::new();
     for (name, read) in done.iter().flatten() {
         for (id, names) in read {
@@ -474,7 +474,7 @@ async fn reads_are_serializable_while_leadership_moves() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_callback_may_end_its_transaction_by_itself() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     for commits in [false, true] {
         let work = |tx: Transaction| async move {
             write(&tx, "INSERT INTO t VALUES (1)").await;
@@ -492,9 +492,9 @@ async fn a_callback_may_end_its_transaction_by_itself() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_that_is_cancelled_before_it_runs_ends_its_transaction_too() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     let transaction = begin(&node);
-    // Polled once. It has no end, so no other thread is done with it by then, however fast.
+    // Poll once. The statement is endless, so it cannot have finished on another thread.
     let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
         INSERT INTO t SELECT count(*) FROM n";
     assert!(transaction.execute(endless, ()).now_or_never().is_none());

@@ -20,7 +20,7 @@ const SCHEMA: &[&str] = &[
     "INSERT INTO keyed VALUES (1)",
 ];
 
-async fn begun(node: &Node, statements: &str) -> Session {
+async fn begin_with(node: &Node, statements: &str) -> Session {
     let session = node.session(Default::default()).unwrap();
     let own = |mut arguments: Vec<Value>| Ok(arguments.remove(0));
     session.set_callbacks(Callbacks::default().function("own", Some(1), false, own));
@@ -59,7 +59,7 @@ async fn the_read_set_has_exactly_the_tables_that_were_accessed() {
     ] {
         let node = Node::open(Config::new(":memory:")).await.unwrap();
         node.execute_batch(SCHEMA.iter().copied()).await.unwrap();
-        let session = begun(&node, ours).await;
+        let session = begin_with(&node, ours).await;
         node.execute(theirs, ()).await.unwrap();
         let ended = session.execute("COMMIT", ()).await.map(drop).map_err(|e| e.kind());
         let expected = if commits { Ok(()) } else { Err(ErrorKind::Conflict) };
@@ -72,11 +72,11 @@ async fn the_read_set_has_exactly_the_tables_that_were_accessed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_concurrent_load_invalidates_every_table() {
-    let ((_dir, node), beside) = (alone(SCHEMA).await, tempfile::tempdir().unwrap());
+    let ((_dir, node), beside) = (standalone(SCHEMA).await, tempfile::tempdir().unwrap());
     let file = beside.path().join("copy.db");
     node.backup(&file, Default::default()).await.unwrap();
     node.execute("UPDATE t SET v = 2", ()).await.unwrap();
-    let session = begun(&node, "SELECT own(v) FROM t").await;
+    let session = begin_with(&node, "SELECT own(v) FROM t").await;
     node.load(&file, Default::default()).await.unwrap();
     assert_eq!(session.execute("COMMIT", ()).await.unwrap_err().kind(), ErrorKind::Conflict);
     node.close().await.unwrap();

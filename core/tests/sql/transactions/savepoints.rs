@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use quorumlite::TransactionOptions;
 
-use super::{alone, begin, write};
+use super::{standalone, begin, write};
 use crate::support::integer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_block_is_released_or_rolled_back_atomically() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     let transaction = begin(&node);
     let outer = transaction.begin_savepoint().await.unwrap();
     write(&transaction, "INSERT INTO t VALUES (1)").await;
@@ -24,7 +24,7 @@ async fn a_block_is_released_or_rolled_back_atomically() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_that_overlap_end_the_transaction() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     let transaction = begin(&node);
     let first = transaction.begin_savepoint().await.unwrap();
     let second = transaction.begin_savepoint().await.unwrap();
@@ -41,7 +41,7 @@ async fn blocks_that_overlap_end_the_transaction() {
 /// An expired snapshot does not prevent a commit, which would otherwise include the rolled-back writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_rollback_prevents_the_commit() {
-    let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
+    let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     for block in [false, true] {
         let idle_timeout = Duration::from_millis(50);
         let options = TransactionOptions { idle_timeout, ..TransactionOptions::default() };

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bodies_of_every_size_come_back_on_every_lane() {
+async fn bodies_of_every_size_round_trip_on_every_lane() {
     for tls in [None, secret("s")] {
         let server = serve(tls.clone(), node("n1"), &probe()).await;
         let address = server.local_addr().to_string();
@@ -142,7 +142,7 @@ async fn a_handler_error_reaches_the_caller_unchanged() {
 }
 
 #[tokio::test]
-async fn a_panic_of_the_handler_is_an_error_of_that_request_alone() {
+async fn a_handler_panic_fails_only_its_request() {
     let server = serve(None, node("n1"), &probe()).await;
     let client = client(None);
     match call(&client, server.local_addr(), PANIC, Bytes::new()).await {

@@ -44,13 +44,13 @@ fn no_bytes_from_a_peer_make_the_decoder_panic() {
         let mut bytes = stream(random);
         random.mutate(&mut bytes);
         for from in [0, 4] {
-            let piece = bytes.get(from..).unwrap_or_default();
-            let _ = (Hello::decode(piece), HelloReply::decode(piece), Frame::decode(piece));
+            let chunk = bytes.get(from..).unwrap_or_default();
+            let _ = (Hello::decode(chunk), HelloReply::decode(chunk), Frame::decode(chunk));
         }
         runtime.block_on(async {
             let mut reader = FrameReader::new(&bytes[..], MAX_FRAME);
             let mut left = bytes.len();
-            // Every frame takes some of the bytes, so this ends.
+            // Every frame consumes bytes, so this loop terminates.
             while let Ok(Some(_)) = reader.next_frame(TEST_TIMEOUT).await {
                 left = left.checked_sub(4).expect("more frames than bytes");
             }

@@ -33,7 +33,7 @@ async fn connect(server: &Server) -> TcpStream {
 }
 
 /// A raw connection whose hello was accepted.
-async fn introduced(server: &Server) -> TcpStream {
+async fn connect_with_hello(server: &Server) -> TcpStream {
     let mut tcp = connect(server).await;
     tcp.write_all(&hello(2)).await.unwrap();
     let mut length = [0; 4];
@@ -108,7 +108,7 @@ async fn garbage_changes_nothing() {
 }
 
 #[tokio::test]
-async fn garbage_after_the_hello_closes_that_connection_alone() {
+async fn garbage_closes_only_its_connection() {
     let probe = probe();
     let server = serve(None, node("n1"), &probe).await;
     let client = client(None);
@@ -119,7 +119,7 @@ async fn garbage_after_the_hello_closes_that_connection_alone() {
     let garbage: [&[u8]; 4] =
         [&oversize, b"\xff\xff\xff\xff", b"\0\0\0\x04\xff\xff\xff\xff", &answer];
     for bytes in garbage {
-        let mut tcp = introduced(&server).await;
+        let mut tcp = connect_with_hello(&server).await;
         tcp.write_all(bytes).await.unwrap();
         closed(&mut tcp).await;
         assert_serves(&client, server.local_addr()).await;
@@ -176,7 +176,7 @@ async fn malformed_hellos_are_refused_with_a_reason() {
 }
 
 #[tokio::test]
-async fn a_hello_that_comes_byte_by_byte_is_understood() {
+async fn a_fragmented_hello_is_accepted() {
     let server = serve(None, node("n1"), &probe()).await;
     let mut tcp = connect(&server).await;
     tcp.set_nodelay(true).unwrap();
@@ -190,7 +190,7 @@ async fn a_hello_that_comes_byte_by_byte_is_understood() {
 }
 
 #[tokio::test]
-async fn a_hello_that_never_ends_is_cut_off() {
+async fn an_incomplete_hello_times_out() {
     for tls in [None, secret("s")] {
         let server = serve_with(tls.clone(), node("n1"), &probe(), short_limits()).await;
         let whole = hello(2);
@@ -285,23 +285,23 @@ async fn a_completed_handshake_releases_its_permit() {
 async fn established_connections_are_bounded() {
     let limits = Limits { max_connections: 1, ..Limits::default() };
     let server = serve_with(None, node("n1"), &probe(), limits).await;
-    let first = introduced(&server).await;
+    let first = connect_with_hello(&server).await;
     let client = client(None);
     let error = not_sent(call(&client, server.local_addr(), ECHO, Bytes::new()).await);
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "TOO_MANY_CONNECTIONS"));
     drop(first);
     let back =
         async { while call(&client, server.local_addr(), ECHO, Bytes::new()).await.is_err() {} };
-    soon("the place is free again", back).await;
+    soon("the permit is released", back).await;
 }
 
 #[tokio::test]
 async fn a_half_open_connection_is_noticed_by_the_server() {
     let server = serve_with(None, node("n1"), &probe(), short_limits()).await;
-    // It stays connected and says nothing, not even a ping.
-    let mut silent = introduced(&server).await;
-    // In the middle of a frame too.
-    let mut stuck = introduced(&server).await;
+    // This peer stays connected but sends nothing, not even a ping.
+    let mut silent = connect_with_hello(&server).await;
+    // This one stalls in the middle of a frame.
+    let mut stuck = connect_with_hello(&server).await;
     stuck.write_all(&request(1, ECHO, numbered(1))[..9]).await.unwrap();
     closed(&mut silent).await;
     closed(&mut stuck).await;
@@ -326,25 +326,25 @@ async fn a_peer_that_never_reads_is_disconnected_and_blocks_nobody() {
     let probe = probe();
     let server = serve_with(None, node("n1"), &probe, short_limits_except_silence()).await;
     let client = client(None);
-    let mut deaf = introduced(&server).await;
+    let mut stalled = connect_with_hello(&server).await;
     // Far more than the sockets' buffers hold, so that responses must queue.
     for id in 0..100 {
-        deaf.write_all(&request(id, SIZED, numbered(1024 * 1024))).await.unwrap();
+        stalled.write_all(&request(id, SIZED, numbered(1024 * 1024))).await.unwrap();
     }
     // All responses that were not written are dropped with their connection.
     let mut received = 0;
     let disconnected = async {
         // It keeps sending pings, so only its failure to read can close the connection.
         let ping = request_ping();
-        while deaf.write_all(&ping).await.is_ok() {
+        while stalled.write_all(&ping).await.is_ok() {
             assert_serves(&client, server.local_addr()).await;
         }
         let mut sink = vec![0; 1 << 16];
-        while let Ok(n @ 1..) = deaf.read(&mut sink).await {
+        while let Ok(n @ 1..) = stalled.read(&mut sink).await {
             received += n;
         }
     };
-    soon("the deaf peer is disconnected", disconnected).await;
+    soon("the stalled peer is disconnected", disconnected).await;
     assert!(received < 100 * 1024 * 1024, "{received}");
     assert_serves(&client, server.local_addr()).await;
 }
@@ -420,7 +420,7 @@ async fn an_invalid_frame_closes_the_connection_but_not_the_client() {
 }
 
 #[tokio::test]
-async fn requests_that_were_not_written_are_told_apart_from_lost_ones() {
+async fn unsent_requests_are_not_reported_as_lost() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let client = client(None);
@@ -436,7 +436,7 @@ async fn requests_that_were_not_written_are_told_apart_from_lost_ones() {
     };
     let sent = async { tokio::join!(send_all, accept_by_hand(&listener)) };
     let (mut pending, mut tcp) = soon("sending", sent).await;
-    // The writer is at work: the first request arrives.
+    // Wait until the writer has started on the first request.
     let mut byte = [0];
     soon("the first request", tcp.read_exact(&mut byte)).await.unwrap();
     drop(tcp);

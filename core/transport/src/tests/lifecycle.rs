@@ -8,15 +8,15 @@ use quorumlite_base::testing::free_address;
 use super::super::server::accept_loop;
 use super::*;
 
-/// A server whose port no other test gets while it is away.
-async fn serve_to_come_back(tls: Option<Arc<Tls>>) -> Server {
+/// A server whose port no other test takes while it restarts.
+async fn serve_restartable(tls: Option<Arc<Tls>>) -> Server {
     let handler = Arc::new(ProbeHandler(probe()));
     Server::bind(&free_address(), tls, node("n1"), handler).await.unwrap()
 }
 
 #[tokio::test]
-async fn a_client_reconnects_to_a_server_that_came_back_on_the_same_port() {
-    let first = serve_to_come_back(secret("s")).await;
+async fn a_client_reconnects_after_a_server_restart() {
+    let first = serve_restartable(secret("s")).await;
     let address = first.local_addr();
     let client = client(secret("s"));
     assert_serves(&client, address).await;
@@ -48,7 +48,7 @@ async fn a_client_reconnects_to_a_server_that_came_back_on_the_same_port() {
 
 #[tokio::test]
 async fn backoff_ends_as_soon_as_the_peer_is_back() {
-    let first = serve_to_come_back(None).await;
+    let first = serve_restartable(None).await;
     let address = first.local_addr();
     first.shutdown().await;
     let hour = Duration::from_secs(3600);
@@ -57,7 +57,7 @@ async fn backoff_ends_as_soon_as_the_peer_is_back() {
     not_sent(call(&client, address, ECHO, Bytes::new()).await);
     let handler = Arc::new(ProbeHandler(probe()));
     let second = Server::bind(&address.to_string(), None, node("n1"), handler).await.unwrap();
-    // The call comes first, and begins the pause.
+    // The call is polled first and starts the backoff.
     let back = async { client.reset_backoff(&address.to_string()) };
     let (answer, ()) = tokio::join!(biased; call(&client, address, ECHO, Bytes::new()), back);
     answer.unwrap();
@@ -93,7 +93,7 @@ async fn shutdown_lets_requests_in_flight_finish_and_refuses_new_ones() {
         let server = server.clone();
         async move { server.shutdown().await }
     });
-    // As long as it still takes requests the server is not stopping yet.
+    // Keep calling until the shutdown has started.
     let refused = async {
         loop {
             match call(&client, server.local_addr(), ECHO, Bytes::new()).await {
@@ -204,14 +204,14 @@ async fn hello_returns_current_peer_details() {
 async fn an_idle_connection_is_kept_alive_by_pings() {
     // A stall of this thread also stops the pings, so allow several attempts.
     for _ in 0..3 {
-        if outlasts_the_silence().await {
+        if survives_idle_timeout().await {
             return;
         }
     }
     panic!("the connection ends");
 }
 
-async fn outlasts_the_silence() -> bool {
+async fn survives_idle_timeout() -> bool {
     let limits = short_limits();
     let probe = probe();
     let server = serve_with(None, node("n1"), &probe, limits.clone()).await;
@@ -267,7 +267,7 @@ async fn side_effect_free_requests_are_cancelled_on_disconnect() {
     let server = serve(None, node("n1"), &probe).await;
     let address = server.local_addr().to_string();
     let leaving = client(None);
-    for method in [HOLD, ASK] {
+    for method in [HOLD, CANCELLABLE] {
         let send = leaving.send(&address, None, Lane::Data, method, Bytes::new(), TEST_TIMEOUT);
         let _pending = soon("send", send).await.unwrap();
     }

@@ -68,7 +68,7 @@ const ECHO: u32 = 1;
 /// Answers with the body once the gate has a permit for it.
 const HOLD: u32 = 2;
 /// Waits for a permit from the gate. Cancelled on disconnect.
-const ASK: u32 = 6;
+const CANCELLABLE: u32 = 6;
 /// Answers with `whole_error()`.
 const FAIL: u32 = 3;
 /// Panics.
@@ -133,7 +133,7 @@ impl Handler for ProbeHandler {
                     tokio::task::yield_now().await;
                     Ok(body)
                 }
-                HOLD | ASK => {
+                HOLD | CANCELLABLE => {
                     probe.gate.acquire().await.unwrap().forget();
                     Ok(body)
                 }
@@ -146,7 +146,7 @@ impl Handler for ProbeHandler {
     }
 
     fn cancels_on_disconnect(&self, method: u32) -> bool {
-        method == ASK
+        method == CANCELLABLE
     }
 }
 

@@ -51,18 +51,18 @@ async fn assert_refused(
 async fn a_wrong_secret_is_refused_with_a_clear_error_on_both_sides() {
     let probe = probe();
     let server = serve(secret("correct horse"), node("n1"), &probe).await;
-    let first_permit = client(secret("battery staple"));
+    let outsider = client(secret("battery staple"));
     let (at_client, at_server) =
-        assert_refused(&server, &first_permit, &probe, ErrorKind::Forbidden, "FORBIDDEN_SECRET")
+        assert_refused(&server, &outsider, &probe, ErrorKind::Forbidden, "FORBIDDEN_SECRET")
             .await;
     assert!(at_client.message().contains(&server.local_addr().to_string()));
     assert!(at_client.message().contains("another secret"));
     assert!(at_server.message().contains("another secret"));
     assert!(!at_client.retryable());
-    // A caller who gives up while attempts are paused still learns the reason.
+    // A call that times out during backoff still reports the reason.
     let address = server.local_addr().to_string();
     let tiny = Duration::from_millis(1);
-    let call = first_permit.call(&address, None, Lane::Data, ECHO, Bytes::new(), tiny);
+    let call = outsider.call(&address, None, Lane::Data, ECHO, Bytes::new(), tiny);
     assert_eq!(not_sent(soon("call", call).await).code(), "FORBIDDEN_SECRET");
     assert_serves(&client(secret("correct horse")), server.local_addr()).await;
 }
@@ -125,9 +125,9 @@ async fn tls_to_plain_is_refused_with_a_clear_error_on_both_sides() {
 async fn a_node_of_another_cluster_is_refused_with_a_clear_error_on_both_sides() {
     let probe = probe();
     let server = serve(secret("s"), member("n1", 0xAA), &probe).await;
-    let first_permit = Client::new(secret("s"), member("n2", 0xBB));
+    let outsider = Client::new(secret("s"), member("n2", 0xBB));
     let (at_client, at_server) =
-        assert_refused(&server, &first_permit, &probe, ErrorKind::Forbidden, "FORBIDDEN_CLUSTER")
+        assert_refused(&server, &outsider, &probe, ErrorKind::Forbidden, "FORBIDDEN_CLUSTER")
             .await;
     for error in [at_client, at_server] {
         assert!(error.message().contains(&"aa".repeat(16)), "{error}");
@@ -232,7 +232,7 @@ fn pem(label: &str, der: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn own_certificates_are_accepted_and_those_of_a_foreign_authority_refused() {
+async fn only_the_configured_ca_is_trusted() {
     let (ours, theirs) = (authority("ours"), authority("theirs"));
     let probe = probe();
     let server = serve(ours.tls("server", "127.0.0.1"), node("n1"), &probe).await;
@@ -274,7 +274,7 @@ async fn a_certificate_for_another_host_or_use_is_refused() {
 }
 
 #[tokio::test]
-async fn changed_certificates_are_read_again() {
+async fn changed_certificates_are_reloaded() {
     let (old, new) = (authority("old"), authority("new"));
     let [cert, key] = old.sign("server", "127.0.0.1", &BOTH);
     let load = |every| Certificates::load_checked_every(&old.ca(), &cert, &key, every).unwrap();
@@ -284,7 +284,7 @@ async fn changed_certificates_are_read_again() {
     let renewed = client(new.tls("client", "127.0.0.1"));
     assert!(call(&renewed, address, ECHO, Bytes::new()).await.is_err());
 
-    // Half of them replaced: what was read before stays in force.
+    // With only some files replaced, the previous certificates stay in use.
     let [new_cert, new_key] = new.sign("server", "127.0.0.1", &BOTH);
     fs::copy(&new_cert, &cert).unwrap();
     assert_serves(&client(old.tls("client", "127.0.0.1")), address).await;

@@ -1,4 +1,4 @@
-"""What the admin shows."""
+"""The admin site's configuration."""
 
 from django.contrib import admin
 

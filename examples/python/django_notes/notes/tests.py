@@ -13,7 +13,7 @@ class NotesTest(TestCase):
     """On a database in memory."""
 
     def test_a_note_is_written_in_the_admin(self) -> None:
-        """And found there by its day and its tag."""
+        """The note can be found by its day and its tag."""
         self.client.force_login(User.objects.create_superuser("ann"))
         tag = Tag.objects.create(name="raft")
         form = {"title": "Quorum", "text": "two of three", "tags": [tag.pk]}
@@ -26,7 +26,7 @@ class NotesTest(TestCase):
                 self.assertContains(self.client.get(f"/admin/notes/note/{query}"), "Quorum")
 
     def test_a_note_has_a_title(self) -> None:
-        """Also where no form has asked for it."""
+        """The constraint also applies without form validation."""
         with self.assertRaises(IntegrityError), transaction.atomic():
             Note.objects.create(title="  ")
         self.assertFalse(Note.objects.exists())

@@ -17,7 +17,7 @@ use crate::host::fork::CloseOnFork;
 use crate::host::system::is_one_of;
 use crate::host::user::{Access, check_owner};
 
-/// A connection that has come in.
+/// An accepted connection.
 pub type Stream = NamedPipeServer;
 
 /// A local pipe that only the current user can open.
@@ -45,7 +45,7 @@ impl Listener {
 }
 
 fn create(address: &str) -> io::Result<NamedPipeServer> {
-    let access = Access::of_user_alone()?;
+    let access = Access::owner_only()?;
     let mut attributes = access.attributes();
     // SAFETY: the attributes are valid during the call.
     let pipe = unsafe {
@@ -57,9 +57,9 @@ fn create(address: &str) -> io::Result<NamedPipeServer> {
     check_owner(&pipe).map(|()| pipe)
 }
 
-/// The same by whatever path, and not that of a copy.
+/// The pipe's name: the same for every path to `dir`, and different for a copy.
 fn address(dir: &Path, name: &str) -> io::Result<String> {
-    let (volume, number) = FileId::behind(dir)?.numbers();
+    let (volume, number) = FileId::of_target(dir)?.numbers();
     Ok(format!(r"\\.\pipe\{name}-{volume:x}-{number:x}"))
 }
 
@@ -68,7 +68,7 @@ pub fn remove_stale(_: &Path, _: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Connects to the pipe `name` of `dir`. `WouldBlock` while another one does.
+/// Connects to the pipe `name` of `dir`. Fails with `WouldBlock` if the pipe is busy.
 pub async fn connect(dir: &Path, name: &str) -> io::Result<NamedPipeClient> {
     match ClientOptions::new().open(address(dir, name)?) {
         Ok(pipe) => check_owner(&pipe).map(|()| pipe),

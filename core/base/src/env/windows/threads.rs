@@ -21,7 +21,7 @@ pub struct ProcessorTime(Option<OwnedHandle>);
 
 impl ProcessorTime {
     pub fn of_this_thread() -> ProcessorTime {
-        // SAFETY: the handle is taken only where there is one, which is ours to close.
+        // SAFETY: only a non-null handle is wrapped, and we own it.
         ProcessorTime(unsafe {
             let thread = OpenThread(THREAD_QUERY_LIMITED_INFORMATION, 0, GetCurrentThreadId());
             (!thread.is_null()).then(|| OwnedHandle::from_raw_handle(thread))

@@ -15,9 +15,9 @@ use windows_sys::Win32::Storage::FileSystem::{
 
 use super::{FileId, Folder};
 use crate::host::fork::CloseOnFork;
-use crate::host::system::{self, done};
+use crate::host::system::{self, check_win32};
 
-/// Others may do all but rename or remove it.
+/// A share mode that forbids only renaming and deletion.
 const NO_SHARE_DELETE: u32 = FILE_SHARE_READ | FILE_SHARE_WRITE;
 /// The suffix of files that await deletion.
 const REMOVED: &str = ".quorumlite-removed";
@@ -34,28 +34,28 @@ impl FileId {
         }
         let mut short = BY_HANDLE_FILE_INFORMATION::default();
         // SAFETY: as above.
-        done(unsafe { GetFileInformationByHandle(handle, &raw mut short) })?;
+        check_win32(unsafe { GetFileInformationByHandle(handle, &raw mut short) })?;
         let inode = u128::from(short.nFileIndexHigh) << 32 | u128::from(short.nFileIndexLow);
         Ok(FileId { device: short.dwVolumeSerialNumber.into(), inode })
     }
 
-    /// Whether `file`, which was this one, still is. Wine forgets the volume of an open file that is renamed.
+    /// Whether `file` still has this ID. Ignores the volume, which Wine loses on a rename.
     pub fn is_of(self, file: &File) -> bool {
         FileId::of(file).is_ok_and(|now| now.inode == self.inode)
     }
 
     /// The ID of the file at `path`, without following a symbolic link.
     pub fn at(path: &Path) -> io::Result<FileId> {
-        FileId::asked(path, FILE_FLAG_OPEN_REPARSE_POINT)
+        FileId::of_path(path, FILE_FLAG_OPEN_REPARSE_POINT)
     }
 
     /// The ID of the file at `path`, following symbolic links.
-    pub fn behind(path: &Path) -> io::Result<FileId> {
-        FileId::asked(path, 0)
+    pub fn of_target(path: &Path) -> io::Result<FileId> {
+        FileId::of_path(path, 0)
     }
 
     /// Opens without read or write access, which cannot cause a sharing violation.
-    fn asked(path: &Path, flags: u32) -> io::Result<FileId> {
+    fn of_path(path: &Path, flags: u32) -> io::Result<FileId> {
         let flags = flags | FILE_FLAG_BACKUP_SEMANTICS;
         FileId::of(&File::options().access_mode(0).custom_flags(flags).open(path)?)
     }
@@ -66,7 +66,7 @@ impl FileId {
     }
 }
 
-/// Opens a directory, which stays where it is until it is closed.
+/// Opens a directory, which cannot be moved or removed until it is closed.
 pub(super) fn open_dir(path: &Path) -> io::Result<File> {
     File::options()
         .read(true)
@@ -117,7 +117,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Makes the names in it durable.
+    /// Makes the directory's entries durable.
     pub fn sync(&self) -> io::Result<()> {
         system::sync_dir(self.path())
     }
@@ -133,7 +133,7 @@ mod tests {
     use crate::host::system::FileExt;
 
     #[test]
-    fn a_directory_that_is_open_stays_where_it_is() {
+    fn an_open_directory_cannot_be_moved() {
         let home = tempfile::tempdir().unwrap();
         let (dir, moved) = (home.path().join("data"), home.path().join("moved"));
         fs::create_dir(&dir).unwrap();
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_of_a_removed_file_is_free_while_that_is_still_read() {
+    fn removing_an_open_file_frees_its_name() {
         let dir = tempfile::tempdir().unwrap();
         let folder = Folder::open(dir.path()).unwrap();
         let old = folder.create_file("a").unwrap();

@@ -38,7 +38,7 @@ impl<T> DerefMut for CloseOnFork<T> {
     }
 }
 
-/// No more `Send` than Unix's, so that what compiles here compiles there.
+/// Not `Send`, as on Unix, so that the same code compiles on both.
 pub struct ForkGuard(std::marker::PhantomData<*const ()>);
 
 impl ForkGuard {

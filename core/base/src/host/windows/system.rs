@@ -30,7 +30,7 @@ use crate::clock;
 
 /// Our file names fit within `MAX_PATH` under paths up to this length. Longer paths need the `\\?\` prefix for
 /// SQLite.
-const SHORT: usize = 160;
+const MAX_PLAIN_PATH: usize = 160;
 /// The byte that [`try_lock`] locks. Windows locks block reads, so it is past the end of any file.
 const LOCK_BYTE: u64 = 1 << 62;
 /// Retries while a virus scanner or indexer briefly has the file open.
@@ -38,7 +38,7 @@ const ATTEMPTS: u32 = 100;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Converts a Win32 result, in which 0 means failure.
-pub fn done(success: i32) -> io::Result<()> {
+pub fn check_win32(success: i32) -> io::Result<()> {
     if success == 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
@@ -67,11 +67,11 @@ pub fn wide(path: &Path) -> io::Result<Vec<u16>> {
     Ok(wide)
 }
 
-/// Like [`fs::canonicalize`], and without `\\?\` where that means the same: people read these paths.
+/// Like [`fs::canonicalize`], but drops a redundant `\\?\` prefix for readability.
 pub fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
     let real = fs::canonicalize(path)?;
     let plain = real.to_str().and_then(|real| real.strip_prefix(r"\\?\")).filter(|plain| {
-        plain.len() <= SHORT && std::path::absolute(plain).is_ok_and(|to| to.as_os_str() == *plain)
+        plain.len() <= MAX_PLAIN_PATH && std::path::absolute(plain).is_ok_and(|to| to.as_os_str() == *plain)
     });
     Ok(plain.map(PathBuf::from).unwrap_or(real))
 }
@@ -89,13 +89,13 @@ fn retry_while_in_use<T>(mut act: impl FnMut() -> io::Result<T>) -> io::Result<T
     act()
 }
 
-/// Gives a file, or a directory in which nothing is open, another name.
+/// Renames a file, or a directory with no open files.
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let (old, new) = (wide(from.as_ref())?, wide(to.as_ref())?);
     let flags = MOVEFILE_REPLACE_EXISTING | MOVEFILE_WRITE_THROUGH;
     // SAFETY: both names are terminated.
-    retry_while_in_use(|| match done(unsafe { MoveFileExW(old.as_ptr(), new.as_ptr(), flags) }) {
-        // This replaces a file that is open, too, where the file system can.
+    retry_while_in_use(|| match check_win32(unsafe { MoveFileExW(old.as_ptr(), new.as_ptr(), flags) }) {
+        // `fs::rename` can replace an open file, if the file system supports that.
         Err(e) if is_one_of(&e, &[ERROR_ACCESS_DENIED]) => fs::rename(&from, &to),
         moved => moved,
     })
@@ -121,12 +121,12 @@ pub fn open_before_removal(path: &Path) -> io::Result<File> {
     opened.inspect_err(|_| _ = fs::remove_file(&beside))
 }
 
-/// Makes the names in a directory durable, where its file system has a way: NTFS writes its journal out.
+/// Makes a directory's entries durable, if supported. NTFS flushes its journal.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     flush_dir(&retry_while_in_use(|| open_dir_to_flush(path))?)
 }
 
-/// Like [`sync_dir`], of one that is not ours, and that this user may not be allowed to open.
+/// Like [`sync_dir`], but skips a directory that this user cannot open.
 pub fn sync_foreign_dir(path: &Path) -> io::Result<()> {
     match open_dir_to_flush(path) {
         Err(e) if is_one_of(&e, &[ERROR_ACCESS_DENIED, ERROR_SHARING_VIOLATION]) => Ok(()),
@@ -139,10 +139,10 @@ fn open_dir_to_flush(path: &Path) -> io::Result<File> {
 }
 
 fn flush_dir(dir: &File) -> io::Result<()> {
-    let no_way =
+    let unsupported =
         [ERROR_ACCESS_DENIED, ERROR_INVALID_FUNCTION, ERROR_INVALID_PARAMETER, ERROR_NOT_SUPPORTED];
     match dir.sync_all() {
-        Err(e) if is_one_of(&e, &no_way) => Ok(()),
+        Err(e) if is_one_of(&e, &unsupported) => Ok(()),
         synced => synced,
     }
 }
@@ -151,16 +151,16 @@ fn flush_dir(dir: &File) -> io::Result<()> {
 pub fn lock_bytes(file: &File, start: u64, length: u32) -> io::Result<()> {
     let (low, high) = (start as u32, (start >> 32) as u32);
     // SAFETY: the handle is open and the call takes no pointers.
-    match done(unsafe { LockFile(file.as_raw_handle(), low, high, length, 0) }) {
+    match check_win32(unsafe { LockFile(file.as_raw_handle(), low, high, length, 0) }) {
         Err(e) if is_one_of(&e, &[ERROR_LOCK_VIOLATION]) => Err(io::ErrorKind::WouldBlock.into()),
         locked => locked,
     }
 }
 
-/// Ends one [`lock_bytes`], of the very same bytes.
+/// Releases a [`lock_bytes`] lock. The range must match exactly.
 pub fn unlock_bytes(file: &File, start: u64, length: u32) -> io::Result<()> {
     // SAFETY: the handle is open and the call takes no pointers.
-    done(unsafe { UnlockFile(file.as_raw_handle(), start as u32, (start >> 32) as u32, length, 0) })
+    check_win32(unsafe { UnlockFile(file.as_raw_handle(), start as u32, (start >> 32) as u32, length, 0) })
 }
 
 /// Takes an exclusive advisory lock. Returns false if the file is already locked.
@@ -190,13 +190,13 @@ pub fn space(file: &File) -> io::Result<(u64, u64)> {
     // The path of a network share must end with a backslash.
     let (dir, mut free, mut all) = (wide(&dir.join(""))?, 0, 0);
     // SAFETY: the name is terminated, and the output pointers are valid.
-    done(unsafe { GetDiskFreeSpaceExW(dir.as_ptr(), &raw mut free, &raw mut all, null_mut()) })?;
+    check_win32(unsafe { GetDiskFreeSpaceExW(dir.as_ptr(), &raw mut free, &raw mut all, null_mut()) })?;
     Ok((free, all))
 }
 
-/// Whether there is a process with this number.
+/// Whether a process with this ID exists.
 pub fn is_alive(process: i32) -> bool {
-    // SAFETY: the handle is used only where there is one, which is ours to close.
+    // SAFETY: only a non-null handle is used, and we own it.
     unsafe {
         let handle = OpenProcess(PROCESS_SYNCHRONIZE, 0, process.cast_unsigned());
         if handle.is_null() {
@@ -208,13 +208,13 @@ pub fn is_alive(process: i32) -> bool {
     }
 }
 
-/// The path whose encoded bytes these are; another one where it is not Unicode.
+/// Converts encoded bytes to a path. Lossy if they are not valid UTF-8.
 pub fn path_of(bytes: Vec<u8>) -> PathBuf {
     String::from_utf8_lossy(&bytes).into_owned().into()
 }
 
 /// Pins this library, whose threads never exit. Node.js would unload it with the worker that loaded it.
-pub(crate) fn stay_loaded() {
+pub(crate) fn pin_library() {
     static WITHIN: u16 = 0;
     let flags = GET_MODULE_HANDLE_EX_FLAG_FROM_ADDRESS | GET_MODULE_HANDLE_EX_FLAG_PIN;
     let mut module = null_mut();
@@ -222,7 +222,7 @@ pub(crate) fn stay_loaded() {
     unsafe { GetModuleHandleExW(flags, &raw const WITHIN, &raw mut module) };
 }
 
-/// Reading and writing at an offset, from several threads at once. Unlike Unix's, these move the file's position.
+/// Thread-safe positional I/O. Unlike on Unix, these calls move the file cursor.
 pub trait FileExt {
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()>;
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn only_a_long_path_is_verbatim() {
         let home = tempfile::tempdir().unwrap();
-        let long = home.path().join("long".repeat(SHORT / 4));
+        let long = home.path().join("long".repeat(MAX_PLAIN_PATH / 4));
         fs::create_dir_all(&long).unwrap();
         let is_verbatim = |path| canonicalize(path).unwrap().to_str().unwrap().starts_with(r"\\?\");
         assert!(!is_verbatim(home.path()) && is_verbatim(&long));

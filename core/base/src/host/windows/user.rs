@@ -18,7 +18,7 @@ use windows_sys::Win32::Security::{
 use windows_sys::Win32::Storage::FileSystem::CreateDirectoryW;
 use windows_sys::Win32::System::Threading::{GetCurrentProcess, OpenProcessToken};
 
-use super::system::{done, wide};
+use super::system::{check_win32, wide};
 
 /// Memory that the system has allocated for us.
 struct Local(*mut c_void);
@@ -35,9 +35,9 @@ pub struct Access(Local);
 
 impl Access {
     /// Owned by the current user and accessible to no other.
-    pub(crate) fn of_user_alone() -> io::Result<Access> {
-        let me = me()?;
-        Access::parse(&format!("O:{me}D:P(A;;GA;;;{me})"))
+    pub(crate) fn owner_only() -> io::Result<Access> {
+        let current_user_sid = current_user_sid()?;
+        Access::parse(&format!("O:{current_user_sid}D:P(A;;GA;;;{current_user_sid})"))
     }
 
     /// <https://learn.microsoft.com/windows/win32/secauthz/security-descriptor-string-format>
@@ -45,7 +45,7 @@ impl Access {
         let text: Vec<u16> = text.encode_utf16().chain([0]).collect();
         let mut made = Local(null_mut());
         // SAFETY: the text is terminated, and the output pointer is valid.
-        done(unsafe {
+        check_win32(unsafe {
             let parse = ConvertStringSecurityDescriptorToSecurityDescriptorW;
             parse(text.as_ptr(), SDDL_REVISION_1, &raw mut made.0, null_mut())
         })?;
@@ -59,16 +59,16 @@ impl Access {
     }
 }
 
-/// Makes a directory that, with all that is made in it, is for this user, the system and its administrators.
+/// Creates a directory whose tree only this user, SYSTEM and administrators can access.
 pub fn create_dir(path: &Path) -> io::Result<()> {
-    let allowed = [&me()?, "SY", "BA"].map(|who| format!("(A;OICI;FA;;;{who})")).concat();
+    let allowed = [&current_user_sid()?, "SY", "BA"].map(|who| format!("(A;OICI;FA;;;{who})")).concat();
     let (access, path) = (Access::parse(&format!("D:P{allowed}"))?, wide(path)?);
     // SAFETY: the name is terminated, and the attributes are valid during the call.
-    done(unsafe { CreateDirectoryW(path.as_ptr(), &access.attributes()) })
+    check_win32(unsafe { CreateDirectoryW(path.as_ptr(), &access.attributes()) })
 }
 
 /// # Errors
-/// `PermissionDenied` where what `opened` leads to belongs to another user.
+/// `PermissionDenied` if another user owns the object.
 pub(crate) fn check_owner(opened: &impl AsRawHandle) -> io::Result<()> {
     let (mut owner, mut all) = (null_mut(), Local(null_mut()));
     // SAFETY: the handle is open, and the output pointers are valid.
@@ -87,34 +87,34 @@ pub(crate) fn check_owner(opened: &impl AsRawHandle) -> io::Result<()> {
     if code != 0 {
         return Err(io::Error::from_raw_os_error(code.cast_signed()));
     }
-    // SAFETY: the owner lies in `all`.
-    if !owner.is_null() && unsafe { text_of(owner) }? == me()? {
+    // SAFETY: `owner` points into `all`.
+    if !owner.is_null() && unsafe { sid_to_string(owner) }? == current_user_sid()? {
         return Ok(());
     }
     Err(io::Error::new(io::ErrorKind::PermissionDenied, "it belongs to another user"))
 }
 
 /// The user of this process, such as `S-1-5-18`.
-fn me() -> io::Result<String> {
+fn current_user_sid() -> io::Result<String> {
     // A TOKEN_USER and the identifier that it points to, which has 68 bytes at most.
     let (mut token, mut user, mut length) = (null_mut(), [0_u64; 16], 0);
     // SAFETY: the output pointers are valid, and the token is ours to close.
     unsafe {
-        done(OpenProcessToken(GetCurrentProcess(), TOKEN_QUERY, &raw mut token))?;
+        check_win32(OpenProcessToken(GetCurrentProcess(), TOKEN_QUERY, &raw mut token))?;
         let _closed = OwnedHandle::from_raw_handle(token);
         let (size, user) = (size_of_val(&user) as u32, user.as_mut_ptr());
-        done(GetTokenInformation(token, TokenUser, user.cast(), size, &raw mut length))?;
-        text_of((*user.cast::<TOKEN_USER>()).User.Sid)
+        check_win32(GetTokenInformation(token, TokenUser, user.cast(), size, &raw mut length))?;
+        sid_to_string((*user.cast::<TOKEN_USER>()).User.Sid)
     }
 }
 
 /// # Safety
 /// `user` points to a security identifier.
-unsafe fn text_of(user: PSID) -> io::Result<String> {
+unsafe fn sid_to_string(user: PSID) -> io::Result<String> {
     let mut text = null_mut();
-    // SAFETY: promised by the caller; the answer is terminated, and ours to free.
+    // SAFETY: the caller guarantees a valid SID. The result is NUL-terminated and we own it.
     unsafe {
-        done(ConvertSidToStringSidW(user, &raw mut text))?;
+        check_win32(ConvertSidToStringSidW(user, &raw mut text))?;
         let _freed = Local(text.cast());
         let length = (0..).take_while(|at| *text.add(*at) != 0).count();
         Ok(String::from_utf16_lossy(std::slice::from_raw_parts(text, length)))

@@ -67,7 +67,7 @@ impl Deferred {
             _ => Err(Error::new(
                 ErrorKind::Unavailable,
                 "APPLY_OUT_OF_ORDER",
-                format!("entry {from} was held back and is not in the log any more"),
+                format!("entry {from} was deferred and is no longer in the log"),
             )
             .with_retryable(false)),
         }
@@ -93,7 +93,7 @@ pub(crate) fn look_ahead(log: &Log, applied: u64) -> Result<(Vec<u64>, Option<Po
     let mut from = applied + 1;
     while from <= committed.index {
         let entries = entries(log, from, committed.index + 1)?;
-        // What is committed need not be in this node's log yet.
+        // Committed entries may not be in the local log yet.
         let Some(last) = entries.last() else { break };
         from = last.log_id.index + 1;
         voided.extend(entries.iter().filter_map(voided_by));

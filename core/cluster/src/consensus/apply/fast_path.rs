@@ -20,7 +20,7 @@ use super::queue::{ToApply, Work};
 use crate::consensus::codec;
 use crate::consensus::types::{Entry, LogId, Payload};
 
-/// From so many bytes on, applying an entry takes longer than waking a thread for it.
+/// Above this size in bytes, applying an entry takes longer than waking a thread.
 const LARGE_ENTRY: usize = 4 << 10;
 /// Do not keep a transaction open across slower syncs: it blocks checkpoints, which block reads.
 const SLOW_SYNC: Duration = Duration::from_millis(10);
@@ -38,17 +38,17 @@ pub(crate) enum FastPathAction {
 #[derive(Clone)]
 pub(crate) struct FastPath {
     queue: mpsc::WeakSender<Work>,
-    is_alone: Arc<AtomicBool>,
+    is_single_node: Arc<AtomicBool>,
 }
 
 impl FastPath {
     pub(crate) fn new(queue: mpsc::WeakSender<Work>) -> FastPath {
-        FastPath { queue, is_alone: Arc::default() }
+        FastPath { queue, is_single_node: Arc::default() }
     }
 
-    /// Says whether this node leads, and has no other member.
-    pub(crate) fn set_alone(&self, is_alone: bool) {
-        self.is_alone.store(is_alone, Ordering::Relaxed);
+    /// Sets whether this node is the leader and only member.
+    pub(crate) fn set_single_node(&self, is_single_node: bool) {
+        self.is_single_node.store(is_single_node, Ordering::Relaxed);
     }
 
     /// Chooses an action for `entries`, which are being appended. `sync` is the duration of the
@@ -60,7 +60,7 @@ impl FastPath {
         sync: Duration,
     ) -> Option<FastPathAction> {
         let [entry @ Entry { payload: Payload::Normal(data), .. }] = entries else { return None };
-        if !self.is_alone.load(Ordering::Relaxed) || !codec::is_commands(data) {
+        if !self.is_single_node.load(Ordering::Relaxed) || !codec::is_commands(data) {
             return None;
         }
         if data.0.len() >= LARGE_ENTRY && sync < SLOW_SYNC {
@@ -102,7 +102,7 @@ impl Inbox {
         }
     }
 
-    /// Waits for Raft to hand over the entry `id`. None if something else comes first, or nothing in time.
+    /// Waits for Raft to deliver entry `id`. `None` on a timeout or if other work comes first.
     pub(crate) fn committed(&mut self, id: &LogId) -> Option<ToApply> {
         let deadline = env::now() + COMMIT_TIMEOUT;
         let mut passed = Vec::new();
@@ -181,7 +181,7 @@ mod tests {
         };
         let fast = SLOW_SYNC / 2;
         assert_eq!([find(&[of(1)], 4, fast), find(&[of(LARGE_ENTRY)], 4, fast)], ["none"; 2]);
-        fast_path.set_alone(true);
+        fast_path.set_single_node(true);
         assert_eq!(find(&[of(1)], 4, fast), "write");
         assert_eq!(find(&[of(1)], 3, fast), "none", "the apply thread has other work");
         assert_eq!(find(&[of(LARGE_ENTRY)], 4, fast), "ahead");

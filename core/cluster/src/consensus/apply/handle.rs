@@ -42,7 +42,7 @@ impl ApplyHandle {
         self.queue.retry().await.map_err(|e| self.failure.get().unwrap_or(e))
     }
 
-    /// Has the apply thread panic, once it has done what was queued before.
+    /// Makes the apply thread panic after its queued work.
     #[cfg(any(test, feature = "testing"))]
     pub async fn panic_applying(&self) {
         self.queue.panic().await;

@@ -53,15 +53,15 @@ pub(crate) struct ApplyQueue(pub(crate) mpsc::WeakSender<Work>);
 impl ApplyQueue {
     /// Retries the halted entry, and returns when all deferred entries are applied.
     pub(crate) async fn retry(&self) -> Result<()> {
-        self.ask(Work::Retry).await
+        self.request(Work::Retry).await
     }
 
-    /// Returns when all is applied that was queued before.
+    /// Returns when all previously queued entries are applied.
     pub(crate) async fn applied(&self) -> Result<()> {
-        self.ask(Work::State).await
+        self.request(Work::State).await
     }
 
-    /// Has the apply thread panic.
+    /// Makes the apply thread panic.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) async fn panic(&self) {
         if let Some(queue) = self.0.upgrade() {
@@ -69,7 +69,7 @@ impl ApplyQueue {
         }
     }
 
-    async fn ask(&self, work: impl FnOnce(oneshot::Sender<Result<Applied>>) -> Work) -> Result<()> {
+    async fn request(&self, work: impl FnOnce(oneshot::Sender<Result<Applied>>) -> Work) -> Result<()> {
         let queue = self.0.upgrade().ok_or_else(Error::closed)?;
         let (tx, rx) = oneshot::channel();
         queue.send(work(tx)).await.map_err(|_| Error::closed())?;

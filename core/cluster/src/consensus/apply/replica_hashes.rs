@@ -1,5 +1,4 @@
-//! [`ReplicaHashes`]: the content hashes that this replica made at indexes that the log chose, so that
-//! the replicas can be compared.
+//! [`ReplicaHashes`]: this replica's content hashes at the log indexes marked for comparison.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,10 +10,10 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::Database;
 use tokio::sync::watch;
 
-/// Hashes that are kept for the others to ask for.
+/// The number of hashes kept for other members to request.
 const KEPT: usize = 8;
-/// How long the apply thread waits for the hash to begin. Where that takes longer, the hash is of a
-/// later index and is not kept: that check is left out.
+/// How long the apply thread waits for hashing to start. A later start would hash a later index, so
+/// that check is skipped.
 const BEGIN_WAIT: Duration = Duration::from_secs(1);
 
 /// The latest hashes. Clones share state.

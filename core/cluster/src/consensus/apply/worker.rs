@@ -195,7 +195,7 @@ impl ApplyLoop {
         self.commit(decoded, responders);
     }
 
-    /// The entry as SQLite's writer takes it, and whether the replicas are to be compared after it.
+    /// Decodes the entry for the writer, and returns whether a replica check follows it.
     fn decode(&mut self, entry: types::Entry) -> Result<(quorumlite_sqlite::Entry, bool)> {
         if let Payload::Normal(data) = &entry.payload
             && codec::is_commands(data)

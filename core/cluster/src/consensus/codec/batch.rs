@@ -29,7 +29,7 @@ pub struct Proposed {
 }
 
 impl Proposed {
-    /// Checks that the state machine can decode it: once it is in the log, every node has to.
+    /// Validates the command, because every node must decode it once it is in the log.
     pub(crate) fn from_proto(mut command: proto::Command) -> Result<Proposed> {
         let client = client_from_bytes(&std::mem::take(&mut command.client))?;
         let statements = statements_from_proto(std::mem::take(&mut command.statements))?;
@@ -68,7 +68,7 @@ impl ProposedBatch {
         EntryData(out.into())
     }
 
-    /// What [`super::batch_from_entry`] makes of that entry.
+    /// The same result as decoding the entry with [`super::batch_from_entry`].
     pub(crate) fn into_batch(self) -> Batch {
         let ProposedBatch { timestamp_us, commands, check_replicas } = self;
         let commands = commands.into_iter().map(|proposed| proposed.command).collect();
@@ -152,11 +152,11 @@ const VARINT: u8 = 0;
 const I64: u8 = 1;
 const LEN: u8 = 2;
 
-/// Takes fields, whose tags are below 16.
+/// A sink for fields with tags below 16.
 trait Out: Sized {
     fn raw(&mut self, bytes: &[u8]);
     fn varint(&mut self, n: u64);
-    /// Takes the fields of `message`, which have `length` bytes.
+    /// Writes the fields of `message`, which total `length` bytes.
     fn content(&mut self, message: &impl Fields, length: usize);
 
     fn number(&mut self, tag: u8, n: u64) {
@@ -203,7 +203,7 @@ impl Out for Vec<u8> {
     }
 }
 
-/// Only counts.
+/// A sink that only counts bytes.
 struct Length(usize);
 
 impl Out for Length {

@@ -49,11 +49,11 @@ fn key_from_proto(key: &proto::Key) -> Result<Key> {
     }
 }
 
-const ACTS: [StepKind; 4] =
-    [StepKind::Run, StepKind::Savepoint, StepKind::Return, StepKind::Release];
+const STEP_KINDS: [StepKind; 4] =
+    [StepKind::Run, StepKind::Savepoint, StepKind::RollBack, StepKind::Release];
 
 pub(crate) fn step_to_proto(step: &Step) -> proto::Step {
-    let act = ACTS.iter().position(|act| *act == step.act).unwrap_or_default();
+    let act = STEP_KINDS.iter().position(|act| *act == step.act).unwrap_or_default();
     let given = step.answers.iter().flat_map(|answers| &answers.given);
     proto::Step {
         functions: step.answers.iter().flat_map(|answers| answers.names.clone()).collect(),
@@ -80,11 +80,11 @@ fn steps_from_proto(steps: &[proto::Step], statements: usize) -> Result<Vec<Step
     }
     let mut open = 0u64;
     let from_proto = |step: &proto::Step| {
-        let act = ACTS.get(step.act as usize).copied().ok_or_else(wrong)?;
+        let act = STEP_KINDS.get(step.act as usize).copied().ok_or_else(wrong)?;
         open = match act {
             StepKind::Run => open,
             StepKind::Savepoint => open + 1,
-            StepKind::Return | StepKind::Release => open.checked_sub(1).ok_or_else(wrong)?,
+            StepKind::RollBack | StepKind::Release => open.checked_sub(1).ok_or_else(wrong)?,
         };
         let digest = |bytes: &[u8]| match bytes {
             [] => Ok(None),

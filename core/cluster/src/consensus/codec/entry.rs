@@ -115,7 +115,7 @@ pub(crate) fn void_to_entry(index: u64) -> EntryData {
     to_entry(ENTRY_VOID, &proto::VoidEntry { index })
 }
 
-/// The index that an entry voids, if it is one that does.
+/// The index that this entry voids, if any.
 pub(crate) fn voided_by(data: &EntryData) -> Result<Option<u64>> {
     if data.0.first() != Some(&ENTRY_VOID) {
         return Ok(None);
@@ -133,7 +133,7 @@ pub(crate) fn feature_version_to_entry(feature_version: u32) -> EntryData {
     to_entry(ENTRY_FEATURE_VERSION, &proto::FeatureVersionEntry { feature_version })
 }
 
-/// The feature version to which an entry raises the cluster, if it is one that does.
+/// The feature version to which this entry raises the cluster, if any.
 pub(crate) fn raised_by(data: &EntryData) -> Option<u32> {
     match data.0.first() {
         // A decoding error is reported when the entry is applied.
@@ -152,7 +152,7 @@ pub(crate) fn load_to_entry(step: &proto::LoadEntry) -> EntryData {
 pub(crate) fn load_step_to_proto(step: &LoadStep) -> proto::LoadEntry {
     use proto::load_entry::Act;
     let act = match &step.act {
-        LoadAction::Keep { number, crc, bytes } => {
+        LoadAction::Store { number, crc, bytes } => {
             Act::Keep(proto::LoadChunk { number: *number, crc: *crc, bytes: bytes.clone() })
         }
         LoadAction::Install { chunks: pieces } => Act::Install(proto::LoadEnd { pieces: *pieces }),
@@ -171,7 +171,7 @@ pub(crate) fn load_step_from_proto(step: proto::LoadEntry) -> Result<LoadStep> {
             if size > MAX_CHUNK_BYTES || part.number >= MAX_CHUNKS {
                 return Err(wrong());
             }
-            LoadAction::Keep { number: part.number, crc: part.crc, bytes: part.bytes }
+            LoadAction::Store { number: part.number, crc: part.crc, bytes: part.bytes }
         }
         Act::Install(end) if (1..=MAX_CHUNKS).contains(&end.pieces) => {
             LoadAction::Install { chunks: end.pieces }
@@ -300,10 +300,10 @@ mod tests {
             steps,
             ..Default::default()
         };
-        let tried = command(vec![proto::Step { rows: vec![7; 16], ..Default::default() }]);
+        let speculative = command(vec![proto::Step { rows: vec![7; 16], ..Default::default() }]);
         for (commands, tag) in [
             (vec![command(Vec::new())], ENTRY_COMMANDS),
-            (vec![command(Vec::new()), tried], ENTRY_TRANSACTIONS),
+            (vec![command(Vec::new()), speculative], ENTRY_TRANSACTIONS),
         ] {
             let entry = batch_to_entry(&proto::CommandBatch { commands, ..Default::default() });
             assert_eq!(entry.0.first(), Some(&tag));
@@ -325,7 +325,7 @@ mod tests {
 
     /// An entry from a newer version is not corruption.
     #[test]
-    fn an_entry_of_an_unknown_kind_says_that_the_node_must_be_upgraded() {
+    fn an_unknown_entry_kind_requires_an_upgrade() {
         let unknown =
             payload_from_bytes(Bytes::from_static(&[ENTRY_ANSWERS + 1, 8, 1])).unwrap_err();
         assert_eq!((unknown.kind(), unknown.code()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
@@ -337,7 +337,7 @@ mod tests {
         assert!(matches!(decode_entry(raised), Ok(Decoded::FeatureVersion(7))));
     }
 
-    /// What passes the limit of a write must fit into a message, or it could never be replicated.
+    /// A write within the size limit must fit into a message, or it could not be replicated.
     #[test]
     fn the_encoded_size_of_a_write_is_within_its_estimate() {
         let text = |n: usize| Value::from("x".repeat(n));

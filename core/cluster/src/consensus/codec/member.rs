@@ -10,7 +10,7 @@ use super::message::malformed;
 use crate::consensus::member::{DirectoryId, MemberInfo};
 use crate::proto;
 
-/// The stored numbers of the roles; 0 is that of older versions, which did not say.
+/// The stored role number. Older versions stored none, which reads as 0.
 fn role_number(role: Role) -> u32 {
     match role {
         Role::Voter => 1,
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn a_membership_that_an_older_version_wrote_is_read() {
-        /// As it was before members had more than an address.
+        /// The format from when members had only an address.
         #[derive(Clone, PartialEq, prost::Message)]
         struct OldNode {
             #[prost(string, tag = "1")]
@@ -132,7 +132,7 @@ mod tests {
             };
             assert_eq!(info(id), expected);
         }
-        // And what this version writes, it reads as it was.
+        // The current format round-trips.
         let again = codec::membership_from_proto(codec::membership_to_proto(&membership)).unwrap();
         assert_eq!(again, membership);
     }

@@ -79,7 +79,7 @@ impl History {
                 return Err(other_commands(prev));
             }
         }
-        // Usually none: a leader sends them again where an answer was lost, or after an election.
+        // Usually none: a leader resends entries after a lost response or an election.
         let known = append.entries.partition_point(|entry| entry.log_id.index <= last.index);
         match &append.entries[..known] {
             [] => Ok(()),
@@ -183,7 +183,7 @@ impl History {
     pub(crate) fn stop(&self, leader: &Vote, what: &str) -> Error {
         let leader = &leader.leader_id;
         let what = format!(
-            "{what}; \"there\" is with {:?}, which leads in term {}",
+            "{what}; \"there\" means {:?}, which leads in term {}",
             leader.voted_for.as_str(),
             leader.term
         );
@@ -193,13 +193,13 @@ impl History {
         }
         let error = diverged(&what);
         tracing::error!(%error, "this node stops");
-        self.give_up(&error);
+        self.fail(&error);
         error
     }
 
     /// Stops this node until it is opened again.
-    pub(crate) fn give_up(&self, error: &Error) {
-        self.log.give_up(&std::io::Error::other(error.clone()));
+    pub(crate) fn fail(&self, error: &Error) {
+        self.log.set_failed(&std::io::Error::other(error.clone()));
     }
 }
 
@@ -216,9 +216,9 @@ fn diverged(what: &str) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_HISTORY",
         format!(
-            "this node has applied what its cluster has not: {what}. So the data here and there differ; \
-             were members restored from older copies? Where theirs is to be kept, remove this node's \
-             directory and let it join again; where this node's is, make it the start of a new cluster \
+            "this node has applied what its cluster has not: {what}. So the data here and there \
+             differ; were members restored from older copies? To keep the cluster's data, remove \
+             this node's directory and let it join again; to keep this node's, start a new cluster \
              with recover_lost_quorum"
         ),
     )

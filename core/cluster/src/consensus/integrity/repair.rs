@@ -24,17 +24,17 @@ pub(crate) struct LogSummary {
     pub first_index: Option<u64>,
     /// The last record, or the last one purged.
     pub last: Option<LogPosition>,
-    /// Up to where it is purged.
+    /// The end of the purged prefix.
     pub purged: Option<LogPosition>,
     /// The term of the last vote.
     pub term: u64,
-    /// The members that the log and the database name last.
+    /// The latest membership in the log or the database.
     pub members: Vec<MemberEntry>,
-    /// What is wrong with it.
+    /// The problems found.
     pub problems: Vec<Error>,
 }
 
-/// Reads all of `log` and compares it with how far the database has come, where that is known.
+/// Reads all of `log` and compares it with the database's applied state, if known.
 pub(crate) fn summarize(log: &Log, applied: Option<&Applied>) -> LogSummary {
     let state = log.state();
     let mut summary =
@@ -120,7 +120,7 @@ fn unreadable(what: &str, e: Error) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_LOG",
         format!(
-            "{what} cannot be understood ({e}), though its checksum is right; was it written by a \
+            "{what} cannot be decoded ({e}), though its checksum is right; was it written by a \
              newer version?"
         ),
     )

@@ -64,10 +64,10 @@ fn gap(log: &Log, applied: &Applied) -> Option<LogPosition> {
     is_before.then_some(LogPosition { term: end.term, index: end.index })
 }
 
-/// Whether log and database are those of `directory`.
+/// Checks that the log and the database belong to `directory`.
 ///
 /// # Errors
-/// `Corruption` if one of them is another directory's.
+/// `Corruption` if either belongs to another directory.
 pub(crate) fn check_owners(
     directory: Option<DirectoryId>,
     log: &Log,
@@ -85,22 +85,22 @@ pub(crate) fn check_owners(
         return Ok(());
     }
     let which = match directory {
-        Some(id) if log.owner() == Some(id) => "the database is that of another directory",
-        Some(id) if database == Some(id) => "the log is that of another directory",
+        Some(id) if log.owner() == Some(id) => "the database belongs to another directory",
+        Some(id) if database == Some(id) => "the log belongs to another directory",
         Some(_) if log.owner() == database => {
-            "the file that names the node is that of another directory"
+            "the identity file belongs to another directory"
         }
-        _ => "they are those of different directories",
+        _ => "they belong to different directories",
     };
     Err(mismatch(which))
 }
 
-/// Whether the log goes on where the database ends: no entry between them is missing, and both name
-/// the same entry there. After a crash the log may end before the database does: an entry may be
-/// committed, and applied, before this node's own log has written it. A log that was closed has all.
+/// Checks that the log continues where the database ends, with no gap and the same entry there.
+/// Only after a crash may the log end earlier, because an entry can be committed and applied before
+/// the local log has written it.
 ///
 /// # Errors
-/// `Corruption` if they do not fit, or the log cannot be read.
+/// `Corruption` on a mismatch, or if the log cannot be read.
 pub(crate) fn check_positions(log: &Log, applied: &Applied) -> Result<()> {
     let state = log.state();
     let Some(end) = applied.position else {
@@ -136,8 +136,8 @@ pub(crate) fn check_positions(log: &Log, applied: &Applied) -> Result<()> {
 
 fn lost_between(applied: u64, purged: LogPosition) -> Error {
     mismatch(format!(
-        "the database ends at index {applied}, and the log begins after index {}: what lies between \
-         them is lost",
+        "the database ends at index {applied}, and the log begins after index {}: the entries in \
+         between are lost",
         purged.index
     ))
 }
@@ -151,7 +151,7 @@ fn other_entry(index: u64, applied: u64, logged: u64) -> Error {
 /// The error for an identity file without a cluster ID beside a log with members. The ID is always
 /// stored first.
 pub(crate) fn older_identity() -> Error {
-    mismatch("the file that names the node is from before it had a cluster")
+    mismatch("the identity file is from before it had a cluster")
 }
 
 pub(crate) fn mismatch(what: impl std::fmt::Display) -> Error {
@@ -266,8 +266,8 @@ mod tests {
         node.establish(id).unwrap();
         node.append(1);
         (1..=2).for_each(|index| node.apply(index));
-        // As a crash: the log is not closed.
-        node.log.give_up(&io::Error::other("the process ends"));
+        // Simulate a crash: do not close the log.
+        node.log.set_failed(&io::Error::other("the process ends"));
         let mut node = node.reopen(id);
         node.establish(id).unwrap();
         assert_eq!(node.log.state().last, Some(LogPosition { term: 1, index: 2 }));

@@ -39,9 +39,9 @@ impl Addresses {
     /// Records the address that a member announced.
     pub(crate) fn record(&self, node_id: &str, address: &str) {
         let id = NodeId::from(node_id);
-        let news =
+        let is_new =
             |known: &MemberAddress| known.announced.as_deref().unwrap_or(&known.listed) != address;
-        if self.0.read().get(&id).is_none_or(news) && !InjectedBug::IgnoreNewAddress.is_active() {
+        if self.0.read().get(&id).is_none_or(is_new) && !InjectedBug::IgnoreNewAddress.is_active() {
             tracing::info!(node_id, address, "a member has moved");
             self.0.write().entry(id).or_default().announced = Some(address.to_owned());
         }
@@ -49,10 +49,10 @@ impl Addresses {
 
     /// Discards an announced address that is unreachable, until it is announced again.
     pub(crate) fn forget(&self, id: &NodeId, address: &str) {
-        let is_heard = |known: &MemberAddress| known.announced.as_deref() == Some(address);
-        if self.0.read().get(id).is_some_and(is_heard)
+        let is_announced = |known: &MemberAddress| known.announced.as_deref() == Some(address);
+        if self.0.read().get(id).is_some_and(is_announced)
             && let Some(known) = self.0.write().get_mut(id)
-            && is_heard(known)
+            && is_announced(known)
         {
             known.announced = None;
         }

@@ -192,7 +192,7 @@ struct InFlight {
 }
 
 impl InFlight {
-    /// The result, and whether the stream may go on after it.
+    /// The result, and whether the stream can continue.
     fn finish(
         self,
         answer: Result<bytes::Bytes, CallError>,
@@ -259,7 +259,7 @@ where
         }
         let prev = rpc.prev_log_id;
         let last = rpc.entries.last().map(|e| e.log_id).or(prev);
-        // Followers may hear of it before this node's own log does.
+        // Followers may learn of the commit before the local log does.
         if let Some(id) = &rpc.leader_commit {
             observe(|| Observed::Committed {
                 index: id.index,
@@ -308,7 +308,7 @@ where
         Ok(())
     }
 
-    /// The next result; the second value says whether the stream may go on.
+    /// The next result, and whether the stream can continue.
     async fn next(&mut self) -> Option<(RpcResult<StreamAppendResult<TypeConfig>>, bool)> {
         loop {
             let Some(mut oldest) = self.in_flight.pop_front() else {
@@ -442,7 +442,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             to: req.to_node_id().as_str().to_owned(),
             last_log_id: req.last_log_id().map(codec::log_id_to_proto),
         };
-        // A refusal only means that the target waits for the lease to end, like everybody else.
+        // After a rejection the target waits for the lease to expire, like other voters.
         let _: proto::SnapshotResponse = self.call(Method::Transfer, &request, RPC_TIMEOUT).await?;
         Ok(Ok(()))
     }

@@ -63,8 +63,8 @@ fn check_recipient(recipient: &[u8], directory: DirectoryId) -> Result<()> {
     Err(Error::new(
         ErrorKind::Unavailable,
         "NOT_A_MEMBER",
-        "the node of this name has another data directory than the member that is meant: one of the two has replaced \
-         the other",
+        "this node has the addressed member's name but a different data directory: one of the two \
+         has replaced the other",
     ))
 }
 
@@ -111,7 +111,7 @@ impl RaftService {
         self.incoming.progress()
     }
 
-    /// When a leader was last heard.
+    /// The time of the last message from a leader.
     pub(crate) fn last_contact(&self) -> Option<Instant> {
         *self.contact.borrow()
     }
@@ -144,7 +144,7 @@ impl RaftService {
         ))
     }
 
-    /// This node's history is not that of `leader`: see [`History::stop`].
+    /// Handles a history that diverges from `leader`: see [`History::stop`].
     async fn stop(&self, leader: Vote, what: String) -> Error {
         let history = self.history.clone();
         let stopped = blocking::run(move || history.stop(&leader, &what)).await;
@@ -155,7 +155,7 @@ impl RaftService {
     fn refuse_entries(&self, leader: &Vote, e: Error) -> Error {
         if e.code() == "FORMAT_TOO_NEW" && leader.committed && *leader >= self.vote() {
             tracing::error!(error = %e, "this node stops");
-            self.history.give_up(&e);
+            self.history.fail(&e);
         }
         e
     }
@@ -173,7 +173,7 @@ impl RaftService {
             ErrorKind::Unavailable,
             "SNAPSHOT_NOT_READY",
             format!(
-                "{:?} does not know the feature version of these entries any more: it waits for a snapshot",
+                "{:?} no longer supports the feature version of these entries: it waits for a snapshot",
                 self.raft.node_id.as_str()
             ),
         ))

@@ -29,7 +29,7 @@ pub(crate) struct ControlEntries {
 }
 
 impl ControlEntries {
-    /// Commits an empty entry and returns its index; only the leader can.
+    /// Commits an empty entry and returns its index. Leader only.
     pub(crate) async fn log_barrier(&self) -> Result<u64> {
         match self.raft.write_blank().await {
             Ok(response) => Ok(response.log_id.index),
@@ -37,7 +37,7 @@ impl ControlEntries {
         }
     }
 
-    /// Has every replica hash its content at the same index; only the leader can.
+    /// Makes every replica hash its content at the same index. Leader only.
     pub(crate) async fn check_replicas(&self) -> Result<()> {
         let batch = ProposedBatch { timestamp_us: 0, commands: Vec::new(), check_replicas: true };
         match self.raft.client_write(batch.to_entry()).await {

@@ -20,7 +20,7 @@ const SLOTS: u32 = 4;
 const LOW_LATENCY: Duration = Duration::from_millis(10);
 /// Do not linger for faster syncs: this is the resolution of the runtime's timers.
 const SLOW_SYNC: Duration = Duration::from_millis(1);
-/// A sync that took seconds says nothing of the next one.
+/// Caps lingering: one stalled sync does not predict the next.
 const MAX_LINGER: Duration = Duration::from_millis(10);
 /// Bounds the yielding, because on a busy runtime more callers always arrive.
 const MAX_YIELD: Duration = Duration::from_micros(500);
@@ -36,7 +36,7 @@ pub(crate) struct Completed {
     was_behind: bool,
     /// How long the log's last sync had taken by then.
     sync: Duration,
-    /// How many waited for it.
+    /// The number of callers that waited for it.
     pub(crate) callers: usize,
 }
 
@@ -171,20 +171,20 @@ mod tests {
 
     #[test]
     fn the_number_of_entries_in_flight_depends_on_the_bottleneck() {
-        let at_once = |mut pacing: Pacing| {
+        let max_in_flight = |mut pacing: Pacing| {
             let slots = std::iter::from_fn(|| pacing.slot().now_or_never()).collect::<Vec<_>>();
             if pacing.linger_timeout().is_some() { 1 } else { slots.len() }
         };
         // A disk of 2 ms: alone, behind the sync of another entry, and where applying takes as long.
-        assert_eq!(at_once(after(2500, false, 2000)), 1);
-        assert_eq!(at_once(after(4300, true, 2000)), 1);
-        assert_eq!(at_once(after(4300, false, 2000)), 2);
-        assert_eq!(at_once(after(350, true, 150)), 2);
+        assert_eq!(max_in_flight(after(2500, false, 2000)), 1);
+        assert_eq!(max_in_flight(after(4300, true, 2000)), 1);
+        assert_eq!(max_in_flight(after(4300, false, 2000)), 2);
+        assert_eq!(max_in_flight(after(350, true, 150)), 2);
         // This node's disk is the slowest.
-        assert_eq!(at_once(after(2500, false, 200_000)), 2);
+        assert_eq!(max_in_flight(after(2500, false, 200_000)), 2);
         // A rotating disk, first alone and then with a distant member.
-        assert_eq!(at_once(after(31_000, true, 15_000)), 1);
-        assert_eq!(at_once(after(80_000, true, 15_000)), 4);
+        assert_eq!(max_in_flight(after(31_000, true, 15_000)), 1);
+        assert_eq!(max_in_flight(after(80_000, true, 15_000)), 4);
     }
 
     #[test]

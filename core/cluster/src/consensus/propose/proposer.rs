@@ -44,15 +44,15 @@ pub const MAX_RESERVATION: Duration = Duration::from_millis(250);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A vector optimized for one element.
-pub(crate) type Few<T> = smallvec::SmallVec<[T; 1]>;
+pub(crate) type InlineVec<T> = smallvec::SmallVec<[T; 1]>;
 
 struct Proposal {
-    /// They come into one entry, in this order.
-    commands: Few<Proposed>,
+    /// These share one entry, in this order.
+    commands: InlineVec<Proposed>,
     queue_permit: QueuePermit,
     /// The outer error says that this node does not lead or has stopped, the inner ones are the commands'
     /// own results.
-    reply: oneshot::Sender<Result<Few<CommandResult>>>,
+    reply: oneshot::Sender<Result<InlineVec<CommandResult>>>,
 }
 
 /// A transaction's request for a write reservation.
@@ -156,9 +156,9 @@ impl Proposer {
     /// If the [`Effect`] is unknown, retry only with the same request IDs.
     fn enqueue(
         &self,
-        commands: Few<Proposed>,
+        commands: InlineVec<Proposed>,
         queue_permit: QueuePermit,
-    ) -> impl Future<Output = Result<Few<CommandResult>>> {
+    ) -> impl Future<Output = Result<InlineVec<CommandResult>>> {
         let (reply, result) = oneshot::channel();
         // Send eagerly: holding the commands would enlarge every enclosing future, and each write
         // copies those.
@@ -221,9 +221,9 @@ impl Proposer {
     /// meanwhile. If it had already stopped, returns the cause and proposes nothing.
     pub(crate) fn propose_together(
         &self,
-        commands: Few<Proposed>,
+        commands: InlineVec<Proposed>,
         queue_permit: QueuePermit,
-    ) -> impl Future<Output = Result<Few<CommandResult>>> {
+    ) -> impl Future<Output = Result<InlineVec<CommandResult>>> {
         let proposed = match self.failure.get().or_else(|| Some(self.database.halted()?.error())) {
             Some(e) => Err(e),
             None => Ok(self.enqueue(commands, queue_permit)),

@@ -1,5 +1,5 @@
-//! [`ReadBarrier`]: the log index that a linearizable read must have applied (Raft thesis 6.4).
-//! A read that is alone asks by itself; those that come while a round is in progress share the next one.
+//! [`ReadBarrier`]: the index that a linearizable read waits for (Raft thesis 6.4). An uncontended
+//! read runs its own round; reads that arrive during a round share the next.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -76,7 +76,7 @@ impl ReadBarrier {
     /// The index that covers everything acknowledged before this call.
     pub async fn index(&self) -> Result<u64> {
         if self.rounds.compare_exchange(0, 1, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
-            // Two tasks fewer have to be woken.
+            // This saves two task wake-ups.
             let _one = RoundGuard(&self.rounds);
             return (self.round)().await;
         }

@@ -76,8 +76,8 @@ impl Freshness {
     /// At `at` nothing beyond `committed` was committed in the cluster.
     pub(crate) fn record(&self, committed: u64, at: Instant) {
         let mut state = self.state();
-        let is_alone = matches!(state.quorum, Some(Quorum::Always));
-        if !is_alone && state.awake.is_some_and(|awake| at < awake + RESUME_GRACE) {
+        let is_single_node = matches!(state.quorum, Some(Quorum::Always));
+        if !is_single_node && state.awake.is_some_and(|awake| at < awake + RESUME_GRACE) {
             return;
         }
         let State { fresh, samples, doubled, .. } = &mut *state;
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn data_is_as_fresh_as_the_last_moment_that_is_wholly_applied() {
+    fn freshness_is_the_last_fully_applied_sample() {
         let freshness = Freshness::default();
         let start = Instant::now();
         let after = |ms| start + Duration::from_millis(ms);
@@ -194,7 +194,7 @@ mod tests {
         freshness.record(30, after(200));
         assert_eq!(freshness.at(9), None);
         assert_eq!(freshness.at(19), Some(after(0)));
-        // It hears its leader for hours, and applies nothing.
+        // The node receives heartbeats for hours, but applies nothing.
         for i in 3..100_000 {
             freshness.record(10 * i, after(100 * i));
         }

@@ -86,7 +86,7 @@ impl ReadIndex {
         found.await.ok()?
     }
 
-    /// The log index that a linearizable read must have applied; only the leader can say.
+    /// The log index that a linearizable read must wait for. Leader only.
     pub(crate) async fn read_index(&self) -> Result<u64> {
         if InjectedBug::ReadIndexWithoutQuorum.is_active() {
             return Ok(self.raft.current_metrics().local_committed.map_or(0, |id| id.index));
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
     use crate::consensus::MemberInfo;
 
-    /// Of seven members, named by their numbers, with these sets of voters.
+    /// A membership of seven numbered nodes with these voter sets.
     fn membership(sets: &[&[u8]]) -> Membership {
         let id = |n: &u8| NodeId::from(&*n.to_string());
         let member = |n: u8| MemberInfo { directory: Some([n; 16]), ..MemberInfo::default() };
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_voter_in_the_same_term_that_makes_a_quorum_saves_the_round() {
+    fn a_follower_ack_needs_a_quorum_in_the_same_term() {
         let confirms = |term, member, sets: &[&[u8]]| {
             let follower_ack = FollowerAck { term, directory: [member; 16] };
             follower_ack.confirms(&NodeId::from("1"), 5, &membership(sets))

@@ -22,7 +22,7 @@ pub(crate) struct LiveDatabase {
     database: Database,
     queue: ApplyQueue,
     log: LogRetention,
-    /// The index that openraft was told.
+    /// The index reported to openraft.
     index: u64,
 }
 
@@ -36,12 +36,12 @@ impl LiveDatabase {
         LiveDatabase { database, queue, log, index }
     }
 
-    /// Keeps the log that the receiver will be sent next. None if that has gone since openraft asked.
+    /// Retains the log that the receiver needs next. `None` if it was purged meanwhile.
     pub(crate) fn retain_log(&self) -> Option<RetentionGuard> {
         self.log.retain_after(self.index)
     }
 
-    /// Keeps the log after `image`. Where that was just being made when openraft asked, it may be older than what openraft was told.
+    /// Retains the log after `image`, which may predate the index reported to openraft.
     pub(crate) fn retain_log_for(&self, image: &Image) -> Option<RetentionGuard> {
         self.log.retain_after(image.applied().index())
     }
@@ -68,7 +68,7 @@ impl LiveDatabase {
             let database = self.database.clone();
             match blocking(move || database.image()).await {
                 Err(e) if e.kind() == ErrorKind::Busy => {
-                    tracing::debug!(error = %e, "a snapshot waits");
+                    tracing::debug!(error = %e, "a snapshot is delayed");
                 }
                 result => return result,
             }

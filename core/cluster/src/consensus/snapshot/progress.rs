@@ -46,7 +46,7 @@ impl Transfers {
         self.0.installed.load(Ordering::Relaxed)
     }
 
-    /// This node begins to send a copy of `bytes` to `target`.
+    /// Records the start of a transfer of `bytes` to `target`.
     pub(crate) fn begin(&self, target: &str, bytes: u64) -> Transfer {
         let progress = SnapshotProgress { total_bytes: bytes, present_bytes: 0, received_bytes: 0 };
         self.0.in_progress.lock().insert(target.to_owned(), progress);
@@ -54,12 +54,12 @@ impl Transfers {
         Transfer { all: self.clone(), target: target.to_owned() }
     }
 
-    /// This node, `me`, begins to receive one.
+    /// Records that this node, `me`, started receiving a snapshot.
     pub(crate) fn receive(&self, me: &NodeId, bytes: u64) {
         self.0.events.send(begun(me.as_str(), bytes));
     }
 
-    /// This node, `me`, has installed one.
+    /// Records that this node, `me`, installed a snapshot.
     pub(crate) fn install(&self, me: &NodeId) {
         self.0.installed.fetch_add(1, Ordering::Relaxed);
         self.0.events.send(installed(me.as_str()));
@@ -67,12 +67,12 @@ impl Transfers {
 }
 
 fn begun(receiver: &str, bytes: u64) -> Event {
-    let message = format!("{receiver} begins to receive a copy of the database, {bytes} bytes");
+    let message = format!("{receiver} started receiving a snapshot, {bytes} bytes");
     Event::new(EventKind::SnapshotBegun, message).about(receiver)
 }
 
 fn installed(receiver: &str) -> Event {
-    let message = format!("{receiver} has installed a copy of the database");
+    let message = format!("{receiver} has installed a snapshot");
     Event::new(EventKind::SnapshotInstalled, message).about(receiver)
 }
 

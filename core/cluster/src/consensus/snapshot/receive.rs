@@ -85,7 +85,7 @@ struct Transfer {
 /// The pages available locally when the transfer started.
 #[derive(Default)]
 struct LocalPages {
-    /// The pages in the file, each in its place.
+    /// The pages in the partial file, by position.
     partial: Vec<PageHash>,
     /// The live database, and where each page is in it.
     live: Option<(Image, HashMap<PageHash, u64>)>,
@@ -272,7 +272,7 @@ impl SnapshotReceiver {
         let mut current = self.current.lock().await;
         let mut transfer = current.take_if(|t| t.id == end.transfer).ok_or_else(replaced)?;
         blocking(move || {
-            // Nobody may have the live file open when it is replaced.
+            // The live file must be closed before it is replaced.
             transfer.local = LocalPages::default();
             if let Err(e) = transfer.verify() {
                 if let Err(e) = std::fs::remove_file(&transfer.path) {
@@ -312,7 +312,7 @@ fn installing() -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "SNAPSHOT_INSTALLING",
-        "a snapshot that arrived before is being installed; another one may come after it",
+        "an earlier snapshot is being installed; retry afterwards",
     )
 }
 
@@ -349,7 +349,7 @@ fn open_partial(
         }
         Ok(_) => None,
         Err(e) => {
-            tracing::info!(error = %e, "the snapshot is received without the help of the old copy");
+            tracing::info!(error = %e, "receiving the snapshot without reusing local pages");
             None
         }
     };

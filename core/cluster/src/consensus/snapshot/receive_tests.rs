@@ -146,7 +146,7 @@ async fn an_interrupted_transfer_resumes() {
     assert!(incoming.begin(source.begin(&image, 2)).await.unwrap());
     let late = incoming.chunk(chunk(&image, 1, 0, 10)).await.unwrap_err();
     assert_eq!(late.code(), "SNAPSHOT_REPLACED");
-    // Then even the process ends.
+    // Then the process restarts.
     drop(incoming);
     let (database, _writer) = Database::open(&dir.path().join("node")).unwrap();
     let incoming = SnapshotReceiver::new(dir.path().join("incoming"), database).unwrap();
@@ -246,11 +246,11 @@ async fn no_transfer_begins_while_the_last_one_is_being_installed() {
     let refused = incoming.begin(source.begin(&image, 2)).await.unwrap_err();
     assert_eq!(refused.code(), "SNAPSHOT_INSTALLING");
 
-    let held = database.hold_up_applying();
+    let held = database.pause_apply();
     let Snapshot { meta, snapshot } = arrived.snapshot;
     let install = tokio::spawn(async move { machine.install_snapshot(&meta, snapshot).await });
-    // The apply thread has it now, and cannot go on.
-    while !database.checkpointer_is_taken() {
+    // The apply thread holds the snapshot and is blocked.
+    while !database.checkpointer_is_busy() {
         tokio::task::yield_now().await;
     }
     let refused = incoming.begin(source.begin(&image, 3)).await.unwrap_err();

@@ -90,7 +90,7 @@ impl LogRetention {
     }
 }
 
-/// The log after an index stays while this lives, and for [`LINGER`] after that.
+/// Retains the log after an index until [`LINGER`] after it is dropped.
 pub(crate) struct RetentionGuard {
     log: LogRetention,
     index: u64,
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_stays_for_each_transfer_and_for_a_moment_after_it() {
+    fn retention_outlasts_each_transfer() {
         let log = LogRetention::default();
         let [first, twin, later] = [10, 10, 20].map(|index| log.retain_after(index).unwrap());
         assert_eq!((log.release(5), log.release(50)), (5, 10));

@@ -71,7 +71,7 @@ pub(crate) async fn send(
     let _retained = live.retain_log().ok_or_else(not_ready)?;
     let image = Arc::new(live.image().await.map_err(CallError::NotSent)?);
     // A shared image may already be too old, and retries must not keep it pinned.
-    image.check_held_up().map_err(CallError::NotSent)?;
+    image.check_wal_limit().map_err(CallError::NotSent)?;
     let _retained_for_image = live.retain_log_for(&image);
     let meta = codec::snapshot_meta(image.applied()).map_err(CallError::NotSent)?;
     let transfer = random_u64().map_err(CallError::NotSent)?;
@@ -95,7 +95,7 @@ pub(crate) async fn send(
     let reply = tokio::select! {
         biased;
         reply = sender.send(&begin) => reply?,
-        e = held_up(&sender.image) => return Err(CallError::NotSent(e)),
+        e = wal_limit_reached(&sender.image) => return Err(CallError::NotSent(e)),
     };
     sender.progress.complete();
     let response: proto::SnapshotResponse =
@@ -105,10 +105,10 @@ pub(crate) async fn send(
 
 /// Returns when `image` must be released. Reads detect that too, but none happen while the receiver
 /// is stalled.
-async fn held_up(image: &Image) -> Error {
+async fn wal_limit_reached(image: &Image) -> Error {
     loop {
         env::sleep(POLL_INTERVAL).await;
-        if let Err(e) = image.check_held_up() {
+        if let Err(e) = image.check_wal_limit() {
             return e;
         }
     }

@@ -43,19 +43,19 @@ async fn no_image_is_pinned_for_an_unresponsive_node() {
         _ = &mut sending => panic!("nobody answers"),
         dialled = silent.accept() => drop(dialled.unwrap()),
     }
-    assert!(database.applied_of_image().is_none());
+    assert!(database.image_applied().is_none());
     assert_eq!(machine.retention().limit(7), 7);
     let snapshot = machine.get_current_snapshot().await.unwrap().unwrap();
     let SnapshotData::Live(live) = snapshot.snapshot else { panic!("it is the live database") };
     let image = live.image().await.unwrap();
-    assert!(database.applied_of_image().is_some(), "for one that does");
+    assert!(database.image_applied().is_some(), "for one that does");
     drop(image);
     drop(machine);
     thread.join();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn raft_is_told_the_index_of_the_image_that_a_further_receiver_will_share() {
+async fn a_shared_image_reports_its_own_index() {
     let dir = tempfile::tempdir().unwrap();
     let (database, mut writer) = Database::open(dir.path()).unwrap();
     let mut apply = |index| {
@@ -69,19 +69,19 @@ async fn raft_is_told_the_index_of_the_image_that_a_further_receiver_will_share(
     let incoming = dir.path().join("incoming");
     let (mut machine, thread) = StateMachine::start(database, writer, &log, incoming, 1).unwrap();
     machine.build_snapshot().await.unwrap();
-    let mut told = async || {
+    let mut reported_index = async || {
         let snapshot = machine.get_current_snapshot().await.unwrap().unwrap();
         snapshot.meta.last_log_id.unwrap().index
     };
-    assert_eq!(told().await, 1);
+    assert_eq!(reported_index().await, 1);
     drop(image);
-    assert_eq!(told().await, 2);
+    assert_eq!(reported_index().await, 2);
     drop(machine);
     thread.join();
 }
 
 #[test]
-fn a_large_database_may_take_long_to_be_read() {
+fn the_timeout_scales_with_database_size() {
     let hours = |bytes| time_to_read(bytes).as_secs() / 3600;
     assert_eq!((hours(1 << 20), hours(1 << 40)), (0, 30));
 }

@@ -24,7 +24,7 @@ impl ArchivedEntry {
         matches!(codec::voided_by(&EntryData(self.payload.clone())), Ok(Some(1..)))
     }
 
-    /// As SQLite's writer takes it.
+    /// Decodes the entry for the SQLite writer.
     ///
     /// # Errors
     /// `FORMAT_TOO_NEW`, `MALFORMED_MESSAGE`.

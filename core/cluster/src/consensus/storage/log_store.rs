@@ -46,7 +46,7 @@ impl LogStore {
     fn read(&self, range: std::ops::Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let records = self.log.read(range, max_bytes)?.into_iter();
         // Record the original error as the failure before Raft wraps it.
-        records.map(record_to_entry).collect::<io::Result<_>>().inspect_err(|e| self.log.give_up(e))
+        records.map(record_to_entry).collect::<io::Result<_>>().inspect_err(|e| self.log.set_failed(e))
     }
 
     /// Reads uncached entries on the blocking pool, so that heartbeats are not delayed.
@@ -174,11 +174,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // Deliver void decisions at commit time: the voided entry may be blocking the apply thread.
         let upto = Position { term: types::term_of(&committed), index: committed.index };
         observe(|| Observed::Committed { index: upto.index, term: upto.term });
-        let mut news = self.database.watchdog().commit(upto);
-        while !news.is_empty() {
-            let entries = self.read(news.clone(), MAX_REPLICATION_BYTES)?;
+        let mut newly_committed = self.database.watchdog().commit(upto);
+        while !newly_committed.is_empty() {
+            let entries = self.read(newly_committed.clone(), MAX_REPLICATION_BYTES)?;
             let Some(last) = entries.last() else { break };
-            news.start = last.log_id.index + 1;
+            newly_committed.start = last.log_id.index + 1;
             for entry in &entries {
                 let id = &entry.log_id;
                 let at = Position { term: types::term_of(id), index: id.index };

@@ -30,7 +30,7 @@ pub(crate) async fn release(
         // After a failure the log may be behind the database, so it must not be marked as cleanly
         // closed.
         if let Some(cause) = failure.get().filter(|e| e.kind() != ErrorKind::Closed) {
-            log.give_up(&std::io::Error::other(cause));
+            log.set_failed(&std::io::Error::other(cause));
         }
         database.close();
         if let Err(e) = log.close() {

@@ -80,7 +80,7 @@ impl ApplyThread {
 }
 
 impl StateMachine {
-    /// Starts the apply thread. `incoming` is where received snapshot images lie.
+    /// Starts the apply thread. `incoming` is the location of received snapshots.
     pub(crate) fn start(
         database: Database,
         mut writer: Writer,
@@ -179,7 +179,7 @@ impl StateMachine {
         self.failure.0.subscribe()
     }
 
-    async fn ask(
+    async fn request(
         &self,
         work: impl FnOnce(oneshot::Sender<Result<Applied>>) -> Work,
     ) -> Result<Applied> {
@@ -193,14 +193,14 @@ impl StateMachine {
     /// Waits briefly for the queue to drain. openraft reads the state at startup, before a runaway
     /// command can be voided. An older state is fine, because it reads the rest from the log.
     async fn settle(&self) -> Result<()> {
-        match env::timeout(SETTLE, self.ask(Work::State)).await {
+        match env::timeout(SETTLE, self.request(Work::State)).await {
             Ok(result) => result.map(drop),
             Err(_) => Ok(()),
         }
     }
 
-    /// Makes durable what openraft calls applied, not on the apply thread: a sync of megabytes would
-    /// hold up every write.
+    /// Makes the applied state durable off the apply thread, where a large sync would block every
+    /// write.
     async fn barrier(&self) -> Result<Applied> {
         self.settle().await?;
         let database = self.database.clone();
@@ -223,7 +223,7 @@ impl StateMachine {
 }
 
 fn command_voided(index: u64) -> Event {
-    let message = format!("the commands at log index {index} were taken back on all nodes");
+    let message = format!("the commands at log index {index} were voided on all nodes");
     Event::new(EventKind::CommandVoided, message).at(index)
 }
 
@@ -259,7 +259,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 if let Payload::Normal(data) = &entry.payload {
                     bytes += data.0.len();
                     if let Some(feature_version) = codec::raised_by(data) {
-                        self.database.will_be_raised(feature_version);
+                        self.database.feature_version_committed(feature_version);
                     }
                 }
                 chunk.push((entry, responder));
@@ -297,7 +297,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let upto = |id: &LogId| Position { term: types::term_of(id), index: id.index };
         self.database.watchdog().replaced(meta.last_log_id.as_ref().map(upto));
         observe(|| Observed::Installing { index: meta.last_log_id.map_or(0, |id| id.index) });
-        let applied = self.ask(|tx| Work::Install(image, tx)).await.map_err(storage_error)?;
+        let applied = self.request(|tx| Work::Install(image, tx)).await.map_err(storage_error)?;
         if applied_log_id(applied.position) != meta.last_log_id {
             let e = Error::new(
                 ErrorKind::Corruption,
@@ -312,8 +312,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        // There is no second copy of the database: a snapshot is the live file, held still when the
-        // receiver is ready. Before the first one was asked for there is nothing to send.
+        // A snapshot is the live file, pinned once the receiver is ready. There is none until the
+        // first has been requested.
         if !self.snapshot_built.load(Ordering::Acquire) {
             return Ok(None);
         }
@@ -325,7 +325,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         }
         // Concurrent receivers share one image. Report its index, or openraft would resume at the
         // wrong entry.
-        let applied = self.database.applied_of_image().unwrap_or_else(|| self.database.applied());
+        let applied = self.database.image_applied().unwrap_or_else(|| self.database.applied());
         let live = LiveDatabase::new(
             self.database.clone(),
             self.queue(),

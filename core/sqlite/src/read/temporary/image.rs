@@ -16,19 +16,19 @@ pub(crate) struct Image {
 
 impl Image {
     /// The size of the temporary database of `conn`, in pages.
-    pub(crate) fn pages_of(conn: &Connection) -> Result<u32> {
+    pub(crate) fn page_count(conn: &Connection) -> Result<u32> {
         internal::with(conn, "PRAGMA temp.page_count", |s| s.query_row([], |row| row.get(0)))
     }
 
-    /// Reads nothing of the main database.
+    /// Copies the temporary database without reading the main one.
     pub(crate) fn of(conn: &Connection) -> Result<Image> {
         let copy = Connection::open_in_memory().map_err(error::internal)?;
         let pages = copy_pages((conn, c"temp"), (&copy, c"main"))?;
         Ok(Image { copy: (pages > 0).then_some(copy), pages })
     }
 
-    /// Fills a connection that has nothing temporary yet.
-    pub(crate) fn put_into(&self, conn: &Connection) -> Result<()> {
+    /// Restores the copy into a connection without temporary objects.
+    pub(crate) fn restore_into(&self, conn: &Connection) -> Result<()> {
         let Some(copy) = &self.copy else { return Ok(()) };
         copy_pages((copy, c"main"), (conn, c"temp")).map(drop)
     }
@@ -36,8 +36,8 @@ impl Image {
 
 /// Returns the number of pages copied (<https://www.sqlite.org/backup.html>).
 fn copy_pages(from: (&Connection, &CStr), to: (&Connection, &CStr)) -> Result<u32> {
-    // SAFETY: both handles are open, and this thread has them to itself; the names are terminated. The backup is not used
-    // after it is finished.
+    // SAFETY: both handles are open and exclusive to this thread, and the names are C strings. The
+    // backup is not used after it is finished.
     let (code, pages) = unsafe {
         let (source, target) = (from.0.handle(), to.0.handle());
         let backup = ffi::sqlite3_backup_init(target, to.1.as_ptr(), source, from.1.as_ptr());

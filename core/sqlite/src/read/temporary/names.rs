@@ -24,9 +24,9 @@ pub enum Scope {
     Replicated,
     /// Only temporary objects.
     Temporary,
-    /// It may read what is replicated, too.
+    /// Temporary objects, and possibly reads of replicated ones.
     Both,
-    /// It writes what is replicated, and reads what is temporary.
+    /// A replicated write that reads temporary objects.
     Refused,
 }
 
@@ -37,11 +37,11 @@ enum Kind {
     Index,
 }
 
-/// In lower case.
+/// Temporary objects by lower-case name.
 #[derive(Clone, Default)]
 pub(crate) struct Names(HashMap<String, Kind>);
 
-/// A name as a statement has it, in lower case.
+/// A possibly qualified name in a statement, in lower case.
 struct Name<'a> {
     schema: Option<String>,
     name: String,
@@ -51,7 +51,7 @@ struct Name<'a> {
 
 impl Scope {
     /// The scope of `sql` in a session without temporary objects.
-    pub fn of_first(sql: &str) -> Scope {
+    pub fn without_objects(sql: &str) -> Scope {
         if !begins_with(sql, &["CREATE"]) || !mentions(sql, "temp") {
             return Scope::Replicated;
         }
@@ -96,14 +96,14 @@ impl Names {
         let is_table = |words| name(words).is_some_and(|name| self.has_table(&name));
         let only = |is_temporary| if is_temporary { Scope::Temporary } else { Scope::Replicated };
         let writes_temporary = match &*verb.to_ascii_uppercase() {
-            "SELECT" | "VALUES" => return self.of_reads(&words).unwrap_or(Scope::Replicated),
+            "SELECT" | "VALUES" => return self.read_scope(&words).unwrap_or(Scope::Replicated),
             "INSERT" | "REPLACE" | "UPDATE" | "DELETE" => {
                 let rest = after(rest, "OR").and_then(|rest| rest.get(1..)).unwrap_or(rest);
                 is_table(skip(rest, "INTO FROM"))
             }
             "CREATE" => {
                 let is_temporary = self.creates(rest);
-                // Only a table is filled when it is made.
+                // Only CREATE TABLE can read other tables.
                 if after(skip(rest, "TEMP TEMPORARY"), "TABLE").is_none() {
                     return only(is_temporary);
                 }
@@ -126,12 +126,12 @@ impl Names {
                 return only(name(rest).is_some_and(is_temporary));
             }
             "PRAGMA" => {
-                let scope = name(rest).and_then(|pragma| self.of_pragma(&pragma));
+                let scope = name(rest).and_then(|pragma| self.pragma_scope(&pragma));
                 return scope.unwrap_or(Scope::Replicated);
             }
             _ => return Scope::Replicated,
         };
-        match (writes_temporary, self.of_reads(&words)) {
+        match (writes_temporary, self.read_scope(&words)) {
             (true, None | Some(Scope::Temporary)) => Scope::Temporary,
             (true, _) => Scope::Both,
             (false, None | Some(Scope::Replicated)) => Scope::Replicated,
@@ -157,17 +157,17 @@ impl Names {
         if is(kind, "TEMP TEMPORARY") {
             return true;
         }
-        let Some(made) = name(skip_condition(rest)) else { return false };
-        if made.schema.is_some() || !is(kind, "INDEX TRIGGER") {
-            return self.has(&made, &[]);
+        let Some(created) = name(skip_condition(rest)) else { return false };
+        if created.schema.is_some() || !is(kind, "INDEX TRIGGER") {
+            return self.has(&created, &[]);
         }
-        // These go where their table is.
-        let on = made.rest.iter().position(|word| is(word, "ON"));
-        on.and_then(|on| name(&made.rest[on + 1..])).is_some_and(|table| self.has_table(&table))
+        // Indexes and triggers belong to their table's database.
+        let on = created.rest.iter().position(|word| is(word, "ON"));
+        on.and_then(|on| name(&created.rest[on + 1..])).is_some_and(|table| self.has_table(&table))
     }
 
-    /// `None` if it is not about tables and indexes.
-    fn of_pragma(&self, pragma: &Name<'_>) -> Option<Scope> {
+    /// `None` unless the pragma describes tables or indexes.
+    fn pragma_scope(&self, pragma: &Name<'_>) -> Option<Scope> {
         if !is(&pragma.name, OBJECT_PRAGMAS) {
             return None;
         }
@@ -180,8 +180,8 @@ impl Names {
             (None, None) => is_list,
         };
         // The columns of a view are those of the tables that it reads.
-        let tells_of_both = kind == Some(Some(&Kind::View)) || is_list && pragma.schema.is_none();
-        Some(match (is_temporary, tells_of_both) {
+        let describes_both = kind == Some(Some(&Kind::View)) || is_list && pragma.schema.is_none();
+        Some(match (is_temporary, describes_both) {
             (false, _) => Scope::Replicated,
             (true, false) => Scope::Temporary,
             (true, true) => Scope::Both,
@@ -189,9 +189,9 @@ impl Names {
     }
 
     /// The scope of the tables after FROM, JOIN and IN, if there are any.
-    fn of_reads(&self, words: &[&str]) -> Option<Scope> {
+    fn read_scope(&self, words: &[&str]) -> Option<Scope> {
         let mut scope = None;
-        // For each open parenthesis: whether a comma there stands between tables.
+        // Per open parenthesis: whether commas separate tables.
         let (mut is_list, mut outer) = (false, Vec::new());
         let (mut table_follows, mut before) = (false, "");
         for (i, &word) in words.iter().enumerate() {
@@ -212,7 +212,7 @@ impl Names {
                     is_list = false;
                 }
                 _ if is_table => {
-                    if let Some(found) = name(&words[i..]).and_then(|name| self.of_read(&name)) {
+                    if let Some(found) = name(&words[i..]).and_then(|name| self.table_scope(&name)) {
                         let is_alike = scope.is_none_or(|scope| scope == found);
                         scope = Some(if is_alike { found } else { Scope::Both });
                     }
@@ -225,7 +225,7 @@ impl Names {
     }
 
     /// None for a function that reads no table.
-    fn of_read(&self, table: &Name<'_>) -> Option<Scope> {
+    fn table_scope(&self, table: &Name<'_>) -> Option<Scope> {
         if self.has_table(table) {
             let is_view = self.0.get(&table.name) == Some(&Kind::View);
             let is_function = table.name.starts_with("pragma_");
@@ -237,9 +237,9 @@ impl Names {
         let pragma = table.name.strip_prefix("pragma_").filter(|name| is(name, OBJECT_PRAGMAS));
         match (pragma, table.rest) {
             (Some(pragma), ["(", text, ")", ..]) if text.starts_with('\'') => {
-                self.of_pragma(&Name { schema: None, name: pragma.to_owned(), rest: table.rest })
+                self.pragma_scope(&Name { schema: None, name: pragma.to_owned(), rest: table.rest })
             }
-            // Which table it is asked about shows only when it runs.
+            // The argument is only known at run time.
             (Some(_), _) if !self.is_empty() => Some(Scope::Both),
             _ => Some(Scope::Replicated),
         }
@@ -264,12 +264,12 @@ fn plain(sql: &str) -> String {
     plain
 }
 
-/// Whether `word` is one of `words`, which have blanks between them.
+/// Whether `word` is one of the space-separated `words`.
 fn is(word: &str, words: &str) -> bool {
     words.split(' ').any(|one| one.eq_ignore_ascii_case(word))
 }
 
-/// What follows the first of `words`, if that is one of `first`.
+/// The rest of `words`, if it starts with one of `first`.
 fn after<'a>(words: &'a [&'a str], first: &str) -> Option<&'a [&'a str]> {
     words.split_first().filter(|(word, _)| is(word, first)).map(|(_, rest)| rest)
 }
@@ -278,12 +278,12 @@ fn skip<'a>(words: &'a [&'a str], first: &str) -> &'a [&'a str] {
     after(words, first).unwrap_or(words)
 }
 
-/// Without IF EXISTS or IF NOT EXISTS.
+/// Skips IF EXISTS or IF NOT EXISTS.
 fn skip_condition<'a>(words: &'a [&'a str]) -> &'a [&'a str] {
     after(words, "IF").and_then(|rest| after(skip(rest, "NOT"), "EXISTS")).unwrap_or(words)
 }
 
-/// The name with which `words` begin.
+/// Parses the name at the start of `words`.
 fn name<'a>(words: &'a [&'a str]) -> Option<Name<'a>> {
     let lower = |word: &str| identifier(word).map(|name| name.to_ascii_lowercase());
     match words {

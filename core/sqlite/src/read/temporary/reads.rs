@@ -20,17 +20,17 @@ use crate::sql::{begins_with, first_statement, quote};
 /// The proxy for a dependency on the schema.
 const SCHEMA: &str = "SELECT 1 FROM sqlite_schema LIMIT 1";
 /// The proxy for a virtual table, which may read anything.
-const ANYTHING: &str = "SELECT 1 FROM json_each(0)";
+const ANY_TABLE: &str = "SELECT 1 FROM json_each(0)";
 /// The virtual tables that depend at most on the schema.
-const HARMLESS: &str = "SELECT 1 FROM sqlite_schema, sqlite_master, json_each(0), json_tree(0), jsonb_each(0), \
+const SCHEMA_ONLY: &str = "SELECT 1 FROM sqlite_schema, sqlite_master, json_each(0), json_tree(0), jsonb_each(0), \
      jsonb_tree(0), pragma_table_list, pragma_table_info(0), pragma_table_xinfo(0), pragma_index_list(0), \
      pragma_index_info(0), pragma_index_xinfo(0), pragma_foreign_key_list(0)";
 
 #[derive(Default)]
 struct Opened {
-    /// Roots in the main database.
+    /// Root pages in the main database.
     pages: BTreeSet<i64>,
-    /// By their addresses.
+    /// Identified by address.
     virtual_tables: BTreeSet<String>,
     uses_main: bool,
 }
@@ -58,14 +58,14 @@ pub(crate) fn proxy_reads(
         found.insert(format!("SELECT 1 FROM {} LIMIT 1", quote(&table)));
     }
     let are_harmless = |all: Opened| opened.virtual_tables.is_subset(&all.virtual_tables);
-    if !opened.virtual_tables.is_empty() && !opened_by(conn, HARMLESS).is_ok_and(are_harmless) {
-        found.insert(ANYTHING.to_owned());
+    if !opened.virtual_tables.is_empty() && !opened_by(conn, SCHEMA_ONLY).is_ok_and(are_harmless) {
+        found.insert(ANY_TABLE.to_owned());
     }
     Ok(found)
 }
 
 fn opened_by(conn: &Connection, sql: &str) -> rusqlite::Result<Opened> {
-    let _bounds = (Budget::free(), MemoryLimit::compiling());
+    let _bounds = (Budget::suspend(), MemoryLimit::compiling());
     let sql = format!("EXPLAIN {}", catalog::rewrite(sql));
     let mut explained = with_deep_stack(|| conn.prepare(&sql))??;
     let mut instructions = explained.raw_query();

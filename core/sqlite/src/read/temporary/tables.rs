@@ -16,7 +16,7 @@ use crate::read::reader::Reader;
 use crate::runtime::internal;
 use crate::runtime::internal::reload_schema;
 use crate::vfs::overlay;
-use crate::vfs::wal_index::LogState;
+use crate::vfs::wal_index::WalState;
 
 /// Each method waits for the statement that is in progress, if there is one.
 #[derive(Default)]
@@ -26,8 +26,8 @@ pub struct TemporaryTables(pub(crate) Arc<Mutex<Content>>);
 pub(crate) struct Content {
     pub(crate) pages: Pages,
     pub(crate) names: Names,
-    /// By rising depth.
-    marks: Vec<Mark>,
+    /// Ordered by increasing depth.
+    marks: Vec<RollbackPoint>,
 }
 
 /// The current location of the temporary database.
@@ -45,7 +45,7 @@ impl Default for Pages {
 }
 
 /// The state before the first change at a savepoint depth.
-struct Mark {
+struct RollbackPoint {
     depth: usize,
     image: Image,
     names: Names,
@@ -53,10 +53,10 @@ struct Mark {
 
 /// The temporary tables of all sessions that have had a connection.
 #[derive(Default)]
-pub(crate) struct AllTemporary(Mutex<Vec<Weak<Mutex<Content>>>>);
+pub(crate) struct TemporaryRegistry(Mutex<Vec<Weak<Mutex<Content>>>>);
 
 impl TemporaryTables {
-    /// What `sql` is about.
+    /// The kinds of object that `sql` uses.
     pub fn scope(&self, sql: &str) -> Scope {
         self.0.lock().names.scope(sql)
     }
@@ -98,7 +98,7 @@ impl TemporaryTables {
 }
 
 impl Drop for TemporaryTables {
-    /// Under the lock, so that whoever closes all connections waits for this one.
+    /// Holds the lock, so that closing the pool waits for this connection.
     fn drop(&mut self) {
         *self.0.lock() = Content::default();
     }
@@ -110,7 +110,7 @@ impl Content {
         &mut self,
         open: impl FnOnce(&dyn Fn(&mut Connection) -> Result<()>) -> Result<Reader>,
         host: &Reader,
-        state: &LogState,
+        state: &WalState,
     ) -> Result<&mut Reader> {
         let show = |conn: &mut Connection| overlay::index_of(conn)?.copy_state(&host.conn, state);
         if let Pages::Closed(image) = &self.pages {
@@ -122,7 +122,7 @@ impl Content {
                 2 * MAX_PAGES
             );
             internal::batch(&own.conn, &settings)?;
-            image.put_into(&own.conn)?;
+            image.restore_into(&own.conn)?;
             self.pages = Pages::Open(Box::new(own));
         }
         let own = match &mut self.pages {
@@ -147,13 +147,13 @@ impl Content {
             return Ok(());
         }
         let kept: u32 = self.marks.iter().map(|mark| mark.image.pages).sum();
-        if kept + Image::pages_of(&own.conn)? > MAX_SAVED_PAGES {
+        if kept + Image::page_count(&own.conn)? > MAX_SAVED_PAGES {
             return Err(too_large(
                 "each open savepoint keeps a copy of the temporary tables, and these would take more than 256 MiB: \
                  release some",
             ));
         }
-        self.marks.push(Mark { depth, image: Image::of(&own.conn)?, names: self.names.clone() });
+        self.marks.push(RollbackPoint { depth, image: Image::of(&own.conn)?, names: self.names.clone() });
         Ok(())
     }
 
@@ -164,7 +164,7 @@ impl Content {
     }
 }
 
-impl AllTemporary {
+impl TemporaryRegistry {
     pub(crate) fn add(&self, tables: &TemporaryTables) {
         let (mut all, new) = (self.0.lock(), Arc::downgrade(&tables.0));
         all.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&new));
@@ -175,7 +175,7 @@ impl AllTemporary {
         self.0.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Closes their connections, under a gate, and keeps what these hold.
+    /// Saves the tables and closes their connections. The caller holds a gate.
     pub(crate) fn disconnect(&self) {
         for content in self.all() {
             let mut content = content.lock();
@@ -187,11 +187,11 @@ impl AllTemporary {
         }
     }
 
-    /// Closes them for good. `is_quiet`: no statement runs, which would have to be waited for.
-    pub(crate) fn close(&self, is_quiet: bool) {
+    /// Closes all permanently. Unless `is_idle`, skips those that are running a statement.
+    pub(crate) fn close(&self, is_idle: bool) {
         for content in self.all() {
             if let Some(mut content) =
-                if is_quiet { Some(content.lock()) } else { content.try_lock() }
+                if is_idle { Some(content.lock()) } else { content.try_lock() }
             {
                 content.pages = Pages::Lost(Error::closed());
                 content.marks.clear();
@@ -200,10 +200,10 @@ impl AllTemporary {
     }
 }
 
-/// The most that the temporary objects of a session may take, in pages: 64 MiB.
+/// The size limit of a session's temporary objects, in pages (64 MiB).
 const MAX_PAGES: u32 = 16 << 10;
 
-/// The same for all copies that its open transaction may go back to.
+/// The limit on all rollback copies of its open transaction.
 const MAX_SAVED_PAGES: u32 = 4 * MAX_PAGES;
 
 pub(crate) fn too_large(message: &str) -> Error {

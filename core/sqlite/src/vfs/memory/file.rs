@@ -23,14 +23,14 @@ pub(super) struct OpenFile {
     file: Arc<MemoryFile>,
     lock: ConnectionLock,
     index: Arc<Mutex<Index>>,
-    /// From when SQLite asks for the index until it lets go of it.
+    /// Set while SQLite has the WAL index mapped.
     user: Option<IndexUser>,
-    /// Of a temporary file.
+    /// Set for temporary files.
     quota: Option<TempQuota>,
 }
 
 impl OpenFile {
-    /// `None` if `file` is used by others than SQLite.
+    /// `None` if `file` holds shared state that is not SQLite's.
     pub(super) fn new(file: Arc<MemoryFile>, quota: Option<TempQuota>) -> Option<OpenFile> {
         let Shared { locks, index } = file.shared()?;
         let (lock, index) = (ConnectionLock::on(locks.clone()), index.clone());

@@ -14,16 +14,16 @@ const LOCKS: usize = ffi::SQLITE_SHM_NLOCK as usize;
 /// The WAL index of one database.
 #[derive(Default)]
 pub(super) struct Index {
-    /// SQLite keeps pointers into them, and writes through these: none moves or goes while there is a user.
+    /// SQLite writes through pointers into these, so none moves or is freed while there is a user.
     regions: Vec<Box<[AtomicU64]>>,
     users: usize,
-    /// For each lock how many hold it, and whether that is one who excludes all others.
+    /// Per lock: the number of holders, and whether it is exclusive.
     holders: [u32; LOCKS],
     exclusive: [bool; LOCKS],
 }
 
-/// What one connection has of an index. Its locks go with it, and the content with the last one: the next connection
-/// makes that again from the log, which may be another one by then.
+/// One connection's use of an index. Dropping it releases its locks. The last user also clears the
+/// index, and the next one rebuilds it from the WAL, which may have been replaced.
 pub(super) struct IndexUser {
     index: Arc<Mutex<Index>>,
     held: [bool; LOCKS],
@@ -35,8 +35,7 @@ impl IndexUser {
         IndexUser { index, held: [false; LOCKS] }
     }
 
-    /// Where the region of this number lies. One that is missing is made, of `bytes` zeros, if it is to `extend`; else
-    /// this is null.
+    /// A region's address. A missing one is created with `bytes` zeros if `extend`, or is null.
     pub(super) fn region(&self, number: usize, bytes: usize, extend: bool) -> *mut c_void {
         let mut index = self.index.lock();
         while extend && index.regions.len() <= number {
@@ -45,7 +44,7 @@ impl IndexUser {
         index.regions.get(number).map_or(std::ptr::null_mut(), |at| at.as_ptr().cast_mut().cast())
     }
 
-    /// Takes all of `locks`, or none: false if others are in the way.
+    /// Takes all of `locks` or none. Returns false on a conflict.
     pub(super) fn lock(&mut self, locks: Range<usize>, exclusive: bool) -> bool {
         let locks = locks.start..locks.end.min(LOCKS);
         let mut index = self.index.lock();
@@ -64,7 +63,7 @@ impl IndexUser {
         true
     }
 
-    /// Gives back those of `locks` that it holds.
+    /// Releases those of `locks` that this user holds.
     pub(super) fn unlock(&mut self, locks: Range<usize>) {
         let mut index = self.index.lock();
         for lock in locks.start..locks.end.min(LOCKS) {
@@ -92,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn locks_are_shared_or_exclude_and_are_taken_all_or_none() {
+    fn shared_and_exclusive_locks_are_taken_atomically() {
         let index = Arc::<Mutex<Index>>::default();
         let [mut a, mut b, mut c] = [(); 3].map(|()| IndexUser::new(index.clone()));
         assert!(a.lock(4..5, false) && b.lock(4..5, false));
@@ -107,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_content_goes_with_the_last_user() {
+    fn the_last_user_clears_the_index() {
         let index = Arc::<Mutex<Index>>::default();
         let [a, b] = [(); 2].map(|()| IndexUser::new(index.clone()));
         assert!(a.region(0, 64, false).is_null());

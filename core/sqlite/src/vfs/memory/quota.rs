@@ -16,7 +16,7 @@ use crate::vfs::temporary::TemporaryFiles;
 
 static HELD_BY_PROCESS: AtomicU64 = AtomicU64::new(0);
 
-/// The share of one file; given back when it goes.
+/// One file's share of the quota, released when dropped.
 pub(super) struct TempQuota {
     statement: Arc<AtomicU64>,
     bytes: u64,
@@ -35,10 +35,10 @@ impl TempQuota {
         TempQuota { statement: Arc::default(), bytes: 0, is_journal: true }
     }
 
-    /// Makes it `bytes` at least.
+    /// Grows the share to at least `bytes`.
     ///
     /// # Errors
-    /// What SQLite is to be told where that is too much.
+    /// The SQLite result code for an exceeded quota.
     pub(super) fn grow_to(&mut self, bytes: u64) -> Result<(), c_int> {
         let more = bytes.saturating_sub(self.bytes);
         if more == 0 {
@@ -54,11 +54,11 @@ impl TempQuota {
             self.bytes += more;
             return Ok(());
         }
-        self.give_back(more);
+        self.release(more);
         Err(if self.is_journal { JOURNAL_QUOTA_EXCEEDED } else { QUOTA_EXCEEDED })
     }
 
-    fn give_back(&self, bytes: u64) {
+    fn release(&self, bytes: u64) {
         self.statement.fetch_sub(bytes, Ordering::Relaxed);
         HELD_BY_PROCESS.fetch_sub(bytes, Ordering::Relaxed);
     }
@@ -66,7 +66,7 @@ impl TempQuota {
 
 impl Drop for TempQuota {
     fn drop(&mut self) {
-        self.give_back(self.bytes);
+        self.release(self.bytes);
     }
 }
 
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_statement_has_a_bound_and_all_have_one_together() {
+    fn quotas_apply_per_statement_and_per_process() {
         let of_another = || std::thread::spawn(TempQuota::new).join().unwrap();
         let (mut one, mut two) = (TempQuota::new(), TempQuota::new());
         assert_eq!(

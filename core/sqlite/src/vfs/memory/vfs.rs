@@ -37,7 +37,7 @@ pub(crate) fn name() -> Result<&'static CStr> {
         None => Err(Error::new(
             ErrorKind::Unavailable,
             "SQLITE_VFS",
-            "SQLite could not register the files of nodes in memory: the process is out of memory",
+            "SQLite could not register the in-memory VFS: the process is out of memory",
         )
         .with_retryable(false)),
     }
@@ -64,14 +64,15 @@ fn register(clock: &CStr) -> Option<Real> {
     (code == ffi::SQLITE_OK).then_some(Real(real))
 }
 
-/// The path that `name` is, or else returns what a method of the VFS of real files says to it.
+/// Evaluates to the path if `name` is in memory. Otherwise returns the default VFS's result.
 macro_rules! in_memory_or {
     ($method:ident($name:expr $(, $argument:expr)*)) => {{
         // SAFETY: SQLite passes a terminated name, which lives during the call.
         let path = new_files::path(unsafe { CStr::from_ptr($name) });
-        let Some(path) = path.filter(|path| MemoryFolder::holds(path)) else {
+        let Some(path) = path.filter(|path| MemoryFolder::is_memory_path(path)) else {
             let Some(Some(Real(real))) = REAL.get() else { return ffi::SQLITE_IOERR };
-            // SAFETY: that VFS is registered, and the arguments are SQLite's own; a file of ours is as large as its.
+            // SAFETY: the VFS is registered, the arguments come from SQLite, and our `szOsFile` is
+            // at least as large as its own.
             return unsafe {
                 (**real).$method.map_or(ffi::SQLITE_IOERR, |method| method(*real, $name $(, $argument)*))
             };
@@ -96,7 +97,7 @@ unsafe extern "C" fn open(
     } else {
         open_named(in_memory_or!(xOpen(name, file, flags, flags_out)), flags)
     };
-    // SAFETY: SQLite passes room for a file of this VFS, aligned to eight bytes, and maybe a place for the flags.
+    // SAFETY: `file` has this VFS's size and 8-byte alignment; `flags_out` is valid or null.
     unsafe {
         if let Some(flags_out) = flags_out.as_mut() {
             *flags_out = flags;
@@ -106,7 +107,7 @@ unsafe extern "C" fn open(
 }
 
 fn open_named(path: &Path, flags: c_int) -> Option<OpenFile> {
-    let folder = MemoryFolder::around(path)?;
+    let folder = MemoryFolder::containing(path)?;
     let creates = flags & ffi::SQLITE_OPEN_CREATE != 0;
     OpenFile::new(if creates { folder.make(path) } else { folder.open(path).ok()? }, None)
 }
@@ -123,10 +124,10 @@ unsafe extern "C" fn access(
     answer: *mut c_int,
 ) -> c_int {
     let path = in_memory_or!(xAccess(name, flags, answer));
-    // For SQLite an empty journal is none.
-    let is_so = files::len(path).is_ok_and(|len| len > 0 || flags != ffi::SQLITE_ACCESS_EXISTS);
-    // SAFETY: SQLite passes a place for the answer.
-    unsafe { *answer = c_int::from(is_so) };
+    // SQLite treats an empty journal as missing.
+    let is_accessible = files::len(path).is_ok_and(|len| len > 0 || flags != ffi::SQLITE_ACCESS_EXISTS);
+    // SAFETY: SQLite passes a valid output pointer.
+    unsafe { *answer = c_int::from(is_accessible) };
     ffi::SQLITE_OK
 }
 
@@ -138,7 +139,7 @@ unsafe extern "C" fn full_pathname(
 ) -> c_int {
     let length = in_memory_or!(xFullPathname(name, capacity, full)).as_os_str().len();
     if c_int::try_from(length).is_ok_and(|length| length < capacity) {
-        // SAFETY: the name has so many bytes with its end, and SQLite passes room for them.
+        // SAFETY: the name has `length + 1` bytes with its NUL, and they fit in `capacity`.
         unsafe { std::ptr::copy_nonoverlapping(name, full, length + 1) };
         return ffi::SQLITE_OK;
     }
@@ -150,5 +151,5 @@ unsafe extern "C" fn full_pathname(
 /// # Errors
 /// It cannot be registered.
 pub(crate) fn vfs_of(path: &Path) -> quorumlite_base::error::Result<&'static CStr> {
-    if MemoryFolder::holds(path) { name() } else { disk::name() }
+    if MemoryFolder::is_memory_path(path) { name() } else { disk::name() }
 }

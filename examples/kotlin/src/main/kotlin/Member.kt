@@ -1,4 +1,4 @@
-// One member of the mixed cluster (../mixed), in Kotlin; mixed.py starts it and says what to do.
+// The Kotlin member of the mixed cluster, started and controlled by ../mixed/mixed.py.
 //
 //   Member DIR ID LISTEN [JOIN]      then lines on standard input, each answered by one line
 

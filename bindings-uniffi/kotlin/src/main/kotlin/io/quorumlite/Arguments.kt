@@ -1,5 +1,4 @@
-// Checks arguments and brings them into the shape of the native library. What is wrong is an
-// IllegalArgumentException that names the argument; nothing is guessed.
+// Validates and converts arguments. An IllegalArgumentException names the invalid one.
 
 package io.quorumlite
 
@@ -11,16 +10,16 @@ import kotlin.time.Duration.Companion.days
 import kotlin.time.DurationUnit
 
 /** The longest accepted duration, as in the core. */
-private val LONGEST = 1.days
+private val MAX_DURATION = 1.days
 
-/** Text that UTF-8 can hold. */
-internal fun text(v: String, place: String): String {
+/** Checks that [v] can be encoded as UTF-8. */
+internal fun text(v: String, location: String): String {
     var i = 0
     while (i < v.length) {
         val c = v[i]
         if (c.isSurrogate()) {
             require(c.isHighSurrogate() && i + 1 < v.length && v[i + 1].isLowSurrogate()) {
-                "$place: the text contains a lone surrogate, which UTF-8 cannot hold"
+                "$location: the text contains a lone surrogate, which UTF-8 cannot hold"
             }
             i++
         }
@@ -37,27 +36,27 @@ internal fun path(v: String, name: String): String {
 /** Seconds; `null` stays `null`. */
 internal fun seconds(v: Duration?, name: String): Double? {
     if (v == null) return null
-    require(v >= Duration.ZERO && v <= LONGEST) {
+    require(v >= Duration.ZERO && v <= MAX_DURATION) {
         "$name must be a duration from 0 to a day, not $v; leave it out for the default"
     }
     return v.toDouble(DurationUnit.SECONDS)
 }
 
-/** A number of things; `null` stays `null`. */
+/** A non-negative count; `null` stays `null`. */
 internal fun count(v: Int?, name: String): UInt? {
     if (v == null) return null
     require(v >= 0) { "$name must be a number of members, not $v" }
     return v.toUInt()
 }
 
-private fun value(v: Any?, place: String): Value =
+private fun value(v: Any?, location: String): Value =
     when (v) {
         null -> Value.Null
         is Long -> Value.Integer(v)
         is Int -> Value.Integer(v.toLong())
-        is String -> Value.Text(text(v, place))
+        is String -> Value.Text(text(v, location))
         is Double -> Value.Real(v)
-        // The caller may be cancelled, and use it again, before the call has taken it.
+        // Copied: a cancelled caller may reuse the array before the call reads it.
         is ByteArray -> Value.Blob(v.copyOf())
         is Boolean -> Value.Integer(if (v) 1 else 0)
         is Float -> Value.Real(v.toDouble())
@@ -68,31 +67,31 @@ private fun value(v: Any?, place: String): Value =
         is UByte -> Value.Integer(v.toLong())
         is ULong -> {
             require(v <= Long.MAX_VALUE.toULong()) {
-                "$place: $v does not fit in 64 bits with a sign; pass toString() to store it as text"
+                "$location: $v does not fit in a signed 64-bit integer; pass toString() to store it as text"
             }
             Value.Integer(v.toLong())
         }
         else ->
             throw IllegalArgumentException(
-                "$place: a value of this class cannot be stored: ${v.javaClass.name}; convert it to " +
+                "$location: a value of this class cannot be stored: ${v.javaClass.name}; convert it to " +
                     "null, a Boolean, integer, Double, String or ByteArray first (for example " +
                     "instant.toString())"
             )
     }
 
-private fun params(s: Statement, place: String): Params =
+private fun params(s: Statement, location: String): Params =
     if (s.named != null) {
         val values = LinkedHashMap<String, Value>()
         for ((name, v) in s.named) {
-            // Erased types can be lied about.
-            require(name is String) { "${place}the name of a parameter must be a String, not $name" }
-            text(name, "${place}the name of a parameter")
-            values[name] = value(v, "${place}parameter '$name'")
+            // Type erasure allows keys of any type.
+            require(name is String) { "${location}the name of a parameter must be a String, not $name" }
+            text(name, "${location}the name of a parameter")
+            values[name] = value(v, "${location}parameter '$name'")
         }
         Params.Named(values)
     } else {
         Params.Positional(
-            s.positional.orEmpty().mapIndexed { i, v -> value(v, "${place}parameter ${i + 1}") }
+            s.positional.orEmpty().mapIndexed { i, v -> value(v, "${location}parameter ${i + 1}") }
         )
     }
 
@@ -101,9 +100,9 @@ internal fun statement(s: Statement): io.quorumlite.ffi.Statement =
 
 internal fun statements(list: List<*>): List<io.quorumlite.ffi.Statement> =
     list.mapIndexed { i, s ->
-        require(s is Statement) { "executeBatch takes a list of Statement; item ${i + 1} is none" }
-        val place = "statement ${i + 1}"
-        io.quorumlite.ffi.Statement(text(s.sql, "$place: sql"), params(s, "$place, "))
+        require(s is Statement) { "executeBatch takes a list of Statement; item ${i + 1} is not a Statement" }
+        val location = "statement ${i + 1}"
+        io.quorumlite.ffi.Statement(text(s.sql, "$location: sql"), params(s, "$location, "))
     }
 
 internal fun addresses(list: List<*>, name: String): List<String> =

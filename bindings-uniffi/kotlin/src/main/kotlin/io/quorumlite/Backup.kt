@@ -9,34 +9,34 @@ import java.io.OutputStream
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.runInterruptible
 
-/** What a backup is. */
+/** The format of a backup. */
 public enum class BackupFormat {
-    /** A database file that everything opens that knows SQLite. */
+    /** An SQLite database file. */
     SQLITE,
 
-    /** A text of SQL statements, for the `sqlite3` shell and for [Node.executeScriptFile]. */
+    /** An SQL script, for the `sqlite3` shell or [Node.executeScriptFile]. */
     SQL,
 }
 
 /**
- * What a file has in it that was written or loaded.
+ * The result of a backup or load.
  *
- * @property index the log index at which that is the content: all that was written up to there, and nothing later.
- * @property bytes its size.
+ * @property index the log index that the content corresponds to exactly.
+ * @property bytes the file size.
  */
 public data class BackupSummary(val index: Long, val bytes: Long)
 
 /**
- * How far a backup is.
+ * The progress of a backup.
  *
- * @property stage `copy`, `vacuum`, `check`, `dump` and `compress`, in this order, as far as they are wanted.
- * @property done bytes of this stage that are done.
- * @property total bytes that this stage reads.
+ * @property stage `copy`, `vacuum`, `check`, `dump` or `compress`, in this order, as needed.
+ * @property done the bytes processed in this stage.
+ * @property total the bytes to process in this stage.
  */
 public data class BackupProgress(val stage: String, val done: Long, val total: Long)
 
-/** So many bytes are read at once. */
-private const val CHUNK = 1 shl 20
+/** The read buffer size, in bytes. */
+private const val CHUNK_BYTES = 1 shl 20
 
 internal fun summary(s: io.quorumlite.ffi.BackupSummary): BackupSummary = BackupSummary(s.index.toLong(), s.bytes.toLong())
 
@@ -56,11 +56,11 @@ internal fun backupOptions(
     return BackupOptions(kind, overwrite, vacuum, compress, after.toULong())
 }
 
-/** Takes the steps of [backup], which ends with this call. */
-internal suspend fun follow(backup: NativeBackup, to: OutputStream?, progress: (BackupProgress) -> Unit): BackupSummary {
+/** Runs [backup] to completion and closes it. */
+internal suspend fun runBackup(backup: NativeBackup, to: OutputStream?, progress: (BackupProgress) -> Unit): BackupSummary {
     try {
         while (true) {
-            when (val step = outcome { backup.nextStep() }) {
+            when (val step = detachable { backup.nextStep() }) {
                 is BackupStep.Progress -> progress(BackupProgress(step.stage, step.done.toLong(), step.total.toLong()))
                 is BackupStep.Chunk -> runInterruptible(Dispatchers.IO) { to?.write(step.bytes) }
                 is BackupStep.Done -> {
@@ -75,15 +75,15 @@ internal suspend fun follow(backup: NativeBackup, to: OutputStream?, progress: (
     }
 }
 
-/** Hands all of [from] to [upload], which ends with this call, and has it loaded. */
-internal suspend fun fill(upload: NativeUpload, from: InputStream): BackupSummary {
+/** Copies [from] into [upload], loads it, and closes the upload. */
+internal suspend fun runUpload(upload: NativeUpload, from: InputStream): BackupSummary {
     try {
-        val buffer = ByteArray(CHUNK)
+        val buffer = ByteArray(CHUNK_BYTES)
         while (true) {
             val count = runInterruptible(Dispatchers.IO) { from.read(buffer) }
-            if (count < 0) return summary(endable { upload.finish(it) })
+            if (count < 0) return summary(cancellable { upload.finish(it) })
             val chunk = buffer.copyOf(count)
-            outcome { upload.add(chunk) }
+            detachable { upload.add(chunk) }
         }
     } finally {
         upload.end()

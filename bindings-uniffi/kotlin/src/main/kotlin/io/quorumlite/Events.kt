@@ -4,12 +4,12 @@ import io.quorumlite.ffi.NativeEvents
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.flow
 
-/** The events of the stream that [open] begins for each collector. */
+/** A cold flow of events: each collector calls [open]. */
 internal fun eventFlow(open: () -> NativeEvents): Flow<Event> = flow {
-    val events = immediate(open)
+    val events = mapErrors(open)
     try {
         while (true) {
-            val e = outcome({ events.end() }) { events.next() } ?: break
+            val e = detachable({ events.end() }) { events.next() } ?: break
             emit(e.toPublic())
         }
     } finally {

@@ -1,4 +1,4 @@
-// Which of the jar's native libraries fits this process, and loading it.
+// Selects and loads the native library for this process.
 
 package io.quorumlite
 
@@ -8,22 +8,22 @@ import io.quorumlite.ffi.uniffiEnsureInitialized
 import java.io.File
 import java.io.IOException
 
-/** The system property that names a library in place of the jar's. */
-private const val OWN_LIBRARY = "quorumlite.library"
+/** The system property that overrides the jar's library. */
+private const val LIBRARY_PROPERTY = "quorumlite.library"
 
-/** Where the generated code asks which library to load. */
-private const val GENERATED_LIBRARY = "uniffi.component.quorumlite_uniffi.libraryOverride"
+/** The system property from which the generated code reads the library path. */
+private const val UNIFFI_LIBRARY_PROPERTY = "uniffi.component.quorumlite_uniffi.libraryOverride"
 
 private val GLIBC = Regex("""/libc(\.so\.6|-2\.[0-9]+\.so)( \(deleted\))?$""", RegexOption.MULTILINE)
 
 /**
- * The name of a platform in the jar: JNA's [prefix], which is the same for both C libraries of Linux. Which one this
- * process runs on shows in its memory [maps]; that a machine has the files of one says nothing. Without maps: glibc.
+ * The platform's name in the jar. JNA's [prefix] is the same for glibc and musl, and both may be
+ * installed, so the process's memory [maps] decide. Without maps, glibc is assumed.
  */
 internal fun platform(prefix: String, maps: String?): String =
     if (prefix.startsWith("linux-") && maps != null && !GLIBC.containsMatchIn(maps)) "$prefix-musl" else prefix
 
-/** The resource that is the library of [platform]; scripts/place.sh has put it there. */
+/** The resource path of the library for [platform], as written by scripts/place.sh. */
 internal fun libraryResource(platform: String): String {
     val name =
         when (platform.substringBefore('-')) {
@@ -34,9 +34,9 @@ internal fun libraryResource(platform: String): String {
     val resource = "/io/quorumlite/native/$platform/$name"
     if (Node::class.java.getResource(resource) == null) {
         throw UnsatisfiedLinkError(
-            "this jar of Quorumlite has no native library for $platform ($resource). Build $name on such a machine, in " +
+            "this jar of Quorumlite has no native library for $platform ($resource). Build $name on that platform, from " +
                 "Quorumlite's sources (cargo build --release -p quorumlite-uniffi), and start the JVM with " +
-                "-D$OWN_LIBRARY=/path/to/$name"
+                "-D$LIBRARY_PROPERTY=/path/to/$name"
         )
     }
     return resource
@@ -44,10 +44,10 @@ internal fun libraryResource(platform: String): String {
 
 /** Loads the native library, or throws an [UnsatisfiedLinkError] that says what to do. */
 internal fun loadLibrary() {
-    val own = System.getProperty(OWN_LIBRARY)
+    val customPath = System.getProperty(LIBRARY_PROPERTY)
     when {
-        own != null -> load(File(own), "-D$OWN_LIBRARY must name a library of this version, built for this machine")
-        // There it is among the application's jniLibs.
+        customPath != null -> load(File(customPath), "-D$LIBRARY_PROPERTY must name a library of this version, built for this machine")
+        // On Android the library is in the application's jniLibs.
         Platform.isAndroid() -> uniffiEnsureInitialized()
         else -> loadFromJar(libraryResource(platform(Platform.RESOURCE_PREFIX, memoryMaps())))
     }
@@ -62,33 +62,33 @@ private fun memoryMaps(): String? =
 
 private fun loadFromJar(resource: String) {
     val isCopy = Node::class.java.getResource(resource)?.protocol != "file"
-    val advice = "where its folder is read-only or allows no programs (noexec), name another one with -Djna.tmpdir"
+    val hint = "if its folder is read-only or mounted noexec, name another one with -Djna.tmpdir"
     // JNA first loads a library of its own, from the same folder.
     val loader = Node::class.java.classLoader
-    val file = advising("A native library", advice) { Native.extractFromResourcePath(resource, loader) }
+    val file = withHint("A native library", hint) { Native.extractFromResourcePath(resource, loader) }
     try {
-        load(file, advice)
+        load(file, hint)
     } finally {
-        // Now, since a process that is killed cleans nothing up. Windows deletes no library that is loaded: JNA does
-        // at a later start, where it finds this mark.
+        // Delete now, as a killed process cannot. Windows cannot delete a loaded library: the
+        // marker file makes JNA delete it at a later start.
         if (isCopy && !file.delete()) runCatching { File("$file.x").createNewFile() }
     }
 }
 
-private fun load(file: File, advice: String) {
-    System.setProperty(GENERATED_LIBRARY, file.absolutePath)
+private fun load(file: File, hint: String) {
+    System.setProperty(UNIFFI_LIBRARY_PROPERTY, file.absolutePath)
     try {
-        advising("Quorumlite's native library $file", advice) { uniffiEnsureInitialized() }
+        withHint("Quorumlite's native library $file", hint) { uniffiEnsureInitialized() }
     } finally {
-        System.clearProperty(GENERATED_LIBRARY)
+        System.clearProperty(UNIFFI_LIBRARY_PROPERTY)
     }
 }
 
-private fun <T> advising(library: String, advice: String, load: () -> T): T =
+private fun <T> withHint(library: String, hint: String, load: () -> T): T =
     try {
         load()
     } catch (e: Throwable) {
         if (e !is LinkageError && e !is IOException) throw e
-        val why = e.message ?: e.cause?.message
-        throw UnsatisfiedLinkError("$library could not be loaded; $advice. $why").initCause(e)
+        val reason = e.message ?: e.cause?.message
+        throw UnsatisfiedLinkError("$library could not be loaded; $hint. $reason").initCause(e)
     }

@@ -10,58 +10,58 @@ import kotlinx.coroutines.flow.flow
 import kotlinx.coroutines.withContext
 
 /**
- * A lock that was taken by [Node.lock]. It is renewed in the background until it is released, its node is closed, or it
- * is collected as garbage.
+ * A lock acquired by [Node.lock]. It is renewed in the background until it is released or garbage
+ * collected, or its node closes.
  *
- * @property name its name.
+ * @property name the lock's name.
  */
 public class Lock internal constructor(public val name: String, private val native: NativeLock) {
     /** The fencing token: greater than that of every earlier holder. */
     public val token: Long = native.token().toLong()
 
     /**
-     * A statement that fails (`LOCK_LOST`) once the lock is released or somebody else has taken it. A batch or a
-     * transaction that has it is applied only while that is not so.
+     * A fencing statement: add it to a batch or transaction, which then fails with `LOCK_LOST` if
+     * the lock was released or taken over.
      */
     public val guard: String = native.guardSql()
 
-    /** Whether it is held for certain; once it is not, it never is again. Asks nobody. */
+    /** Whether the lock is certainly held, checked locally. Once false, it stays false. */
     public val isHeld: Boolean get() = native.isHeld()
 
-    /** Waits until it is held no longer: lost, released, or closed with its node. */
+    /** Waits until the lock is lost or released, or its node closes. */
     public suspend fun awaitLost() {
-        endable { native.lost(it) }
+        cancellable { native.lost(it) }
     }
 
     /**
-     * Releases it, also in a coroutine that is cancelled. Doing so again is harmless.
+     * Releases the lock, even in a cancelled coroutine. Idempotent.
      *
-     * @throws QuorumliteException.Conflict `LOCK_LOST`: it had been lost before, so that somebody else may have had it
-     *   meanwhile.
+     * @throws QuorumliteException.Conflict if the lock was already lost (`LOCK_LOST`), so another
+     *   holder may have had it.
      */
     public suspend fun release() {
-        withContext(NonCancellable) { outcome { native.release() } }
+        withContext(NonCancellable) { detachable { native.release() } }
     }
 
     override fun toString(): String = "Lock($name, token=$token)"
 }
 
 /**
- * Who holds a lock.
+ * The holder of a lock.
  *
- * @property nodeId the node on which it was taken.
- * @property token its fencing token.
+ * @property nodeId the node that acquired the lock.
+ * @property token the fencing token.
  */
 public data class LockHolder(val nodeId: String, val token: Long)
 
-/** Takes a lock; null where somebody else has it and it is not to [wait]. */
+/** Acquires a lock. Returns null if it is held and [wait] is false. */
 internal suspend fun takeLock(node: NativeNode, name: String, ttl: Duration?, timeout: Duration?, wait: Boolean): Lock? {
-    val (checked, lasts, waits) = Triple(text(name, "name"), seconds(ttl, "ttl"), seconds(timeout, "timeout"))
-    val attempt = endable({ it.destroy() }) { node.takeLock(checked, lasts, waits, wait, it) }
+    val (checked, ttlSeconds, timeoutSeconds) = Triple(text(name, "name"), seconds(ttl, "ttl"), seconds(timeout, "timeout"))
+    val attempt = cancellable({ it.destroy() }) { node.takeLock(checked, ttlSeconds, timeoutSeconds, wait, it) }
     return attempt.lock?.let { Lock(name, it) }
 }
 
-/** Runs [work], and releases [lock] however that ends. */
+/** Runs [work], then releases [lock], even after an exception. */
 internal suspend fun <T> whileHeld(lock: Lock, work: suspend (Lock) -> T): T {
     val result =
         try {
@@ -82,7 +82,7 @@ private fun holder(state: LockState): LockHolder? = state.holder?.let { LockHold
 
 internal suspend fun holderOf(node: NativeNode, name: String): LockHolder? {
     val checked = text(name, "name")
-    return outcome { holder(node.lockHolder(checked)) }
+    return detachable { holder(node.lockHolder(checked)) }
 }
 
 internal fun holderFlow(open: () -> NativeNode, name: String): Flow<LockHolder?> = flow {
@@ -93,7 +93,7 @@ internal fun holderFlow(open: () -> NativeNode, name: String): Flow<LockHolder?>
         val known = now?.token?.toULong()
         now =
             try {
-                holder(endable { node.nextLockHolder(name, known, it) })
+                holder(cancellable { node.nextLockHolder(name, known, it) })
             } catch (_: QuorumliteException.Closed) {
                 break
             }

@@ -12,11 +12,11 @@ public enum class LogLevel {
 }
 
 /**
- * Something that was logged.
+ * A log record.
  *
- * @property target the part of the library that logs.
- * @property nodeId the node that it is about, where that is known.
- * @property index the index of the log entry that was worked on, if it was one.
+ * @property target the module that logged it.
+ * @property nodeId the node concerned, if known.
+ * @property index the index of the Raft entry being processed, if any.
  */
 public data class LogRecord(
     val level: LogLevel,
@@ -33,7 +33,7 @@ internal class Sink(private val callback: (LogRecord) -> Unit) : LogSink {
                 val level = LogLevel.valueOf(r.level.uppercase())
                 callback(LogRecord(level, r.message, r.target, r.nodeId, r.index?.toLong()))
             } catch (e: Exception) {
-                // Nobody else could tell; and it must not end the thread.
+                // There is no caller to report to, and the logging thread must survive.
                 e.printStackTrace()
             }
         }

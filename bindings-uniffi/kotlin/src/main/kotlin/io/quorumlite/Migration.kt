@@ -7,11 +7,11 @@ import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.withContext
 
 /**
- * One numbered change of the database. With `foreignKeysOff` they are off while it runs, and checked at its end: for
- * rebuilding a table.
+ * A versioned database change. To rebuild a table, set `foreignKeysOff`: foreign keys are then
+ * checked only at the end.
  *
- * @property version its position in the order of migrations, from 0 on.
- * @property name for people. It is recorded, and must not change.
+ * @property version its position in the order of migrations, starting at 0.
+ * @property name a descriptive name. It is recorded and must not change.
  */
 public class Migration private constructor(
     public val version: Long,
@@ -20,11 +20,11 @@ public class Migration private constructor(
     internal val sql: String?,
     internal val work: (suspend (Transaction) -> Unit)?,
 ) {
-    /** One that runs the statements of a text. */
+    /** A migration that runs an SQL script. */
     public constructor(version: Long, name: String, sql: String, foreignKeysOff: Boolean = false) :
         this(version, name, foreignKeysOff, sql, null)
 
-    /** One that calls [work] with a transaction, maybe more than once. */
+    /** A migration that runs [work] in a transaction, possibly more than once. */
     public constructor(
         version: Long,
         name: String,
@@ -40,12 +40,12 @@ public class Migration private constructor(
 }
 
 /**
- * What [Node.migrate] has found and done: versions, in rising order.
+ * The result of [Node.migrate]: lists of versions in ascending order.
  *
- * @property applied those that this call has applied.
- * @property pending those that a dry run has executed and rolled back.
- * @property present those that were applied before, or by somebody else meanwhile.
- * @property newer those of the database that come after all of this program.
+ * @property applied applied by this call.
+ * @property pending executed and rolled back by a dry run.
+ * @property present applied earlier, or concurrently by another caller.
+ * @property newer in the database, and newer than all of this program's migrations.
  */
 public data class MigrationReport(
     val applied: List<Long>,
@@ -69,22 +69,22 @@ internal suspend fun runMigrations(
         }
     val functions = list.associate { it.version.toULong() to it.work }
     val seconds = seconds(timeout, "timeout")
-    val migrator = immediate { node.migrator(folder, checked, dryRun, seconds) }
+    val migrator = mapErrors { node.migrator(folder, checked, dryRun, seconds) }
     try {
         while (true) {
-            when (val step = endable { migrator.next(it) }) {
+            when (val step = cancellable { migrator.next(it) }) {
                 is MigrationStep.Done ->
                     return MigrationReport(longs(step.applied), longs(step.pending), longs(step.present), longs(step.newer))
                 is MigrationStep.Call ->
                     try {
                         checkNotNull(functions[step.version])(Transaction(step.transaction))
                     } catch (e: QuorumliteException.Conflict) {
-                        if (!outcome { migrator.again() }) throw e
+                        if (!detachable { migrator.again() }) throw e
                     }
             }
         }
     } finally {
-        withContext(NonCancellable) { outcome { migrator.end() } }
+        withContext(NonCancellable) { detachable { migrator.end() } }
     }
 }
 

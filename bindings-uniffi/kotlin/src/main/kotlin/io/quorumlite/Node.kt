@@ -26,7 +26,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     private val closing = AtomicBoolean()
 
     private fun open(): NativeNode {
-        if (closing.get()) throw closed()
+        if (closing.get()) throw closedError()
         return native
     }
 
@@ -69,7 +69,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         val (statement, seconds) = statement(s) to seconds(timeout, "timeout")
         val checked = key?.let { text(it, "key") }
         val native = open()
-        return outcome { result(native.execute(statement, seconds, checked)) }
+        return detachable { result(native.execute(statement, seconds, checked)) }
     }
 
     /** Runs several statements as one write, all or nothing, with a result for each. [key] as for [execute]. */
@@ -81,7 +81,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         val (checked, seconds) = statements(statements) to seconds(timeout, "timeout")
         val name = key?.let { text(it, "key") }
         val native = open()
-        return outcome { native.executeBatch(checked, seconds, name).map(::result) }
+        return detachable { native.executeBatch(checked, seconds, name).map(::result) }
     }
 
     /**
@@ -102,7 +102,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         key: String? = null,
     ): QueuedWrite = enqueue(Statement(sql, params.asList()), timeout, key)
 
-    /** Takes a write into the queue, with positional parameters. */
+    /** Queues a write, with positional parameters. */
     public suspend fun enqueue(
         sql: String,
         params: List<Any?>,
@@ -110,7 +110,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         key: String? = null,
     ): QueuedWrite = enqueue(Statement(sql, params), timeout, key)
 
-    /** Takes a write into the queue, with named parameters. */
+    /** Queues a write, with named parameters. */
     public suspend fun enqueue(
         sql: String,
         params: Map<String, Any?>,
@@ -122,14 +122,14 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         val (statement, seconds) = statement(s) to seconds(timeout, "timeout")
         val checked = key?.let { text(it, "key") }
         val native = open()
-        return outcome { QueuedWrite(native.enqueue(statement, seconds, checked)) }
+        return detachable { QueuedWrite(native.enqueue(statement, seconds, checked)) }
     }
 
     /** Waits until every write queued so far has succeeded or failed. */
     public suspend fun flush(timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
         val native = open()
-        outcome { native.flush(seconds) }
+        detachable { native.flush(seconds) }
     }
 
     /**
@@ -150,7 +150,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         timeout: Duration? = null,
     ): Rows = query(Statement(sql, params.asList()), consistency, maxStaleness, timeout)
 
-    /** Reads, with positional parameters. */
+    /** Runs a query, with positional parameters. */
     public suspend fun query(
         sql: String,
         params: List<Any?>,
@@ -159,7 +159,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         timeout: Duration? = null,
     ): Rows = query(Statement(sql, params), consistency, maxStaleness, timeout)
 
-    /** Reads, with named parameters. */
+    /** Runs a query, with named parameters. */
     public suspend fun query(
         sql: String,
         params: Map<String, Any?>,
@@ -177,26 +177,22 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         val statement = statement(s)
         val options = readOptions(consistency, maxStaleness, timeout)
         val native = open()
-        return endable { native.query(statement, options, it)?.let(::rows) }
+        return cancellable { native.query(statement, options, it)?.let(::rows) }
     }
 
     /**
-     * Reads a result of any size, row by row, with a few hundred rows of it in memory at a time.
+     * Streams a result of any size, keeping a few hundred rows in memory.
      *
-     * The read begins when the flow is collected, anew for each collector, and ends with the collecting:
-     * after the last row, after `take(n)`, when it is cancelled, and by an exception. All rows of one
-     * collector are of one state of the database, that of the beginning. A collector that is in the
-     * middle when the node is closed gets [QuorumliteException.Closed].
+     * The flow is cold: each collector runs the query on its own snapshot, until it stops
+     * collecting. Avoid long pauses, because SQLite's write-ahead log grows meanwhile.
      *
-     * Collect without long pauses: SQLite's write-ahead log grows meanwhile, and a read that holds it up
-     * for too long is ended ([QuorumliteException.Busy]).
-     *
-     * @param sql exactly one SQL statement that does not write.
+     * @param sql one read-only statement.
      * @param consistency as for [query].
      * @param maxStaleness as for [query].
-     * @param timeout for the beginning, and for each time that rows are waited for.
-     * @param idleTimeout after so long a time in which no row was asked for, the read ends; 5 minutes by
-     *   default.
+     * @param timeout for the start, and for each wait for rows.
+     * @param idleTimeout how long the stream may go unread; 5 minutes by default.
+     * @throws QuorumliteException.Busy while collecting, if the read blocks checkpoints too long.
+     * @throws QuorumliteException.Closed while collecting, if the node closes.
      */
     public fun queryStream(
         sql: String,
@@ -208,7 +204,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     ): Flow<Row> =
         queryStream(Statement(sql, params.asList()), consistency, maxStaleness, timeout, idleTimeout)
 
-    /** Reads a result of any size, with positional parameters. */
+    /** Streams a result of any size, with positional parameters. */
     public fun queryStream(
         sql: String,
         params: List<Any?>,
@@ -219,7 +215,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     ): Flow<Row> =
         queryStream(Statement(sql, params), consistency, maxStaleness, timeout, idleTimeout)
 
-    /** Reads a result of any size, with named parameters. */
+    /** Streams a result of any size, with named parameters. */
     public fun queryStream(
         sql: String,
         params: Map<String, Any?>,
@@ -237,7 +233,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         timeout: Duration?,
         idleTimeout: Duration?,
     ): Flow<Row> {
-        // Now, as for other calls; the list or map of the caller may change later.
+        // Convert now: the caller may change its list or map before collecting.
         val statement = statement(s)
         val options = readOptions(consistency, maxStaleness, timeout, idleTimeout)
         return rowFlow { open().queryStream(statement, options, it) }
@@ -295,7 +291,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
                 key = key?.let { text(it, "key") },
             )
         val native = open()
-        return runTransaction(immediate { native.attempts(options) }, work)
+        return runTransaction(mapErrors { native.attempts(options) }, work)
     }
 
     /**
@@ -325,25 +321,25 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
                 after = after.toULong(),
             )
         val native = open()
-        return Session(immediate { native.session(options) })
+        return Session(mapErrors { native.session(options) })
     }
 
     /**
-     * Runs many statements in one text, such as what `.dump` of the `sqlite3` shell writes. Without a BEGIN and COMMIT
-     * of its own it is one transaction, all or nothing. One of more than 16 MB or 100,000 statements goes in chunks,
-     * each all or nothing. An error names the line. [timeout] is for each write, 60 seconds by default.
+     * Runs an SQL script, such as `.dump` output. Without its own BEGIN and COMMIT it is one
+     * transaction, but above 16 MB or 100,000 statements it is split into atomic chunks. Errors
+     * name the line. [timeout] is per write; 60 seconds by default.
      */
     public suspend fun executeScript(script: String, timeout: Duration? = null): ScriptSummary {
         val (checked, seconds) = text(script, "script") to seconds(timeout, "timeout")
         val native = open()
-        return outcome { summary(native.executeScript(checked, seconds)) }
+        return detachable { summary(native.executeScript(checked, seconds)) }
     }
 
-    /** Runs a script from a file of any size; `SCRIPT_READ` where it cannot be read. */
+    /** Runs a script file of any size. Fails with `SCRIPT_READ` if the file is unreadable. */
     public suspend fun executeScriptFile(path: String, timeout: Duration? = null): ScriptSummary {
         val (checked, seconds) = path(path, "path") to seconds(timeout, "timeout")
         val native = open()
-        return outcome { summary(native.executeScriptFile(checked, seconds)) }
+        return detachable { summary(native.executeScriptFile(checked, seconds)) }
     }
 
     /**
@@ -367,7 +363,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         progress: (BackupProgress) -> Unit = {},
     ): BackupSummary {
         val (checked, options) = path(path, "path") to backupOptions(format, overwrite, vacuum, compress, after)
-        return follow(open().beginBackup(checked, options), null, progress)
+        return runBackup(open().beginBackup(checked, options), null, progress)
     }
 
     /**
@@ -383,7 +379,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         progress: (BackupProgress) -> Unit = {},
     ): BackupSummary {
         val options = backupOptions(format, false, vacuum, compress, after)
-        return follow(open().beginBackup(null, options), to, progress)
+        return runBackup(open().beginBackup(null, options), to, progress)
     }
 
     /**
@@ -395,19 +391,19 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     public suspend fun load(path: String): BackupSummary {
         val checked = path(path, "path")
         val native = open()
-        return summary(endable { native.load(checked, it) })
+        return summary(cancellable { native.load(checked, it) })
     }
 
     /**
-     * Loads such a file from a stream, which may block, and is left open. It is read to its end first, into the data
-     * directory: a stream that breaks changes nothing.
+     * Loads an SQLite file from a stream, which may block and is left open. The stream is first
+     * copied to the data directory, so a read error changes nothing.
      */
-    public suspend fun load(from: InputStream): BackupSummary = fill(open().beginLoad(), from)
+    public suspend fun load(from: InputStream): BackupSummary = runUpload(open().beginLoad(), from)
 
     /** Returns the state of this node and its cluster, without waiting. */
     public fun status(): Status {
         val native = open()
-        return immediate { native.status().toPublic() }
+        return mapErrors { native.status().toPublic() }
     }
 
     /**
@@ -426,11 +422,11 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     public suspend fun lock(name: String, ttl: Duration? = null, timeout: Duration? = null): Lock =
         checkNotNull(takeLock(open(), name, ttl, timeout, wait = true))
 
-    /** As [lock], but gives null where somebody else has it. */
+    /** Like [lock], but returns null if the lock is held. */
     public suspend fun tryLock(name: String, ttl: Duration? = null, timeout: Duration? = null): Lock? =
         takeLock(open(), name, ttl, timeout, wait = false)
 
-    /** Takes a [lock], hands it to [work], and releases it however that ends; `LOCK_LOST` where it was lost before. */
+    /** Runs [work] under a [lock] and always releases it. Throws `LOCK_LOST` if it was lost. */
     public suspend fun <T> withLock(
         name: String,
         ttl: Duration? = null,
@@ -445,12 +441,11 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     public fun watchLock(name: String): Flow<LockHolder?> = holderFlow(::open, name)
 
     /**
-     * Applies those of [migrations] that the database has not been through, in the order of their versions, each all or
-     * nothing and once in the whole cluster, however many call this at the same time. When it returns, this node reads
-     * the new schema.
+     * Applies the pending [migrations] in version order, each atomically and once per cluster, even
+     * with concurrent callers. On return, this node sees the new schema.
      *
-     * @param dryRun runs all that are pending in one transaction on this node, and rolls it back.
-     * @param timeout how long to wait for others who migrate, and how long each migration may take; 10 minutes by default.
+     * @param dryRun runs them in one local transaction and rolls it back.
+     * @param timeout for each migration, and for awaiting other callers; 10 minutes by default.
      */
     public suspend fun migrate(
         migrations: List<Migration>,
@@ -458,48 +453,48 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         timeout: Duration? = null,
     ): MigrationReport = runMigrations(open(), null, migrations, dryRun, timeout)
 
-    /** The same with the files of a folder that are called like `0001_people.sql`. */
+    /** Applies the migration files in a folder, named like `0001_people.sql`. */
     public suspend fun migrate(folder: String, dryRun: Boolean = false, timeout: Duration? = null): MigrationReport =
         runMigrations(open(), path(folder, "folder"), emptyList(), dryRun, timeout)
 
     /** Returns this node's metrics in Prometheus's text format; never waits. */
     public fun metricsText(): String {
         val native = open()
-        return immediate { native.metricsText() }
+        return mapErrors { native.metricsText() }
     }
 
-    /** Lists the members of the cluster, each asked whether it answers. */
+    /** Lists the cluster's members and checks whether each is reachable. */
     public suspend fun members(): List<Member> {
         val native = open()
-        return outcome { native.members().map { it.toPublic() } }
+        return detachable { native.members().map { it.toPublic() } }
     }
 
-    /** Waits until some node leads, and returns its id. */
+    /** Waits for a leader and returns its ID. */
     public suspend fun waitForLeader(timeout: Duration? = null): String {
         val seconds = seconds(timeout, "timeout")
         val native = open()
-        return outcome { native.waitForLeader(seconds) }
+        return detachable { native.waitForLeader(seconds) }
     }
 
-    /** Hands leadership to another voter, and returns when it leads. */
+    /** Transfers leadership to another voter and waits until it is the leader. */
     public suspend fun transferLeadership(nodeId: String, timeout: Duration? = null) {
         val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")
         val native = open()
-        outcome { native.transferLeadership(id, seconds) }
+        detachable { native.transferLeadership(id, seconds) }
     }
 
-    /** Gives a learner a vote, once it has caught up. */
+    /** Promotes a learner to voter once it has caught up. */
     public suspend fun promote(nodeId: String, timeout: Duration? = null) {
         val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")
         val native = open()
-        outcome { native.promote(id, seconds) }
+        detachable { native.promote(id, seconds) }
     }
 
     /** Makes a voter a learner, until it is promoted again. [force] as for [removeMember]. */
     public suspend fun demote(nodeId: String, force: Boolean = false, timeout: Duration? = null) {
         val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")
         val native = open()
-        outcome { native.demote(id, force, seconds) }
+        detachable { native.demote(id, force, seconds) }
     }
 
     /**
@@ -516,21 +511,21 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     ) {
         val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")
         val native = open()
-        outcome { native.removeMember(id, force, seconds) }
+        detachable { native.removeMember(id, force, seconds) }
     }
 
     /** Removes this node from its cluster; then close it. [force] as for [removeMember]. */
     public suspend fun leave(force: Boolean = false, timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
         val native = open()
-        outcome { native.leave(force, seconds) }
+        detachable { native.leave(force, seconds) }
     }
 
     /**
-     * Has the cluster keep so many [voters] by itself (3, 5, 7 or 9), or with `null` no longer: a setting of
-     * the cluster, the same on all nodes. Members beyond that number are learners; one of them votes in place
-     * of a voter that was away for [replaceAfter] (30 seconds by default), until that has been back for as
-     * long. A member that is away, and does not vote, is removed after [removeAfter]; never by default.
+     * Sets the number of [voters] that the cluster maintains (3, 5, 7 or 9); `null` disables this.
+     * Other members are learners. A learner replaces a voter that is down for [replaceAfter] (30
+     * seconds by default), until that voter has been back for as long. A learner that is down for
+     * [removeAfter] is removed; by default, never.
      */
     public suspend fun keepVoters(
         voters: Int?,
@@ -543,7 +538,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         val remove = seconds(removeAfter, "removeAfter")
         val seconds = seconds(timeout, "timeout")
         val native = open()
-        outcome { native.keepVoters(count, replace, remove, seconds) }
+        detachable { native.keepVoters(count, replace, remove, seconds) }
     }
 
     /**
@@ -555,27 +550,27 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     public suspend fun voidCommand(index: Long, force: Boolean = false, timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
         val native = open()
-        outcome { native.voidCommand(index.toULong(), force, seconds) }
+        detachable { native.voidCommand(index.toULong(), force, seconds) }
     }
 
-    /** Tries the command before which this node has halted once more, on this node alone. */
+    /** Retries the command at which this node halted. Affects only this node. */
     public suspend fun retryApply(timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
         val native = open()
-        outcome { native.retryApply(seconds) }
+        detachable { native.retryApply(seconds) }
     }
 
-    /** Lets `CURRENT_TIMESTAMP` go back to the leader's clock, which it was ahead of. */
+    /** Resets `CURRENT_TIMESTAMP` to the leader's clock if it has run ahead. */
     public suspend fun resetClock(timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
         val native = open()
-        outcome { native.resetClock(seconds) }
+        detachable { native.resetClock(seconds) }
     }
 
     /** Hashes the logical content of the local database: equal on nodes at the same index. */
     public suspend fun contentHash(): ContentHash {
         val native = open()
-        return outcome { native.contentHash().toPublic() }
+        return detachable { native.contentHash().toPublic() }
     }
 
     /** Whether [shutdown] or [close] was called on this handle. */
@@ -591,7 +586,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     public suspend fun shutdown() {
         closing.set(true)
         try {
-            unlessGone { outcome { native.shutdown() } }
+            unlessDestroyed { detachable { native.shutdown() } }
         } catch (e: QuorumliteException) {
             native.destroy()
             throw e
@@ -600,22 +595,21 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Like [shutdown], but blocks the calling thread, for at most ten seconds; after that the node
-     * goes on closing in the background. For `use { }`. On a thread that must not block (Android's
-     * main thread) call [shutdown].
+     * Like [shutdown], but blocks for up to ten seconds, then continues in the background. For `use
+     * { }`. On a thread that must not block, such as Android's main thread, call [shutdown].
      */
     override fun close() {
         closing.set(true)
         var closed = true
         try {
-            closed = unlessGone { immediate { native.closeWithin(CLOSE_BOUND) } } != false
+            closed = unlessDestroyed { mapErrors { native.closeWithin(CLOSE_TIMEOUT_SECONDS) } } != false
         } finally {
             if (closed) native.destroy()
         }
     }
 
-    /** The native handle is destroyed when the node is closed; `null` where that was before. */
-    private inline fun <T> unlessGone(close: () -> T): T? =
+    /** Returns `null` if an earlier close has destroyed the native handle. */
+    private inline fun <T> unlessDestroyed(close: () -> T): T? =
         try {
             close()
         } catch (_: QuorumliteException.Closed) {
@@ -624,6 +618,6 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
 
     private companion object {
         /** Seconds. */
-        const val CLOSE_BOUND = 10.0
+        const val CLOSE_TIMEOUT_SECONDS = 10.0
     }
 }

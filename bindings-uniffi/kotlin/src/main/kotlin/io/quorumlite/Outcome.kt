@@ -1,4 +1,4 @@
-// From the native library: outcomes of calls, errors, rows.
+// Calls the native library and converts its results and errors.
 
 package io.quorumlite
 
@@ -20,64 +20,60 @@ import kotlinx.coroutines.ExperimentalCoroutinesApi
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.suspendCancellableCoroutine
 
-/** How long the end of the process waits for nodes that are still open, in seconds. */
-private const val EXIT_BOUND = 5.0
+/** How long process exit waits for open nodes to close, in seconds. */
+private const val EXIT_TIMEOUT_SECONDS = 5.0
 
 /** Run once, before the first call of the native library. */
-internal val prepared: Unit by lazy {
+internal val initialized: Unit by lazy {
     loadLibrary()
-    // A first call on one thread alone (it closes no node, as none is open): JNA's classes deadlock
-    // where two threads initialize them at the same time.
+    // Make the first call, a no-op, on one thread: JNA's classes deadlock if two threads initialize
+    // them concurrently.
     closeAll(0.0)
     // The runtime's threads stay attached to the JVM, as daemons: attaching for each call is slow.
     // They get no name: JNA would copy it by a function that musl lacks, and the JVM would crash.
     Native.setCallbackThreadInitializer(uniffiRustFutureContinuationCallbackImpl, CallbackThreadInitializer(true, false))
-    val close = Runnable { if (Quorumlite.closeAtExit) closeAll(EXIT_BOUND) }
+    val close = Runnable { if (Quorumlite.closeAtExit) closeAll(EXIT_TIMEOUT_SECONDS) }
     Runtime.getRuntime().addShutdownHook(Thread(close, "quorumlite-exit"))
 }
 
-/**
- * Calls of the native library. Of no job: nothing cancels them, since what a call gives is lost where
- * UniFFI's code is cancelled in the moment in which it ends.
- */
+/** Never cancelled: UniFFI leaks the result of a call that is cancelled as it completes. */
 private object Calls : CoroutineScope {
-    // Threads beside those of all other dispatchers, which may all be blocked by callers that wait for
-    // these calls (`runBlocking`): only a limited view of Dispatchers.IO has its own.
+    // Callers in `runBlocking` may occupy every thread of the shared dispatchers. Only a limited
+    // view of Dispatchers.IO has its own threads.
     override val coroutineContext =
         Dispatchers.IO.limitedParallelism(Runtime.getRuntime().availableProcessors().coerceAtLeast(2))
 }
 
 /**
- * Awaits a call of the native library. It runs on threads of coroutines, never on those of the
- * runtime, which carry the heartbeats; and what goes in and out is converted there.
+ * Awaits a native call. Conversions run on coroutine threads, so they cannot delay heartbeats.
  *
- * Where the caller is cancelled, this returns at once, and the call goes on by itself. [onCancel] is told;
- * what the call still gives goes to [abandoned].
+ * If the caller is cancelled, this calls [onCancel] and throws immediately. The native call
+ * continues, and its result goes to [abandoned].
  */
 @OptIn(ExperimentalCoroutinesApi::class)
-internal suspend fun <T> outcome(
+internal suspend fun <T> detachable(
     onCancel: () -> Unit = {},
     abandoned: (T) -> Unit = {},
     call: suspend () -> T,
 ): T =
     try {
-        suspendCancellableCoroutine { waiting ->
-            waiting.invokeOnCancellation { onCancel() }
+        suspendCancellableCoroutine { continuation ->
+            continuation.invokeOnCancellation { onCancel() }
             Calls.launch {
                 // Cancelled before the call: nothing is sent.
-                if (!waiting.isActive) return@launch
+                if (!continuation.isActive) return@launch
                 try {
-                    waiting.resume(call()) { _, value, _ -> abandoned(value) }
+                    continuation.resume(call()) { _, value, _ -> abandoned(value) }
                 } catch (e: Throwable) {
-                    waiting.resumeWithException(mapped(e))
+                    continuation.resumeWithException(mapError(e))
                 }
             }
         }
     } catch (e: QuorumliteException) {
-        throw withCaller(e)
+        throw withCallerStack(e)
     }
 
-/** Has a call run by itself, whose outcome is of no interest. */
+/** Runs a call in the background and ignores its result. */
 internal fun inBackground(call: suspend () -> Unit) {
     Calls.launch {
         try {
@@ -88,25 +84,25 @@ internal fun inBackground(call: suspend () -> Unit) {
     }
 }
 
-/** Awaits a call that ends with its caller; it gives `null` where it was told to. */
-internal suspend fun <T : Any> endable(
+/** Awaits a native call that is cancelled with its caller. A cancelled [call] returns `null`. */
+internal suspend fun <T : Any> cancellable(
     abandoned: (T) -> Unit = {},
     call: suspend (Cancellation) -> T?,
 ): T {
     val cancellation = Cancellation()
-    val given =
-        outcome({ cancellation.cancelUnlessGone() }, { it?.let(abandoned) }) {
+    val returned =
+        detachable({ cancellation.cancelUnlessDestroyed() }, { it?.let(abandoned) }) {
             try {
                 call(cancellation)
             } finally {
-                // Not before: UniFFI does not look whether an argument is gone, and would use it.
+                // Only after the call: UniFFI would use a destroyed argument without checking.
                 cancellation.destroy()
             }
         }
-    return given ?: throw CancellationException("the call was cancelled")
+    return returned ?: throw CancellationException("the call was cancelled")
 }
 
-private fun Cancellation.cancelUnlessGone() {
+private fun Cancellation.cancelUnlessDestroyed() {
     try {
         cancel()
     } catch (_: IllegalStateException) {
@@ -115,36 +111,36 @@ private fun Cancellation.cancelUnlessGone() {
 }
 
 /**
- * Where coroutines are debugged, kotlinx.coroutines throws a copy that shows the caller, but only if
- * the caller was suspended. A call may end before: then the caller is on the stack of this thread.
+ * In debug mode, kotlinx.coroutines adds the caller's frames only if the caller suspended. If the
+ * call completed before that, those frames are on this thread's stack.
  */
-private fun withCaller(e: QuorumliteException): QuorumliteException {
+private fun withCallerStack(e: QuorumliteException): QuorumliteException {
     if (e.cause == null) {
         e.stackTrace += Throwable().stackTrace
     }
     return e
 }
 
-/** Like [outcome], for calls that do not wait. */
-internal inline fun <T> immediate(call: () -> T): T =
+/** Like [detachable], for synchronous calls. */
+internal inline fun <T> mapErrors(call: () -> T): T =
     try {
         call()
     } catch (e: Exception) {
-        throw mapped(e)
+        throw mapError(e)
     }
 
-internal fun closed(): QuorumliteException =
+internal fun closedError(): QuorumliteException =
     QuorumliteException.Closed(
-        "the node is closed; open the directory again to go on",
+        "the node is closed; open the directory again to use it",
         "CLOSED",
         false,
         null,
         null,
     )
 
-private fun mapped(e: Throwable): Throwable =
+private fun mapError(e: Throwable): Throwable =
     when (e) {
-        is NativeException -> mapped(e)
+        is NativeException -> mapError(e)
         is InternalException ->
             QuorumliteException.Internal(
                 "an internal error ended this call: ${e.message}",
@@ -154,11 +150,11 @@ private fun mapped(e: Throwable): Throwable =
                 null,
             )
         // The native handle is already destroyed.
-        is IllegalStateException -> closed()
+        is IllegalStateException -> closedError()
         else -> e
     }
 
-private fun mapped(e: NativeException): QuorumliteException =
+private fun mapError(e: NativeException): QuorumliteException =
     when (e) {
         is NativeException.Sql -> make(e.info, QuorumliteException::Sql)
         is NativeException.Constraint -> make(e.info, QuorumliteException::Constraint)
@@ -180,10 +176,10 @@ private fun make(
 
 internal fun rows(from: io.quorumlite.ffi.Rows): Rows {
     val columns = from.columns
-    return Rows(columns, from.rows.map { row -> Row(columns, row.map(::plain)) }, from.declaredTypes)
+    return Rows(columns, from.rows.map { row -> Row(columns, row.map(::toKotlinValue)) }, from.declaredTypes)
 }
 
-private fun plain(v: Value): Any? =
+private fun toKotlinValue(v: Value): Any? =
     when (v) {
         is Value.Null -> null
         is Value.Integer -> v.value
@@ -200,6 +196,6 @@ internal fun result(from: io.quorumlite.ffi.ExecuteResult): ExecuteResult =
         rows(from.rows),
     )
 
-/** Opens; where nobody waits any longer, what has been opened is closed again, in the background. */
-internal suspend fun <T : Disposable> opening(open: suspend (Cancellation) -> T?): T =
-    endable({ it.destroy() }, open)
+/** Opens a native handle. If the caller is cancelled, the handle is closed in the background. */
+internal suspend fun <T : Disposable> openHandle(open: suspend (Cancellation) -> T?): T =
+    cancellable({ it.destroy() }, open)

@@ -2,8 +2,8 @@ package io.quorumlite
 
 import io.quorumlite.ffi.NativeQueuedWrite
 
-/** A write that [Node.enqueue] has taken. It is carried out whether this is kept or not. */
+/** A write queued by [Node.enqueue]. It runs even if this handle is discarded. */
 public class QueuedWrite internal constructor(private val native: NativeQueuedWrite) {
-    /** Waits until it is written, and returns what it did; throws why it was not written. */
-    public suspend fun await(): ExecuteResult = outcome { result(native.result()) }
+    /** Waits for the write, and returns its result or throws its error. */
+    public suspend fun await(): ExecuteResult = detachable { result(native.result()) }
 }

@@ -1,59 +1,55 @@
 package io.quorumlite
 
-/** Where it begins: [open]. */
+/** The entry point: see [open]. */
 public object Quorumlite {
     /**
-     * Whether open nodes are closed when the JVM begins to end. It runs all its shutdown hooks at once:
-     * where those of the application, or of its framework, still use a node, say `false` and close it
-     * after them. May be changed until then.
+     * Whether a JVM shutdown hook closes open nodes. Hooks run concurrently: if yours or your
+     * framework's use a node, set this to `false` before shutdown and close the node after them.
      */
     @JvmStatic @Volatile public var closeAtExit: Boolean = true
 
     /**
-     * Opens a node in a data directory. Without [Config.listen] it is standalone: a replicated log of
-     * one, and no network at all. Opening a directory that is open in this process already gives
-     * another handle on the same node. Cancelled, it closes again what it has begun.
+     * Opens a node. Without [Config.listen] it is standalone and uses no network. If this process
+     * already has the directory open, this returns another handle on the same node. Cancellation
+     * closes the partly opened node.
      *
-     * While the node is open, another SQLite (a JDBC driver, Room) finds the database file inside the
-     * directory locked and leaves it alone: read through the node.
+     * The database file is locked against other SQLite libraries (JDBC, Room): query the node.
      */
     public suspend fun open(config: Config): Node {
         val checked = config.toNative()
-        prepared
-        return Node(opening { io.quorumlite.ffi.openNode(checked, it) })
+        initialized
+        return Node(openHandle { io.quorumlite.ffi.openNode(checked, it) })
     }
 
     /** Opens a standalone node. */
     public suspend fun open(dir: String): Node = open(Config(dir))
 
     /**
-     * Has [callback] called with what nodes log at [level] and above, on a thread of its own. Nothing is
-     * logged before; [LogLevel.OFF] ends it. Called again, it changes both. Call it before nodes are opened.
-     * No node waits for the callback: where it is slow, records are lost, and one says how many.
+     * Sends log records at [level] and above to [callback], on a dedicated thread. Call it before
+     * opening nodes. A later call replaces both settings; the default is [LogLevel.OFF]. Nodes
+     * never wait for a slow callback: records are dropped, and their count is logged.
      */
     public fun startLogging(level: LogLevel, callback: (LogRecord) -> Unit = {}) {
-        prepared
-        immediate { io.quorumlite.ffi.startLogging(level.name.lowercase(), Sink(callback)) }
+        initialized
+        mapErrors { io.quorumlite.ffi.startLogging(level.name.lowercase(), Sink(callback)) }
     }
 
     /** Checks a data directory that no node has open, and changes nothing. */
     public suspend fun check(dir: String): CheckReport {
         val checked = path(dir, "dir")
-        prepared
-        return outcome { io.quorumlite.ffi.checkDirectory(checked).toPublic() }
+        initialized
+        return detachable { io.quorumlite.ffi.checkDirectory(checked).toPublic() }
     }
 
     /**
-     * Makes the data directory the start of a new cluster, of which its node is the only member, with all
-     * the data that it has. For a cluster that lost its majority for good, and for nothing else: **what
-     * only the lost nodes had is lost**. No node may have the directory open; take the copy that knows
-     * most (see [CheckReport]), and keep a copy of the directory. Afterwards open the node and let empty
-     * directories join it. Members of the old cluster are refused. After a crash in the middle, call this
-     * again.
+     * Turns a closed data directory into a new single-member cluster. Use it only if the majority
+     * is permanently lost: **writes that only the lost nodes had are lost**. Choose the most
+     * up-to-date directory (see [CheckReport]) and copy it first. Then open the node and join empty
+     * directories to it; old members are rejected. After a crash, call this again.
      */
     public suspend fun recoverLostQuorum(dir: String): Recovery {
         val checked = path(dir, "dir")
-        prepared
-        return outcome { io.quorumlite.ffi.recoverLostQuorum(checked).toPublic() }
+        initialized
+        return detachable { io.quorumlite.ffi.recoverLostQuorum(checked).toPublic() }
     }
 }

@@ -4,14 +4,13 @@ import kotlinx.coroutines.CopyableThrowable
 import kotlinx.coroutines.ExperimentalCoroutinesApi
 
 /**
- * Every error of a node; the class says what the caller should do. Wrong arguments are an
+ * An error from a node; the subclass indicates how to handle it. Invalid arguments throw
  * [IllegalArgumentException] instead.
  *
- * @property code the stable code, such as `SQLITE_CONSTRAINT_UNIQUE` or `NO_LEADER`: see
- *   docs/errors.md.
- * @property retryable whether the same call may succeed later without any change.
- * @property leader the id of the node that leads, where that is known.
- * @property sqliteCode SQLite's extended result code, where SQLite failed.
+ * @property code a stable code from docs/errors.md, such as `NO_LEADER`.
+ * @property retryable whether the same call may succeed later.
+ * @property leader the leader's node ID, if known.
+ * @property sqliteCode SQLite's extended result code, for SQLite errors.
  */
 @OptIn(ExperimentalCoroutinesApi::class)
 public sealed class QuorumliteException(
@@ -21,7 +20,7 @@ public sealed class QuorumliteException(
     public val leader: String?,
     public val sqliteCode: Int?,
 ) : RuntimeException(message), CopyableThrowable<QuorumliteException> {
-    /** The name of the kind, the same in every language: the name of the class. */
+    /** The error kind, the same in every language: the class name. */
     public val kind: String get() = javaClass.simpleName
 
     override fun toString(): String = "QuorumliteException.$kind ($code): $message"
@@ -47,7 +46,7 @@ public sealed class QuorumliteException(
         return copy
     }
 
-    /** The statement is wrong, or failed while it ran: fix the statement. */
+    /** The statement is invalid or failed at run time: fix the statement. */
     public class Sql internal constructor(m: String, c: String, r: Boolean, l: String?, s: Int?) :
         QuorumliteException(m, c, r, l, s)
 
@@ -55,7 +54,7 @@ public sealed class QuorumliteException(
     public class Constraint internal constructor(m: String, c: String, r: Boolean, l: String?, s: Int?) :
         QuorumliteException(m, c, r, l, s)
 
-    /** Somebody else wrote meanwhile: run the transaction again. */
+    /** A concurrent write conflicted: retry the transaction. */
     public class Conflict internal constructor(m: String, c: String, r: Boolean, l: String?, s: Int?) :
         QuorumliteException(m, c, r, l, s)
 
@@ -71,7 +70,7 @@ public sealed class QuorumliteException(
     public class Busy internal constructor(m: String, c: String, r: Boolean, l: String?, s: Int?) :
         QuorumliteException(m, c, r, l, s)
 
-    /** An option, a parameter or the way of calling is wrong. */
+    /** An option or parameter is invalid, or the API was misused. */
     public class Config internal constructor(m: String, c: String, r: Boolean, l: String?, s: Int?) :
         QuorumliteException(m, c, r, l, s)
 
@@ -83,7 +82,7 @@ public sealed class QuorumliteException(
     public class Closed internal constructor(m: String, c: String, r: Boolean, l: String?, s: Int?) :
         QuorumliteException(m, c, r, l, s)
 
-    /** The statement cannot be replicated, or the peer may not take part. */
+    /** The statement cannot be replicated, or the peer is not authorized. */
     public class Forbidden internal constructor(m: String, c: String, r: Boolean, l: String?, s: Int?) :
         QuorumliteException(m, c, r, l, s)
 

@@ -5,12 +5,12 @@ import io.quorumlite.ffi.NativeStream
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.flow
 
-/** The rows of the stream that [open] begins for each collector. The read ends with the collecting. */
+/** A cold flow of rows: each collector calls [open], and the read stops with the collector. */
 internal fun rowFlow(open: suspend (Cancellation) -> NativeStream?): Flow<Row> = flow {
-    val stream = opening(open)
+    val stream = openHandle(open)
     try {
         while (true) {
-            val rows = outcome({ stream.end() }) { stream.nextRows()?.let(::rows) } ?: break
+            val rows = detachable({ stream.end() }) { stream.nextRows()?.let(::rows) } ?: break
             for (row in rows) emit(row)
         }
     } finally {

@@ -1,10 +1,10 @@
 package io.quorumlite
 
 /**
- * The rows of an answer: a list of [Row], with the columns beside it.
+ * A query result: a list of [Row] with column metadata.
  *
- * @property columns the names of the columns, in order; a name may occur twice.
- * @property declaredTypes the type of each as CREATE TABLE has it; null for an expression, and where it is not known.
+ * @property columns the column names, in order; a name may occur twice.
+ * @property declaredTypes the types from CREATE TABLE; null for expressions or if unknown.
  */
 public class Rows internal constructor(
     public val columns: List<String>,
@@ -17,21 +17,20 @@ public class Rows internal constructor(
 }
 
 /**
- * One row. A value is `null`, a [Long], a [Double], a [String] or a [ByteArray], by its type in
- * SQLite. Columns are named or counted from 0; of two with one name, the name means the first. Where
- * none has it exactly, it is the first that differs in the case of its ASCII letters only, as SQLite
- * itself compares names.
+ * One row. A value is `null`, [Long], [Double], [String] or [ByteArray], by its SQLite type. Access
+ * columns by zero-based index or by name. A name selects the first exact match, or else the first
+ * match that ignores ASCII case, as in SQLite.
  *
- * The typed getters never convert: [long] of a TEXT is an [IllegalStateException] that says so. In Java, where
- * `long` can be no name, they are `getLong`, `getString` and so on.
+ * Typed getters never convert: [long] on a TEXT throws [IllegalStateException]. In Java they are
+ * `getLong`, `getString` and so on.
  *
- * @property columns the names of the columns, in order.
+ * @property columns the column names, in order.
  */
 public class Row internal constructor(
     public val columns: List<String>,
     private val values: List<Any?>,
 ) {
-    /** The value of a column. Throws [IndexOutOfBoundsException] where there is none. */
+    /** A column's value. Throws [IndexOutOfBoundsException] if there is no such column. */
     public operator fun get(index: Int): Any? {
         if (index !in values.indices) {
             throw IndexOutOfBoundsException("there is no column $index in a row of ${values.size}")
@@ -39,15 +38,15 @@ public class Row internal constructor(
         return values[index]
     }
 
-    /** The value of a column. Throws [NoSuchElementException] where there is none. */
+    /** A column's value. Throws [NoSuchElementException] if there is no such column. */
     public operator fun get(column: String): Any? = values[indexOf(column)]
 
     private fun indexOf(column: String): Int {
         var index = columns.indexOf(column)
-        if (index < 0) index = columns.indexOfFirst { sameButForCase(it, column) }
+        if (index < 0) index = columns.indexOfFirst { equalsIgnoreAsciiCase(it, column) }
         if (index < 0) {
             throw NoSuchElementException(
-                "there is no column '$column' in this row; there are ${columns.joinToString()}"
+                "there is no column '$column' in this row; the columns are ${columns.joinToString()}"
             )
         }
         return index
@@ -83,15 +82,15 @@ public class Row internal constructor(
     @JvmName("getLongOrNull")
     public fun longOrNull(column: String): Long? = longOrNull(indexOf(column))
 
-    /** An INTEGER of 32 bits; a larger one is an [IllegalStateException]. */
+    /** A 32-bit INTEGER. Throws [IllegalStateException] if it is out of range. */
     @JvmName("getInt")
     public fun int(index: Int): Int = intOrNull(index).notNull(index, "int")
 
-    /** An INTEGER of 32 bits; a larger one is an [IllegalStateException]. */
+    /** A 32-bit INTEGER. Throws [IllegalStateException] if it is out of range. */
     @JvmName("getInt")
     public fun int(column: String): Int = int(indexOf(column))
 
-    /** An INTEGER of 32 bits or NULL. */
+    /** A 32-bit INTEGER or NULL. */
     @JvmName("getIntOrNull")
     public fun intOrNull(index: Int): Int? {
         val value = longOrNull(index) ?: return null
@@ -101,23 +100,23 @@ public class Row internal constructor(
         return value.toInt()
     }
 
-    /** An INTEGER of 32 bits or NULL. */
+    /** A 32-bit INTEGER or NULL. */
     @JvmName("getIntOrNull")
     public fun intOrNull(column: String): Int? = intOrNull(indexOf(column))
 
-    /** An INTEGER as SQLite's truth: every number but 0 is true. */
+    /** An INTEGER as a Boolean: nonzero is true. */
     @JvmName("getBoolean")
     public fun boolean(index: Int): Boolean = booleanOrNull(index).notNull(index, "boolean")
 
-    /** An INTEGER as SQLite's truth: every number but 0 is true. */
+    /** An INTEGER as a Boolean: nonzero is true. */
     @JvmName("getBoolean")
     public fun boolean(column: String): Boolean = boolean(indexOf(column))
 
-    /** An INTEGER as SQLite's truth, or NULL. */
+    /** An INTEGER as a Boolean, or NULL. */
     @JvmName("getBooleanOrNull")
     public fun booleanOrNull(index: Int): Boolean? = longOrNull(index)?.let { it != 0L }
 
-    /** An INTEGER as SQLite's truth, or NULL. */
+    /** An INTEGER as a Boolean, or NULL. */
     @JvmName("getBooleanOrNull")
     public fun booleanOrNull(column: String): Boolean? = booleanOrNull(indexOf(column))
 
@@ -172,7 +171,7 @@ public class Row internal constructor(
     /** The values in the order of the columns. */
     public fun toList(): List<Any?> = values
 
-    /** The values by column; of two columns with one name, the first. */
+    /** The values by column name. For duplicate names, the first column wins. */
     public fun toMap(): Map<String, Any?> {
         val map = LinkedHashMap<String, Any?>()
         columns.forEachIndexed { i, column -> if (column !in map) map[column] = values[i] }
@@ -194,7 +193,7 @@ public class Row internal constructor(
     /** The fifth column. */
     public operator fun component5(): Any? = get(4)
 
-    /** Equal columns with equal values; BLOBs by their bytes. */
+    /** Compares columns and values; BLOBs are compared by content. */
     override fun equals(other: Any?): Boolean =
         other is Row &&
             columns == other.columns &&
@@ -215,10 +214,10 @@ public class Row internal constructor(
         }
 }
 
-private fun sameButForCase(a: String, b: String): Boolean =
+private fun equalsIgnoreAsciiCase(a: String, b: String): Boolean =
     a.length == b.length && a.indices.all { lowercased(a[it]) == lowercased(b[it]) }
 
-/** An ASCII letter in lower case; any other character as it is. */
+/** Lowercases ASCII letters only. */
 private fun lowercased(c: Char): Char = if (c in 'A'..'Z') c + ('a' - 'A') else c
 
 private fun typeName(value: Any): String =
@@ -230,10 +229,10 @@ private fun typeName(value: Any): String =
     }
 
 /**
- * What one write did.
+ * The result of a write.
  *
  * @property rowsAffected rows that the statement itself inserted, updated or deleted.
- * @property lastInsertRowid the rowid of the last row that this command inserted; 0 where none was.
+ * @property lastInsertRowid the rowid of the last row that this command inserted, or 0.
  * @property index the log index at which the write was applied.
  * @property rows the rows of a RETURNING clause.
  */

@@ -4,14 +4,13 @@ import io.quorumlite.ffi.NativeSession
 import java.util.concurrent.atomic.AtomicBoolean
 
 /**
- * A connection as SQLite has them; made by [Node.session].
+ * A SQLite-style connection, created by [Node.session].
  *
- * Statements come as text, BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE among them; outside of a transaction
- * each is carried out at once. An open transaction blocks nobody, and its COMMIT may fail with
- * [QuorumliteException.Conflict]: then run it again from BEGIN on.
+ * It autocommits by default and accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE. An open
+ * transaction blocks no one. If COMMIT throws [QuorumliteException.Conflict], retry from BEGIN.
  *
- * `last_insert_rowid()`, `changes()` and `total_changes()` are those of this session, in SQL too. One statement runs
- * at a time; one of an open transaction whose coroutine is cancelled rolls that back. So does [close].
+ * `last_insert_rowid()`, `changes()` and `total_changes()` are per session. Statements run one at a
+ * time. Cancelling one, or calling [close], rolls back the open transaction.
  */
 public class Session internal constructor(private val native: NativeSession) : AutoCloseable {
     private val closed = AtomicBoolean()
@@ -25,74 +24,74 @@ public class Session internal constructor(private val native: NativeSession) : A
     }
 
     /**
-     * Carries out one statement, whatever it is; what it reads is in [TransactionResult.rows]. An error of a
-     * statement leaves the transaction open, unless [inTransaction] says otherwise.
+     * Runs any statement; query results are in [TransactionResult.rows]. A failed statement usually
+     * leaves the transaction open: check [inTransaction].
      */
     public suspend fun execute(sql: String, vararg params: Any?): TransactionResult =
         execute(Statement(sql, params.asList()))
 
-    /** Carries out one statement, with positional parameters. */
+    /** Runs one statement, with positional parameters. */
     public suspend fun execute(sql: String, params: List<Any?>): TransactionResult =
         execute(Statement(sql, params))
 
-    /** Carries out one statement, with named parameters. */
+    /** Runs one statement, with named parameters. */
     public suspend fun execute(sql: String, params: Map<String, Any?>): TransactionResult =
         execute(Statement(sql, params))
 
     private suspend fun execute(s: Statement): TransactionResult {
         val statement = statement(s)
         val native = open()
-        return endable { native.execute(statement, it)?.let(::TransactionResult) }
+        return cancellable { native.execute(statement, it)?.let(::TransactionResult) }
     }
 
-    /** Writes with several statements, all or none of them, with a result for each. */
+    /** Runs several statements atomically and returns a result for each. */
     public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> {
         val checked = statements(statements)
         val native = open()
-        return endable { native.executeBatch(checked, it)?.map(::TransactionResult) }
+        return cancellable { native.executeBatch(checked, it)?.map(::TransactionResult) }
     }
 
-    /** Tells what a statement takes and gives, without running it. */
+    /** Returns a statement's parameters and columns without running it. */
     public suspend fun describe(sql: String): StatementInfo {
         val checked = text(sql, "sql")
         val native = open()
-        return endable { native.describe(checked, it)?.let(::info) }
+        return cancellable { native.describe(checked, it)?.let(::info) }
     }
 
     /** Whether a transaction is open: after a BEGIN, until it ends. */
     public val inTransaction: Boolean get() = native.inTransaction()
 
     /**
-     * The rowid of the last row that this session inserted; 0 before that. Within a transaction, to read it is to
-     * rely on it: if it is another one when the transaction commits, that is a conflict.
+     * The rowid that this session last inserted, or 0. Reading it before COMMIT causes a conflict
+     * if the rowid differs at commit.
      */
     public val lastInsertRowid: Long get() = native.lastInsertRowid()
 
     /** The rows that the last INSERT, UPDATE or DELETE of this session changed. */
     public val changes: Long get() = native.changes().toLong()
 
-    /** The rows that all of them changed. */
+    /** The total number of rows that this session changed. */
     public val totalChanges: Long get() = native.totalChanges().toLong()
 
     /**
-     * A log index that covers all that was written and read through the node. A session on any node that was
-     * opened `after` it sees at least that.
+     * A log index that covers every write and read through this node. Pass it as `after` to a
+     * session on any node to see at least that state.
      */
     public val index: Long get() = native.index().toLong()
 
-    /** Rolls back what is open, in the background. Again is harmless. */
+    /** Rolls back any open transaction in the background. Idempotent. */
     override fun close() {
         if (!closed.getAndSet(true)) inBackground { native.end() }
     }
 }
 
 /**
- * What a statement takes and gives; made by [Session.describe].
+ * Statement metadata, returned by [Session.describe].
  *
- * @property parameters one for each parameter: its name with its prefix, or `null` where it has none.
- * @property columns those of the rows that it gives; none where it gives no rows.
- * @property readOnly whether it leaves the database as it is.
- * @property tail what comes after the first statement of the text, and was not looked at.
+ * @property parameters each parameter's name with its prefix, or `null` if unnamed.
+ * @property columns the result columns; empty if the statement returns no rows.
+ * @property readOnly whether the statement leaves the database unchanged.
+ * @property tail the unparsed text after the first statement.
  */
 public data class StatementInfo(
     val parameters: List<String?>,
@@ -102,10 +101,10 @@ public data class StatementInfo(
 )
 
 /**
- * A column of the rows that a statement gives; an expression has only a name.
+ * A result column. An expression has only a name.
  *
- * @property declaredType the type as CREATE TABLE has it.
- * @property origin its name in the table that it comes from.
+ * @property declaredType the type declared in CREATE TABLE.
+ * @property origin the column's name in its source table.
  */
 public data class ColumnInfo(
     val name: String,
@@ -116,12 +115,12 @@ public data class ColumnInfo(
 )
 
 /**
- * What [Node.executeScript] did.
+ * The result of [Node.executeScript].
  *
- * @property statements the statements that were run.
- * @property rowsAffected the rows that they inserted, updated or deleted.
+ * @property statements the number of statements run.
+ * @property rowsAffected the number of rows inserted, updated or deleted.
  * @property index the log index of the last write.
- * @property commands in how many writes it went: one for each transaction, unless that was too large.
+ * @property commands the number of writes: one per transaction, unless it had to be split.
  */
 public data class ScriptSummary(
     val statements: Long,

@@ -1,12 +1,12 @@
 package io.quorumlite
 
 /**
- * A statement of a batch, with its parameters: positional for `?`, or named for `:name`, `@name`,
- * `$name` (given without the prefix).
+ * A statement with its parameters: positional for `?`, or named (without the prefix) for `:name`,
+ * `@name` and `$name`.
  *
- * A parameter is `null`, a [Boolean] (stored as 0 or 1), an integer (of up to 64 bits, [ULong] as far
- * as it fits), a [Float] or [Double], a [String] or a [ByteArray]. All else is an
- * [IllegalArgumentException] that names the argument, thrown by the call.
+ * A parameter is `null`, a [Boolean] (stored as 0 or 1), an integer that fits in a [Long], a
+ * [Float], [Double], [String] or [ByteArray]. Running a statement with any other value throws
+ * [IllegalArgumentException].
  *
  * @property sql exactly one SQL statement.
  */

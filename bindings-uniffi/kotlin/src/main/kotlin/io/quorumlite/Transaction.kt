@@ -7,9 +7,9 @@ import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.withContext
 
-/** What a transaction does about others who write at the same time. */
+/** How a transaction handles concurrent writes. */
 public enum class TransactionMode {
-    /** Nobody waits; its commit fails where others came first with something that it should have seen. */
+    /** Blocks no one. The commit fails if a concurrent write changed what was read. */
     OPTIMISTIC,
 
     /**
@@ -20,43 +20,40 @@ public enum class TransactionMode {
 }
 
 /**
- * A transaction that reads, decides and writes: what the function given to [Node.transaction] gets.
+ * An interactive transaction, passed to the callback of [Node.transaction].
  *
- * It runs on this node alone, on the state that the database had at its first statement, and sees its own
- * writes; nobody else does, and nobody waits for it. An error of a statement leaves the transaction as it
- * was before. A statement whose coroutine is cancelled ends, and the transaction with it.
+ * It runs locally on a snapshot taken at its first statement, and blocks no one. Its writes are
+ * visible only to itself until it commits. A failed statement has no effect. Cancelling a statement
+ * aborts the transaction.
  */
 public class Transaction internal constructor(private val native: NativeTransaction) {
     /** The log index of the commit; null before it. Keep the transaction to read it afterwards. */
     public val index: Long? get() = native.index()?.toLong()
 
-    /** Reads, with what this transaction has written. */
+    /** Runs a query that sees this transaction's writes. */
     public suspend fun query(sql: String, vararg params: Any?): Rows =
         query(Statement(sql, params.asList()))
 
-    /** Reads, with positional parameters. */
+    /** Runs a query, with positional parameters. */
     public suspend fun query(sql: String, params: List<Any?>): Rows = query(Statement(sql, params))
 
-    /** Reads, with named parameters. */
+    /** Runs a query, with named parameters. */
     public suspend fun query(sql: String, params: Map<String, Any?>): Rows =
         query(Statement(sql, params))
 
     internal suspend fun query(s: Statement): Rows {
         val statement = statement(s)
-        return endable { native.query(statement, it)?.let(::rows) }
+        return cancellable { native.query(statement, it)?.let(::rows) }
     }
 
-    /**
-     * Reads a result of any size, row by row, in a transaction that is `readOnly`. All its flows and other reads are of
-     * one state. Collect it before the transaction ends.
-     */
+    /** Streams rows from a `readOnly` transaction's snapshot, until the transaction ends. */
     public fun queryStream(sql: String, vararg params: Any?): Flow<Row> =
         queryStream(Statement(sql, params.asList()))
 
-    /** Reads a result of any size, with positional parameters. */
+    /** Streams a result of any size, with positional parameters. */
     public fun queryStream(sql: String, params: List<Any?>): Flow<Row> = queryStream(Statement(sql, params))
 
-    /** Reads a result of any size, with named parameters. */
+    /** Streams a result of any size, with named parameters. */
     public fun queryStream(sql: String, params: Map<String, Any?>): Flow<Row> =
         queryStream(Statement(sql, params))
 
@@ -65,38 +62,38 @@ public class Transaction internal constructor(private val native: NativeTransact
         return rowFlow { native.queryStream(statement, it) }
     }
 
-    /** Writes. */
+    /** Runs a write. */
     public suspend fun execute(sql: String, vararg params: Any?): TransactionResult =
         execute(Statement(sql, params.asList()))
 
-    /** Writes, with positional parameters. */
+    /** Runs a write, with positional parameters. */
     public suspend fun execute(sql: String, params: List<Any?>): TransactionResult =
         execute(Statement(sql, params))
 
-    /** Writes, with named parameters. */
+    /** Runs a write, with named parameters. */
     public suspend fun execute(sql: String, params: Map<String, Any?>): TransactionResult =
         execute(Statement(sql, params))
 
     internal suspend fun execute(s: Statement): TransactionResult {
         val statement = statement(s)
-        return endable { native.execute(statement, it)?.let(::TransactionResult) }
+        return cancellable { native.execute(statement, it)?.let(::TransactionResult) }
     }
 
-    /** Writes with several statements, all or none of them, with a result for each. */
+    /** Runs several statements atomically and returns a result for each. */
     public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> {
         val checked = statements(statements)
-        return endable { native.executeBatch(checked, it)?.map(::TransactionResult) }
+        return cancellable { native.executeBatch(checked, it)?.map(::TransactionResult) }
     }
 
     /**
-     * Runs [work] between a savepoint and its release, and returns what [work] returned. What it throws takes back
-     * all that was written since, and is thrown on; so does a cancelled coroutine. Who catches that goes on without
-     * it. Savepoints nest: one has to end before the next begins beside it.
+     * Runs [work] in a savepoint and returns its result. An error or cancellation rolls back to the
+     * savepoint and is rethrown; catch it to continue the transaction. Savepoints may nest but must
+     * not run concurrently.
      */
     public suspend fun <T> savepoint(work: suspend (Transaction) -> T): T {
-        val number = endable { native.beginSavepoint(it) }
+        val number = cancellable { native.beginSavepoint(it) }
         suspend fun end(keep: Boolean) =
-            withContext(NonCancellable) { outcome { native.endSavepoint(number, keep) } }
+            withContext(NonCancellable) { detachable { native.endSavepoint(number, keep) } }
         val result =
             try {
                 work(this)
@@ -114,17 +111,17 @@ public class Transaction internal constructor(private val native: NativeTransact
 }
 
 /**
- * What one write of a transaction did, as the transaction sees it. **What you read of it** has to be the same
- * when the transaction commits, or that is a conflict. So any number of transactions may insert into one table
- * at once, as long as they do not ask which rowids they got.
+ * The result of a write in a transaction. **Each property that you read** must be the same at
+ * commit, or the transaction conflicts. Concurrent inserts into one table therefore do not conflict
+ * unless they read their rowids.
  */
 public class TransactionResult internal constructor(private val native: NativeTransactionResult) {
     /** Rows that the statement itself inserted, updated or deleted. */
     public val rowsAffected: Long get() = native.rowsAffected().toLong()
 
     /**
-     * The rowid of the last row that the statement inserted; 0 where it inserted none. Inside SQL,
-     * `last_insert_rowid()` says the same, and is no reason for a conflict.
+     * The rowid that the statement last inserted, or 0. Using `last_insert_rowid()` in SQL instead
+     * causes no conflict.
      */
     public val lastInsertRowid: Long get() = native.lastInsertRowid()
 
@@ -132,21 +129,21 @@ public class TransactionResult internal constructor(private val native: NativeTr
     public val rows: Rows by lazy { rows(native.rows()) }
 }
 
-/** Runs [work] in a transaction and commits it, again after each conflict while [attempts] says so. */
+/** Runs [work] in a transaction and commits, retrying conflicts as [attempts] allows. */
 internal suspend fun <T> runTransaction(
     attempts: NativeAttempts,
     work: suspend (Transaction) -> T,
 ): T {
     while (true) {
-        val attempt = immediate { attempts.begin() }
+        val attempt = mapErrors { attempts.begin() }
         try {
             val result = work(Transaction(attempt))
-            outcome { attempt.commit() }
+            detachable { attempt.commit() }
             return result
         } catch (e: Throwable) {
-            // Harmless where the commit has ended it.
-            withContext(NonCancellable) { outcome { attempt.rollback() } }
-            if (e !is QuorumliteException.Conflict || !outcome { attempts.again(attempt) }) throw e
+            // A no-op if the commit has ended the transaction.
+            withContext(NonCancellable) { detachable { attempt.rollback() } }
+            if (e !is QuorumliteException.Conflict || !detachable { attempts.again(attempt) }) throw e
         }
     }
 }

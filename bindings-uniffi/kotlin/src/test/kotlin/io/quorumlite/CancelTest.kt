@@ -25,10 +25,10 @@ internal class CancelTest {
     @TempDir lateinit var dir: Path
 
     @Test
-    fun `a cancelled call returns at once, and the node is whole`() = test {
+    fun `a cancelled call returns promptly`() = test {
         standalone(dir) { node ->
             val call = launch(Dispatchers.Default) { node.query(ENDLESS, timeout = 20.seconds) }
-            // Under way: it holds a connection of the pool.
+            // Let the call start and take a pooled connection.
             repeat(5) { node.query("SELECT 1") }
             val began = TimeSource.Monotonic.markNow()
             call.cancelAndJoin()
@@ -39,10 +39,10 @@ internal class CancelTest {
     }
 
     @Test
-    fun `reads that are cancelled end`() = test {
+    fun `cancelled reads stop`() = test {
         standalone(dir) { node ->
             for (level in Consistency.entries) {
-                // More than may run at once: they hold all permits, and more wait in line.
+                // More reads than permits, so some are queued.
                 val calls =
                     List(200) {
                         launch(Dispatchers.Default) {
@@ -62,13 +62,13 @@ internal class CancelTest {
                 .cancelAndJoin()
             val began = TimeSource.Monotonic.markNow()
             node.close()
-            // For a read that does not end it would wait five seconds.
+            // Closing would wait five seconds for a read that is still running.
             assertTrue(began.elapsedNow() < 5.seconds, "closing took ${began.elapsedNow()}")
         }
     }
 
     @Test
-    fun `cancelled before it began, nothing is written`() = test {
+    fun `a call cancelled in advance writes nothing`() = test {
         standalone(dir) { node ->
             node.execute("CREATE TABLE t(a)")
             val job = launch {
@@ -83,7 +83,7 @@ internal class CancelTest {
     }
 
     @Test
-    fun `cancelled does not mean not written, and no write is cut in half`() = test {
+    fun `cancelled writes are atomic`() = test {
         standalone(dir) { node ->
             node.execute("CREATE TABLE t(a, b)")
             val random = Random(1)
@@ -99,7 +99,7 @@ internal class CancelTest {
                                 )
                             )
                         }
-                        // Some while they are under way, however busy the machine is.
+                        // Cancel some immediately, so they are in flight even on a busy machine.
                         if (i % 10 != 0) {
                             delay((pause / 1000).milliseconds)
                             repeat(pause % 1000) { yield() }
@@ -114,7 +114,7 @@ internal class CancelTest {
                     }
                 }
             val acknowledged = calls.awaitAll()
-            // Detached writes may still be on their way: in order of arrival, one after another.
+            // Detached writes may still be in flight: wait until the count is stable.
             var before = -1L
             while (true) {
                 val now = node.query("SELECT count(*) FROM t", consistency = Consistency.STRONG)[0].long(0)
@@ -131,13 +131,13 @@ internal class CancelTest {
     }
 
     @Test
-    fun `opening that is cancelled is given up`() = test {
-        val (listen, nobody) = freeAddresses(2)
+    fun `a cancelled open releases the directory`() = test {
+        val (listen, unreachable) = freeAddresses(2)
         val config =
             Config(
                 dir.resolve("n").toString(),
                 listen = listen,
-                join = listOf(nobody),
+                join = listOf(unreachable),
                 secret = "s",
                 timeout = 60.seconds,
             )
@@ -145,10 +145,10 @@ internal class CancelTest {
         assertNull(withTimeoutOrNull(200.milliseconds) { Quorumlite.open(config) })
         assertTrue(began.elapsedNow() < 10.seconds, "it took ${began.elapsedNow()}")
         // The directory and the port are free again, soon.
-        val alone = config.copy(join = emptyList())
+        val withoutJoin = config.copy(join = emptyList())
         while (true) {
             try {
-                Quorumlite.open(alone).shutdown()
+                Quorumlite.open(withoutJoin).shutdown()
                 break
             } catch (e: QuorumliteException) {
                 delay(20.milliseconds)
@@ -157,12 +157,12 @@ internal class CancelTest {
     }
 
     @Test
-    fun `cancelling while opening never loses a node`() = test {
+    fun `a cancelled open leaks no node`() = test {
         repeat(30) { i ->
             val config = Config(dir.resolve("n$i"))
             withTimeoutOrNull((i * 2).milliseconds) { Quorumlite.open(config).shutdown() }
         }
-        // None of them is left: what was opened when nobody waited any more has closed itself.
+        // Every node that opened after its caller was cancelled must close.
         while (io.quorumlite.ffi.openNodes() != 0UL) {
             System.gc()
             delay(20.milliseconds)
@@ -170,7 +170,7 @@ internal class CancelTest {
     }
 
     @Test
-    fun `closing that is cancelled goes on`() = test {
+    fun `a cancelled shutdown completes`() = test {
         val node = Quorumlite.open(dir.resolve("n").toString())
         launch { node.shutdown() }.cancelAndJoin()
         node.shutdown()

@@ -14,7 +14,7 @@ private val VERBS = setOf("execute", "execute_batch", "query", "session", "scrip
 private val ROWS = setOf("columns", "rows")
 private val COUNTS = setOf("rows_affected", "last_insert_rowid")
 
-/** A case; [steps] with the prefix put in. */
+/** A test case. [steps] substitutes the table prefix. */
 internal class Case(val file: String, val name: String, val skip: String?, private val raw: TomlTable) {
     fun steps(prefix: String): List<Step> {
         val setup = raw.getArray("setup").items().map { Step("execute", Statement(it as String, prefix)) }
@@ -22,7 +22,7 @@ internal class Case(val file: String, val name: String, val skip: String?, priva
     }
 }
 
-/** A statement as the cases have it. */
+/** A statement from a case file. */
 internal class Call(val sql: String, val params: Any?) {
     fun statement(): Statement =
         when (params) {
@@ -32,7 +32,7 @@ internal class Call(val sql: String, val params: Any?) {
         }
 }
 
-/** What must come of one statement; `null` is not compared. */
+/** A statement's expected result; `null` fields are not compared. */
 internal class Expected(
     val columns: List<String>? = null,
     val rows: List<List<Any?>>? = null,
@@ -48,7 +48,7 @@ internal class Step(
     val expected: List<Expected>,
     val error: Pair<String, String>?,
     val inTransaction: Boolean? = null,
-    /** What a transaction does: texts, and lists of them for its savepoints. */
+    /** A transaction's body: SQL strings, and nested lists for savepoints. */
     val block: List<Any> = emptyList(),
 ) {
     constructor(verb: String, setup: Call) : this(verb, listOf(setup), listOf(Expected()), null)
@@ -58,7 +58,7 @@ internal class Step(
 
 private fun Statement(sql: String, prefix: String): Call = Call(sql.replace("{p}", prefix), null)
 
-/** All cases, in the order of the files' names. Throws on the first fault. */
+/** All cases, sorted by file name. Throws on the first malformed one. */
 internal fun conformanceCases(): List<Case> {
     val folder = REPOSITORY.resolve("conformance/cases")
     val cases = ArrayList<Case>()

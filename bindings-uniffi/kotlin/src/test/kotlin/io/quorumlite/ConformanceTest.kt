@@ -1,4 +1,4 @@
-// Every case of conformance/cases, standalone on a disk and in memory, and through each node of a cluster of three.
+// Runs conformance/cases on disk, in memory, and through each node of a three-node cluster.
 
 package io.quorumlite
 
@@ -26,15 +26,15 @@ internal class ConformanceTest {
     private val standalone = HashMap<Path, Node>()
 
     @TestFactory
-    fun standalone(@TempDir dir: Path): List<DynamicTest> = alone(dir.resolve("n"))
+    fun standalone(@TempDir dir: Path): List<DynamicTest> = standaloneTests(dir.resolve("n"))
 
     @TestFactory
-    fun inMemory(): List<DynamicTest> = alone(Path.of(":memory:"))
+    fun inMemory(): List<DynamicTest> = standaloneTests(Path.of(":memory:"))
 
-    /** All cases share one node: to open one for each would take longer than they do. */
-    private fun alone(place: Path): List<DynamicTest> {
-        test { standalone[place] = Quorumlite.open(Config(place).copy(timeout = 30.seconds)) }
-        val node = standalone.getValue(place)
+    /** All cases share one node, because opening takes longer than a case. */
+    private fun standaloneTests(location: Path): List<DynamicTest> {
+        test { standalone[location] = Quorumlite.open(Config(location).copy(timeout = 30.seconds)) }
+        val node = standalone.getValue(location)
         return cases.mapIndexed { i, case ->
             dynamicTest(case.name) {
                 assumeTrue(case.skip == null, case.skip)
@@ -110,7 +110,7 @@ internal class ConformanceTest {
     }
 }
 
-/** Runs one step on a node, or in the session of its case; says what differs, or `null`. */
+/** Runs one step on the node or session. Returns the mismatch, or `null`. */
 private suspend fun difference(node: Node, session: Session, step: Step, level: Consistency?): String? {
     val open = step.inTransaction
     return callDifference(node, session, step, level)
@@ -142,7 +142,7 @@ private suspend fun callDifference(node: Node, session: Session, step: Step, lev
     return step.expected.zip(results).firstNotNullOfOrNull { (want, got) -> difference(want, got) }
 }
 
-/** Runs what a transaction does; gives the rows of its last statement. */
+/** Runs a transaction's body and returns the rows of its last statement. */
 private suspend fun runBlock(tx: Transaction, block: List<*>): Rows {
     var rows = Rows(emptyList(), emptyList())
     for (item in block) {
@@ -153,7 +153,7 @@ private suspend fun runBlock(tx: Transaction, block: List<*>): Rows {
         try {
             tx.savepoint { runBlock(it, item as List<*>) }
         } catch (_: QuorumliteException) {
-            // It took back what was written in it.
+            // The savepoint was rolled back.
         }
     }
     return rows

@@ -12,7 +12,7 @@ internal class DirectoryTest {
     @TempDir lateinit var dir: Path
 
     @Test
-    fun `the copy that knows most becomes a new cluster`() = test {
+    fun `recovery creates a new cluster`() = test {
         cluster(dir) { nodes ->
             val n1 = nodes.getValue("n1")
             n1.execute("CREATE TABLE t(a)")

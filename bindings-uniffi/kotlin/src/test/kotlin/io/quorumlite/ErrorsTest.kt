@@ -12,7 +12,7 @@ internal class ErrorsTest {
     @TempDir lateinit var dir: Path
 
     @Test
-    fun `each kind is a class, with what is known about it`() = test {
+    fun `each error kind has a class and details`() = test {
         standalone(dir) { node ->
             val sql = thrown<QuorumliteException.Sql> { node.query("SELEKT") }
             assertEquals(
@@ -35,7 +35,7 @@ internal class ErrorsTest {
     }
 
     @Test
-    fun `the stack trace shows the caller, where coroutines are debugged`() = test {
+    fun `the stack trace shows the caller in debug mode`() = test {
         standalone(dir) { node ->
             // Often enough that some calls end before their caller is suspended.
             repeat(2_000) {

@@ -15,7 +15,7 @@ internal class ExactlyOnceTest {
     private suspend fun rows(node: Node): Int = node.query("SELECT * FROM t").size
 
     @Test
-    fun `a key holds over a restart`() = test {
+    fun `an idempotency key survives a restart`() = test {
         val results = mutableListOf<List<Long>>()
         repeat(2) {
             standalone(dir) { node ->
@@ -46,7 +46,7 @@ internal class ExactlyOnceTest {
     }
 
     @Test
-    fun `queued writes have results of their own, and closing writes them`() = test {
+    fun `queued writes have separate results and are flushed on close`() = test {
         standalone(dir) { node ->
             node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
             val writes = (1..1000).map { node.enqueue(insert, it) }

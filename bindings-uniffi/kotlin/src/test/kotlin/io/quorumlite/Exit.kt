@@ -1,4 +1,4 @@
-// A program that ends with a node still open, in the way that it is told; see ExitTest.
+// A program that exits in the requested way with a node still open; see ExitTest.
 
 package io.quorumlite
 

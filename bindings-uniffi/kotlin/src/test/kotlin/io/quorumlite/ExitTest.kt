@@ -8,15 +8,15 @@ import org.junit.jupiter.api.Assertions.assertTrue
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.io.TempDir
 
-/** A process whose node was not closed ends, and its writes are there. */
+/** A process with an open node can exit, and keeps its writes. */
 internal class ExitTest {
     @TempDir lateinit var dir: Path
 
-    private fun ends(how: String, status: Int, listen: String = ""): Ended {
+    private fun assertExits(how: String, status: Int, listen: String = ""): ProcessResult {
         val began = TimeSource.Monotonic.markNow()
         val ended = jvm("io.quorumlite.Exit", how, dir.resolve("n").toString(), listen).run()
         assertEquals(status, ended.status, ended.output)
-        assertTrue(began.elapsedNow() < 60.seconds, "the process lived on")
+        assertTrue(began.elapsedNow() < 60.seconds, "the process did not exit in time")
         return ended
     }
 
@@ -32,38 +32,38 @@ internal class ExitTest {
 
     @Test
     fun `at the end of main`() {
-        assertEquals("", ends("", 0).output)
+        assertEquals("", assertExits("", 0).output)
         assertEquals(1L, rows())
     }
 
     @Test
     fun `as a member of a cluster`() {
         val (listen) = freeAddresses(1)
-        ends("", 0, listen)
+        assertExits("", 0, listen)
         assertEquals(1L, rows(listen))
     }
 
     @Test
     fun `with calls in flight`() {
-        ends("busy", 7)
+        assertExits("busy", 7)
         assertTrue(rows() > 1)
     }
 
     @Test
-    fun `after the application's own hooks, where it says so`() {
-        assertEquals("", ends("hook", 0).output)
+    fun `after application hooks, with closeAtExit off`() {
+        assertEquals("", assertExits("hook", 0).output)
         assertEquals(501L, rows())
     }
 
     @Test
-    fun `by an exception that nobody catches`() {
-        val output = ends("exception", 1).output
+    fun `by an uncaught exception`() {
+        val output = assertExits("exception", 1).output
         assertTrue("QuorumliteException.Sql (SQLITE_ERROR)" in output, output)
         assertEquals(1L, rows())
     }
 
     @Test
     fun `while a node opens`() {
-        assertEquals("", ends("opening", 0, freeAddresses(1)[0]).output)
+        assertEquals("", assertExits("opening", 0, freeAddresses(1)[0]).output)
     }
 }

@@ -25,7 +25,7 @@ internal class FuzzTest {
 
     private fun <T> pick(vararg of: T): T = of[random.nextInt(of.size)]
 
-    private fun sound(): Boolean = random.nextInt(10) < 6
+    private fun valid(): Boolean = random.nextInt(10) < 6
 
     private fun name(): String = pick("a", "b", "", ":a", "?1", "\u0000", "\ud800", "größe", "a".repeat(70_000))
 
@@ -63,7 +63,7 @@ internal class FuzzTest {
         }
 
     private fun sql(): String =
-        if (sound()) pick("SELECT ?", "SELECT :a", "INSERT INTO t VALUES (?)", "SELECT 1", "DELETE FROM t")
+        if (valid()) pick("SELECT ?", "SELECT :a", "INSERT INTO t VALUES (?)", "SELECT 1", "DELETE FROM t")
         else text()
 
     private fun statement(): Statement =
@@ -71,21 +71,21 @@ internal class FuzzTest {
             0 -> Statement(sql(), any())
             1 -> Statement(sql(), List(random.nextInt(3)) { any() })
             2 -> Statement(sql(), List(random.nextInt(3)) { any() }.associateBy { name() })
-            // Types that are lied about.
+            // Wrong types, hidden by erasure.
             else -> @Suppress("UNCHECKED_CAST") Statement(sql(), mapOf(any() to any()) as Map<String, Any?>)
         }
 
     private fun duration(): Duration? =
-        if (sound()) random.nextInt(1, 1000).milliseconds
+        if (valid()) random.nextInt(1, 1000).milliseconds
         else pick(null, Duration.ZERO, (-1).seconds, Duration.INFINITE, -Duration.INFINITE, 2.days, 1.days)
-            // Without a limit, a call that waits for what never comes would wait for the node's.
+            // A one-day timeout is valid and could hang the test.
             ?.takeIf { it != 1.days }
 
     private fun level(): Consistency? = pick(null, *Consistency.entries.toTypedArray())
 
     private fun config(): Config =
         Config(
-            // Never a directory of somebody else's.
+            // Always inside the test's directory.
             dir.resolve("other").toString() + pick("", "", "\u0000", "\ud800"),
             nodeId = pick(null, null, text()),
             listen = pick(null, null, text()),
@@ -114,7 +114,7 @@ internal class FuzzTest {
                 { node.execute(sql(), mapOf(name() to any()), duration()) },
                 {
                     @Suppress("UNCHECKED_CAST")
-                    val list = List(random.nextInt(4)) { if (sound()) statement() else any() } as List<Statement>
+                    val list = List(random.nextInt(4)) { if (valid()) statement() else any() } as List<Statement>
                     node.executeBatch(list, duration())
                 },
                 { node.query(sql(), any(), consistency = level(), maxStaleness = duration(), timeout = duration()) },

@@ -1,4 +1,4 @@
-// Programs that do to their process what an application may do to it; see HostTest.
+// Programs that change process-wide state as a host application might; see HostTest.
 
 package io.quorumlite
 
@@ -26,7 +26,7 @@ internal object Host {
 
     private val system = Native.load("c", System::class.java)
 
-    /** The threads of this process: for each one what the system says of it, by name. */
+    /** The /proc status fields of each thread in this process. */
     private fun threads(): List<Map<String, String>> =
         File("/proc/self/task").listFiles().orEmpty().mapNotNull { thread ->
             // It may have ended meanwhile.
@@ -35,7 +35,7 @@ internal object Host {
                 ?.associate { it.substringBefore(':') to it.substringAfter(':').trim() }
         }
 
-    private fun ours() = threads().filter { it.getValue("Name").startsWith("quorumlite") }
+    private fun libraryThreads() = threads().filter { it.getValue("Name").startsWith("quorumlite") }
 
     @JvmStatic
     fun main(args: Array<String>) = runBlocking {
@@ -50,7 +50,7 @@ internal object Host {
 
     /** Prints while it writes. */
     private suspend fun withoutStreams(dir: String) {
-        // What the runtime needs is open. (A JVM that is started without them has files of its own there.)
+        // Start the runtime first. (A JVM started without streams reuses their descriptors.)
         Quorumlite.open("$dir/first").shutdown()
         for (standard in 0..2) system.close(standard)
         val node = Quorumlite.open(Config("$dir/n", maxLogBytes = 4L shl 20))
@@ -65,19 +65,19 @@ internal object Host {
         node.shutdown()
     }
 
-    /** Says which threads of ours a signal of the application's may reach, and how many there are. */
+    /** Prints whether our threads exist, and those that do not block SIGTERM. */
     private suspend fun signals(dir: String) {
         val node = Quorumlite.open("$dir/n")
         node.execute("CREATE TABLE t(a)")
         node.contentHash()
-        val open = ours().filter { it.getValue("SigBlk").toULong(16) shr (SIGTERM - 1) and 1uL == 0uL }
-        println("${ours().size >= 6} ${open.map { it["Name"] }}")
+        val open = libraryThreads().filter { it.getValue("SigBlk").toULong(16) shr (SIGTERM - 1) and 1uL == 0uL }
+        println("${libraryThreads().size >= 6} ${open.map { it["Name"] }}")
         node.shutdown()
     }
 
-    /** Opens with more and more threads to be had, and uses a node when there are no more. */
+    /** Raises the thread limit until a node opens, then uses one with no spare threads. */
     private suspend fun withoutThreads(dir: String) {
-        // Those of the JVM, of coroutines, JNA and UniFFI are there first.
+        // Start the threads of the JVM, coroutines, JNA and UniFFI first.
         loadLibrary()
         openNodes()
         Cancellation().destroy()

@@ -18,7 +18,7 @@ internal class HostTest {
         jvm("io.quorumlite.Host", how, dir.toString(), options = options.toList())
 
     @Test
-    fun `what is printed to standard streams that are closed is in no file of ours`() = test {
+    fun `output to closed standard streams corrupts no file`() = test {
         assertEquals(0, program("streams").run().status)
         val files = dir.resolve("n").toFile().walk().filter { it.isFile }.toList()
         assertTrue(files.size > 5)
@@ -29,21 +29,21 @@ internal class HostTest {
         node.shutdown()
     }
 
-    /** With -Xrs, for applications that handle signals themselves: else the JVM has all its threads take them. */
+    /** Needs -Xrs: otherwise the JVM unblocks signals in all its threads. */
     @Test
-    @EnabledOnOs(OS.LINUX, disabledReason = "the system does not tell what a thread blocks")
-    fun `signals for the application never reach a thread of ours`() {
-        assertEquals(Ended(0, "true []\n"), program("signals", "-Xrs").run())
+    @EnabledOnOs(OS.LINUX, disabledReason = "the system does not expose signal masks")
+    fun `library threads block application signals`() {
+        assertEquals(ProcessResult(0, "true []\n"), program("signals", "-Xrs").run())
     }
 
     @Test
     @EnabledOnOs(OS.LINUX, disabledReason = "threads are counted in another way")
-    fun `no threads to be had`() {
+    fun `thread exhaustion`() {
         // The system does not count root's threads. Files stay readable.
         val other =
             "setpriv --reuid 54323 --clear-groups --inh-caps +dac_override --ambient-caps +dac_override".split(" ")
         val may = runCatching { ProcessBuilder(other + "true").run().status == 0 }
-        assumeTrue(may.getOrDefault(false), "needs the rights of root, and setpriv")
+        assumeTrue(may.getOrDefault(false), "needs root and setpriv")
         val java = program("threads", "-XX:+UseSerialGC", "-XX:-UseDynamicNumberOfCompilerThreads")
         java.command(other + java.command())
         val (status, output) = java.run()

@@ -11,7 +11,7 @@ internal class LeakTest {
     fun `memory and file descriptors do not leak`() {
         val opens = System.getProperty("quorumlite.opens")
         val calls = System.getProperty("quorumlite.calls")
-        // A fixed heap, so that what the JVM takes for itself is not mistaken for a leak.
+        // A fixed heap, so that heap growth is not mistaken for a leak.
         val options = listOf("-Xms128m", "-Xmx128m", "-XX:+AlwaysPreTouch")
         val ended = jvm("io.quorumlite.LeaksKt", opens, calls, options = options).run(minutes = 60)
         println(ended.output)

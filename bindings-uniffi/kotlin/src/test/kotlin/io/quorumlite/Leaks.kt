@@ -1,5 +1,5 @@
-// Opens and closes, and calls, many times; memory and file descriptors must not leak. Prints the
-// measurements. A program of its own: LeakTest runs it, and `make kotlin-leak-test` for long.
+// Checks that repeated opens and calls leak no memory or file descriptors, and prints the
+// measurements. LeakTest runs this program; `make kotlin-leak-test` runs it for longer.
 
 package io.quorumlite
 
@@ -21,15 +21,15 @@ import kotlinx.coroutines.flow.take
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 
-private data class Measured(val rssKiB: Long, val heapKiB: Long, val threads: Long, val descriptors: Int)
+private data class ResourceUsage(val rssKiB: Long, val heapKiB: Long, val threads: Long, val descriptors: Int)
 
 private fun heapKiB(): Long = ManagementFactory.getMemoryMXBean().heapMemoryUsage.used / 1024
 
 /**
- * Measures when garbage has gone: JNA frees the memory of its structures in a thread of its own, after
- * the collector has found them, and may be a few hundred thousand behind.
+ * Measures once the heap stops shrinking: JNA frees its structures on a cleaner thread after
+ * garbage collection, and may lag by a few hundred thousand.
  */
-private suspend fun measure(): Measured {
+private suspend fun measure(): ResourceUsage {
     var before: Long
     do {
         before = heapKiB()
@@ -41,12 +41,12 @@ private suspend fun measure(): Measured {
     val status = Path.of("/proc/self/status").readText()
     fun field(name: String) = Regex("$name:\\s+(\\d+)").find(status)!!.groupValues[1].toLong()
     val descriptors = Path.of("/proc/self/fd").listDirectoryEntries().size
-    return Measured(field("VmRSS"), heapKiB(), field("Threads"), descriptors)
+    return ResourceUsage(field("VmRSS"), heapKiB(), field("Threads"), descriptors)
 }
 
-/** Runs [step] so often; measures after a third, when caches and pools are full, and at the end. */
+/** Runs [step] [count] times. Measures after the first third (warm-up) and at the end. */
 private suspend fun checkLeaks(name: String, count: Int, step: suspend (Int) -> Unit) {
-    var warm: Measured? = null
+    var warm: ResourceUsage? = null
     val began = TimeSource.Monotonic.markNow()
     for (i in 0 until count) {
         if (i == count / 3) warm = measure()
@@ -56,8 +56,8 @@ private suspend fun checkLeaks(name: String, count: Int, step: suspend (Int) -> 
     val end = measure()
     println("$name: $count in $took; warm $warm; end $end")
     checkNotNull(warm)
-    // Idle threads and the pool of readers come and go. A leak of one descriptor, or of a few KiB,
-    // in each call would be far beyond.
+    // Idle threads and pooled readers vary. Leaking one descriptor or a few KiB per call would far
+    // exceed these limits.
     val grown = end.rssKiB - warm.rssKiB
     check(grown <= 49_152 && end.heapKiB - warm.heapKiB <= 8_192) { "$name: memory leaks" }
     check(end.descriptors <= warm.descriptors + 32 && end.threads <= 200) { "$name: resources leak" }
@@ -89,7 +89,7 @@ private suspend fun calls(node: Node, blob: ByteArray, i: Int) = coroutineScope 
 internal fun main(args: Array<String>) = runBlocking {
     val (opens, calls) = args.map(String::toInt)
     val dir = Files.createTempDirectory("quorumlite-leaks-")
-    // What is kept in memory of a log of the usual 64 MiB would grow for some 200,000 writes.
+    // With the default 64 MiB log, memory use would grow for about 200,000 writes.
     val config = Config(dir.resolve("n")).copy(maxLogBytes = 2L shl 20)
     checkLeaks("open and close", opens) { i ->
         val node = Quorumlite.open(config)

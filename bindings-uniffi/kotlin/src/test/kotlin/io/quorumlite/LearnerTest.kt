@@ -12,8 +12,8 @@ import org.junit.jupiter.api.condition.DisabledOnOs
 import org.junit.jupiter.api.condition.OS
 import org.junit.jupiter.api.io.TempDir
 
-/** A learner as a process of its own: for each line it reads, it says what it knows. */
-internal object Phone {
+/** A learner process: prints its row count and role for each input line. */
+internal object LearnerProcess {
     @JvmStatic
     fun main(args: Array<String>) = runBlocking {
         val (dir, listen, first) = args
@@ -40,10 +40,10 @@ internal class LearnerTest {
         assertEquals(listOf(Role.LEARNER, "learner"), learner.status().let { listOf(it.role, it.state) })
         learner.execute("CREATE TABLE t(a)")
         learner.execute("INSERT INTO t VALUES (1)")
-        // Its own copy, with what it has written itself.
+        // A local read sees the learner's own write.
         assertEquals(1L, learner.query("SELECT count(*) FROM t")[0].long(0))
         thrown<QuorumliteException.Config> { voter.transferLeadership("phone") }
-        // Without it the voter goes on; when it comes back it catches up.
+        // The voter continues without the learner, which catches up when it returns.
         learner.shutdown()
         voter.execute("INSERT INTO t VALUES (2)")
         val again = Quorumlite.open(asLearner)
@@ -56,15 +56,15 @@ internal class LearnerTest {
 
     @Test
     @DisabledOnOs(OS.WINDOWS, disabledReason = "has no SIGSTOP")
-    fun `a learner that was suspended catches up, and disturbs nobody`() = test {
+    fun `a suspended learner catches up without an election`() = test {
         cluster(dir) { nodes ->
             val n1 = nodes.getValue("n1")
             n1.execute("CREATE TABLE t(a)")
             val before = n1.status().let { it.leaderId to it.term }
             val (listen) = freeAddresses(1)
-            // Where the parent dies, its input ends, and so does it.
+            // If the parent dies, the child's input closes and it exits.
             val phone =
-                jvm("io.quorumlite.Phone", dir.toString(), listen, n1.status().address!!)
+                jvm("io.quorumlite.LearnerProcess", dir.toString(), listen, n1.status().address!!)
                     .redirectError(ProcessBuilder.Redirect.INHERIT)
                     .start()
             suspend fun ask(line: String): String =
@@ -78,7 +78,7 @@ internal class LearnerTest {
             try {
                 assertEquals("0 LEARNER", ask("LINEARIZABLE"))
                 signal("STOP", phone.pid())
-                // Stopped for so long that the others have noticed.
+                // Wait until the learner is reported unreachable.
                 var i = 0
                 while (n1.members().single { it.nodeId == "phone" }.reachable == true) {
                     n1.execute("INSERT INTO t VALUES (?)", i++)

@@ -19,7 +19,7 @@ internal class LibraryTest {
     private fun maps(vararg files: String) = files.joinToString("") { "7f00-7f10 r-xp 00000000 fe:00 17    $it\n" }
 
     @Test
-    fun `the C library is the one that the process has loaded`() {
+    fun `libc is detected from the memory maps`() {
         val glibc = listOf("/usr/lib/x86_64-linux-gnu/libc.so.6", "/usr/lib64/libc-2.17.so", "/lib/libc.so.6 (deleted)")
         for (file in glibc) {
             assertEquals("linux-x86-64", platform("linux-x86-64", maps("/opt/musl/java", file, "[stack]")), file)
@@ -32,13 +32,13 @@ internal class LibraryTest {
     }
 
     @Test
-    fun `a platform without a library is told what to do`() {
+    fun `an unsupported platform gives a helpful error`() {
         val message = assertThrows<UnsatisfiedLinkError> { libraryResource("freebsd-riscv64") }.message.orEmpty()
         assertTrue("freebsd-riscv64" in message && "-Dquorumlite.library=" in message, message)
     }
 
     @Test
-    fun `a library of one's own is taken in place of the jar's`() {
+    fun `a system property overrides the bundled library`() {
         val missing = dir.resolve("missing.so")
         val ended = jvm(OpenOnce::class.java.name, "$dir/n", options = listOf("-Dquorumlite.library=$missing")).run()
         assertEquals(1, ended.status, ended.output)
@@ -46,7 +46,7 @@ internal class LibraryTest {
     }
 
     @Test
-    fun `a temporary folder that is of no use is told what to do`() {
+    fun `an unusable temporary folder gives a helpful error`() {
         val folder = dir.resolve("file").createFile().resolve("folder")
         val ended = jvm(OpenOnce::class.java.name, "$dir/n", options = listOf("-Djna.tmpdir=$folder")).run()
         assertEquals(1, ended.status, ended.output)
@@ -56,7 +56,7 @@ internal class LibraryTest {
     /** JNA's library is built for glibc, and loads on musl though that has no `__strdup`. */
     @Test
     @EnabledOnOs(OS.LINUX)
-    fun `JNA is asked for nothing that musl lacks`() {
+    fun `JNA calls no function that musl lacks`() {
         val name = "libjnidispatch.so"
         val resource = Native::class.java.getResource("${Platform.RESOURCE_PREFIX}/$name")!!
         val library = resource.readText(Charsets.ISO_8859_1)

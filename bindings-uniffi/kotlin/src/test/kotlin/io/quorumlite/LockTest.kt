@@ -1,4 +1,4 @@
-// Locks and migrations, as Kotlin shows them; what they guarantee is tested in the core.
+// The Kotlin API of locks and migrations. The core tests their guarantees.
 
 package io.quorumlite
 
@@ -38,12 +38,12 @@ class LockTest {
                 assertNull(withTimeoutOrNull(20.milliseconds) { node.lock("job", ttl = 1.hours) })
             }
             assertTrue(node.withLock("job") { it.token } > lock.token)
-            // The flow ends with the node, or this test would not.
+            // The test hangs unless the flow completes when the node closes.
         }
     }
 
     @Test
-    fun `migrations are texts, functions or files`(@TempDir dir: Path) = test {
+    fun `migrations from SQL, callbacks and files`(@TempDir dir: Path) = test {
         standalone(dir) { node ->
             val both =
                 listOf(

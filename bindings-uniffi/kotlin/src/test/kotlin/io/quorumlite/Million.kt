@@ -1,5 +1,5 @@
-// Reads a million rows of 300 bytes and prints how many, their sum, and by how many KiB the process was
-// larger meanwhile than before. A program of its own, with a small heap: StreamTest runs it.
+// Streams a million 300-byte rows and prints their count, their sum and the peak memory growth in
+// KiB. StreamTest runs this program with a small heap.
 
 package io.quorumlite
 
@@ -20,10 +20,10 @@ internal fun main(args: Array<String>) = runBlocking {
         "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT ?) " +
             "SELECT x, zeroblob(300) FROM c"
     var (rows, sum) = 0L to 0L
-    // What is compiled and reserved once.
+    // Warm up: JIT compilation and one-time allocations.
     node.queryStream(sql, 100_000).collect { sum += it.long(0) }
     sum = 0
-    Path.of("/proc/self/clear_refs").writeText("5") // The peak begins here.
+    Path.of("/proc/self/clear_refs").writeText("5") // Resets the peak.
     val before = kib("VmRSS")
     node.queryStream(sql, 1_000_000).collect {
         rows++

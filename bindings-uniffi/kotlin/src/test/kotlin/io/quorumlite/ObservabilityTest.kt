@@ -28,14 +28,14 @@ internal class ObservabilityTest {
         node.execute("CREATE TABLE t(a)")
         val written = "quorumlite_writes_total{node=\"${status.nodeId}\"} 1\n"
         assertTrue(written in node.metricsText())
-        // It has begun when the node is closed.
+        // Start collecting before the node closes.
         val events = async(start = CoroutineStart.UNDISPATCHED) { node.events().toList() }
         node.shutdown()
         assertTrue(events.await().all { it.kind == "leader_changed" })
     }
 
     @Test
-    fun `what is logged comes to a callback`() = test {
+    fun `log records reach the callback`() = test {
         val records = LinkedBlockingQueue<LogRecord>()
         Quorumlite.startLogging(LogLevel.WARNING) { records.add(it) }
         val (one, two) = freeAddresses(2)

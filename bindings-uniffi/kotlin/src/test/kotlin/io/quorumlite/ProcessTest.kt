@@ -17,11 +17,11 @@ import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.assertThrows
 import org.junit.jupiter.api.io.TempDir
 
-/** What else the application does in its process: to the files of a node that is open, to threads. */
+/** Interference from the host application with an open node's files and with threads. */
 internal class ProcessTest {
     @TempDir lateinit var dir: Path
 
-    /** A parameter is in the log, whose files shall be many. */
+    /** Parameters are stored in the log, so large ones create many segments. */
     private suspend fun write(node: Node) = node.execute("INSERT INTO t VALUES (?)", ByteArray(100_000))
 
     private fun config(at: Path) = Config(at).copy(maxLogBytes = 4L shl 20)
@@ -33,7 +33,7 @@ internal class ProcessTest {
     }
 
     @Test
-    fun `a look through JDBC finds the file locked and destroys nothing`() = test {
+    fun `JDBC access is locked out and harmless`() = test {
         val node = Quorumlite.open(config(dir.resolve("n")))
         node.execute("CREATE TABLE t(a)")
         repeat(60) {
@@ -48,7 +48,7 @@ internal class ProcessTest {
     }
 
     @Test
-    fun `a link that is switched leads to no other node`() = test {
+    fun `retargeting a symlink does not affect another node`() = test {
         val (one, two) = listOf("one", "two").map { Files.createDirectory(dir.resolve(it)) }
         val other = Quorumlite.open(config(two.resolve("data")))
         other.execute("CREATE TABLE t(a)")
@@ -65,7 +65,7 @@ internal class ProcessTest {
     }
 
     @Test
-    fun `a directory that is moved stops the node and nothing is missing`() = test {
+    fun `moving the directory stops the node without data loss`() = test {
         val node = Quorumlite.open(config(dir.resolve("n")))
         node.execute("CREATE TABLE t(a)")
         Files.move(dir.resolve("n"), dir.resolve("moved"))
@@ -92,7 +92,7 @@ internal class ProcessTest {
     }
 
     @Test
-    fun `a wildcard is no address for others`() = test {
+    fun `a wildcard address cannot be advertised`() = test {
         for (advertise in listOf("0.0.0.0:7001", "[::]:7001")) {
             val config = Config(dir.resolve("n")).copy(listen = "127.0.0.1:7001", advertise = advertise, secret = "s")
             assertEquals("CONFIG_ADVERTISE", thrown<QuorumliteException.Config> { Quorumlite.open(config) }.code)
@@ -100,7 +100,7 @@ internal class ProcessTest {
     }
 
     @Test
-    fun `calls of blocked threads, though all of a dispatcher are`() = test {
+    fun `calls complete when all dispatcher threads are blocked`() = test {
         standalone(dir) { node ->
             for ((dispatcher, threads) in
                 listOf(

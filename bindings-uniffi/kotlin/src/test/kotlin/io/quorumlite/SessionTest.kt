@@ -21,7 +21,7 @@ import org.junit.jupiter.api.Assertions.assertTrue
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.io.TempDir
 
-/** Text in, as a connection of SQLite takes it; and scripts of many statements. */
+/** Sessions, scripts, backups and savepoints. */
 internal class SessionTest {
     @TempDir lateinit var dir: Path
 
@@ -35,7 +35,7 @@ internal class SessionTest {
     private suspend fun count(node: Node): Long = node.query("SELECT count(*) FROM t")[0].long(0)
 
     @Test
-    fun `a session takes transaction control as text`() = withTable { node ->
+    fun `a session accepts transaction statements`() = withTable { node ->
         val session = node.session()
         session.use {
             session.execute("BEGIN")
@@ -101,7 +101,7 @@ internal class SessionTest {
     }
 
     @Test
-    fun `automatic backups bring back a chosen moment`() = test {
+    fun `point-in-time recovery`() = test {
         val (url, key) = dir.resolve("store").toString() to "a key that nobody guesses"
         val config = Config(":memory:", backups = Backups(url, key = key, continuous = 0.02.seconds))
         assertFalse(key in "$config")
@@ -128,7 +128,7 @@ internal class SessionTest {
     }
 
     @Test
-    fun `a backup is a file of its own, and a dump is a script`() = withTable { node ->
+    fun `backups and dumps can be restored`() = withTable { node ->
         node.execute("INSERT INTO t(v) VALUES ('a')")
         val path = dir.resolve("copy.db").toString()
         val made = node.backup(path, vacuum = true)
@@ -149,14 +149,14 @@ internal class SessionTest {
     }
 
     @Test
-    fun `a backup goes to a stream and comes back from one`() = withTable { node ->
+    fun `backup and load through streams`() = withTable { node ->
         val index = node.execute("INSERT INTO t(v) VALUES (randomblob(1500000))").index
-        val (out, told) = ByteArrayOutputStream() to mutableListOf<BackupProgress>()
-        val backup = CoroutineScope(Dispatchers.Default).async { node.backup(out, after = index + 2) { told += it } }
+        val (out, updates) = ByteArrayOutputStream() to mutableListOf<BackupProgress>()
+        val backup = CoroutineScope(Dispatchers.Default).async { node.backup(out, after = index + 2) { updates += it } }
         repeat(2) { node.execute("INSERT INTO t(v) VALUES (1)") }
         val made = backup.await()
         assertEquals(BackupSummary(index + 2, out.size().toLong()), made)
-        assertEquals(BackupProgress("check", out.size().toLong(), out.size().toLong()), told.last())
+        assertEquals(BackupProgress("check", out.size().toLong(), out.size().toLong()), updates.last())
 
         node.execute("DELETE FROM t")
         val broken =
@@ -174,7 +174,7 @@ internal class SessionTest {
     }
 
     @Test
-    fun `a savepoint is kept, or taken back where its block fails`() = withTable { node ->
+    fun `a savepoint is released or rolled back`() = withTable { node ->
         node.transaction { tx ->
             assertEquals(1L, tx.savepoint { it.execute("INSERT INTO t(v) VALUES (1)").rowsAffected })
             thrown<NoSuchElementException> {

@@ -33,14 +33,14 @@ import org.junit.jupiter.api.io.TempDir
 internal const val NUMBERS =
     "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT x FROM c"
 
-/** Far more than there may be at once on one node. */
+/** Far above a node's limit on concurrent reads. */
 private const val MANY = 300
 
 internal class StreamTest {
     @TempDir lateinit var dir: Path
 
-    /** A read needs a permit, of which there are few: they are free if this does not wait. */
-    private suspend fun assertFree(node: Node) {
+    /** Checks that read permits are free: otherwise these reads would wait. */
+    private suspend fun assertPermitsFree(node: Node) {
         val began = TimeSource.Monotonic.markNow()
         assertEquals(1L, node.query("SELECT 1")[0].long(0))
         assertEquals(1L, node.queryStream("SELECT 1").first().long(0))
@@ -53,19 +53,19 @@ internal class StreamTest {
         assertEquals(0, ended.status, ended.output)
         val (rows, sum, grownKiB) = ended.output.trim().lines().last().split(" ").map(String::toLong)
         assertEquals(1_000_000L to 500_000_500_000L, rows to sum)
-        // They have 300 MB.
+        // The rows total 300 MB.
         assertTrue(grownKiB < 100_000, "it grew by $grownKiB KiB")
     }
 
     @Test
-    fun `a stream gives what a query gives`() = test {
+    fun `a stream returns the same rows as a query`() = test {
         standalone(dir) { node ->
             node.execute("CREATE TABLE t(a, b)")
             node.execute("INSERT INTO t VALUES (NULL, ?), (1, 'x'), (-0.5, ?)", 1L shl 62, byteArrayOf(0, -1))
             val sql = "SELECT a, b, a AS a FROM t ORDER BY rowid"
             assertEquals(node.query(sql).toList(), node.queryStream(sql).toList())
             assertEquals(emptyList<Row>(), node.queryStream("SELECT a FROM t WHERE a = 5").toList())
-            // Around the end of a batch.
+            // Sizes around batch boundaries.
             for (n in listOf(0, 1, 255, 256, 257, 512, 1000, 1001, 5000)) {
                 val numbers = node.queryStream(NUMBERS, n).map { it.long(0) }.toList()
                 assertEquals((1L..n).toList(), numbers)
@@ -79,7 +79,7 @@ internal class StreamTest {
     }
 
     @Test
-    fun `each collector reads anew, the parameters are those of the call`() = test {
+    fun `each collector reruns the query with the original parameters`() = test {
         standalone(dir) { node ->
             node.execute("CREATE TABLE t(a)")
             val params = mutableListOf<Any?>(10)
@@ -93,7 +93,7 @@ internal class StreamTest {
     }
 
     @Test
-    fun `a stream shows one state while writes go on`() = test {
+    fun `a stream reads one snapshot during writes`() = test {
         standalone(dir) { node ->
             node.execute("CREATE TABLE t(a)")
             node.execute("INSERT INTO t $NUMBERS", 20_000)
@@ -112,16 +112,16 @@ internal class StreamTest {
     }
 
     @Test
-    fun `a stream ends with its collecting`() = test {
+    fun `a stream stops with its collector`() = test {
         standalone(dir) { node ->
             val endless = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c"
             val flow = node.queryStream(endless, timeout = 60.seconds)
             repeat(MANY) { assertEquals(3, flow.take(3).toList().size) }
-            assertFree(node)
+            assertPermitsFree(node)
             repeat(MANY) {
-                thrown<ArithmeticException> { flow.collect { throw ArithmeticException("of this test") } }
+                thrown<ArithmeticException> { flow.collect { throw ArithmeticException("deliberate failure") } }
             }
-            assertFree(node)
+            assertPermitsFree(node)
             repeat(MANY) {
                 // Between rows, and while the consumer is busy.
                 val job = launch(Dispatchers.Default) {
@@ -130,30 +130,30 @@ internal class StreamTest {
                 delay((it % 5).milliseconds)
                 job.cancelAndJoin()
             }
-            assertFree(node)
-            // While it waits for rows that do not come.
+            assertPermitsFree(node)
+            // Cancel while waiting for the first row.
             val waiting = node.queryStream(ENDLESS, timeout = 60.seconds)
             List(MANY) { launch(Dispatchers.Default) { waiting.collect { } } }
                 .also { delay(500.milliseconds) }
                 .forEach { it.cancelAndJoin() }
-            assertFree(node)
+            assertPermitsFree(node)
             assertNull(withTimeoutOrNull(100.milliseconds) { waiting.toList() })
-            assertFree(node)
+            assertPermitsFree(node)
         }
     }
 
     @Test
-    fun `a stream that is cancelled in the moment it begins is not lost`() = test {
+    fun `a stream cancelled as it starts does not leak`() = test {
         standalone(dir) { node ->
             val flow = node.queryStream(NUMBERS, 1_000_000)
             val random = Random(1)
             repeat(5_000) { withTimeoutOrNull(random.nextInt(2_000).microseconds) { flow.collect { } } }
-            assertFree(node)
+            assertPermitsFree(node)
         }
     }
 
     @Test
-    fun `reads and streams that many cancel at odd moments`() = test {
+    fun `random cancellation of concurrent reads and streams`() = test {
         standalone(dir) { node ->
             node.execute("CREATE TABLE t(a)")
             node.execute("INSERT INTO t $NUMBERS", 5_000)
@@ -176,7 +176,7 @@ internal class StreamTest {
                     }
                     .joinAll()
             }
-            assertFree(node)
+            assertPermitsFree(node)
             val flow = node.queryStream("SELECT a FROM t ORDER BY rowid").map { it.long(0) }
             assertEquals((1L..5_000).map { it * 2 }, flow.zip(flow) { a, b -> a + b }.toList())
         }
@@ -198,14 +198,14 @@ internal class StreamTest {
             val began = TimeSource.Monotonic.markNow()
             node.close()
             assertEquals(listOf("CLOSED", "CLOSED"), listOf(collector.await().code, waiting.await().code))
-            // For a read that does not end it would wait five seconds.
+            // Closing would wait five seconds for a read that is still running.
             assertTrue(began.elapsedNow() < 5.seconds, "it took ${began.elapsedNow()}")
             assertEquals("CLOSED", thrown<QuorumliteException.Closed> { flow.toList() }.code)
         }
     }
 
     @Test
-    fun `the errors of a stream`() = test {
+    fun `stream errors`() = test {
         standalone(dir) { node ->
             node.execute("CREATE TABLE t(a)")
             suspend fun code(flow: kotlinx.coroutines.flow.Flow<Row>): String =
@@ -218,13 +218,13 @@ internal class StreamTest {
                 idleTimeout = 50.milliseconds,
             )
             assertEquals("BUSY_STREAM_IDLE", code(large))
-            // Wrong arguments are refused by the call itself.
+            // The call rejects invalid arguments before collection starts.
             assertTrue(runCatching { node.queryStream("SELECT ?", Any()) }.exceptionOrNull() is IllegalArgumentException)
             assertTrue(
                 runCatching { node.queryStream("SELECT 1", idleTimeout = (-1).seconds) }.exceptionOrNull()
                     is IllegalArgumentException
             )
-            assertFree(node)
+            assertPermitsFree(node)
         }
     }
 }

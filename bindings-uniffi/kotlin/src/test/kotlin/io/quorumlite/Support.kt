@@ -27,7 +27,7 @@ internal val REPOSITORY: Path by lazy {
 internal const val ENDLESS =
     "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c"
 
-/** Runs a test that suspends; nothing here takes as long as the bound. */
+/** Runs a suspending test with a generous timeout. */
 internal fun test(body: suspend CoroutineScope.() -> Unit) {
     runBlocking { withTimeout(5.minutes) { body() } }
 }
@@ -46,10 +46,7 @@ internal suspend fun standaloneAt(dir: Path, body: suspend (Node) -> Unit) {
 
 private val candidate = AtomicInteger((ProcessHandle.current().pid() * 61 % 20_000).toInt())
 
-/**
- * Addresses on loopback that nobody uses. Their ports are below those that systems give to outgoing
- * connections, one of which might take one before the node does.
- */
+/** Unused loopback addresses, below the ephemeral ports that outgoing connections take. */
 internal fun freeAddresses(count: Int): List<String> =
     generateSequence { 30_000 + candidate.getAndIncrement() % 1_000 }
         .filter { port ->
@@ -93,7 +90,7 @@ internal fun member(dir: Path, id: String, listen: String, first: String): Confi
 /** The content of the rows. */
 internal fun Rows.lists(): List<List<Any?>> = map(Row::toList)
 
-/** What [body] throws. */
+/** Returns the exception that [body] throws. */
 internal suspend inline fun <reified T : Throwable> thrown(body: suspend () -> Unit): T {
     val caught =
         try {
@@ -106,8 +103,8 @@ internal suspend inline fun <reified T : Throwable> thrown(body: suspend () -> U
     return caught as? T ?: fail("${T::class.simpleName} was expected, not $caught", caught)
 }
 
-/** How a process ended. */
-internal data class Ended(val status: Int, val output: String)
+/** The exit status and output of a process. */
+internal data class ProcessResult(val status: Int, val output: String)
 
 /** Starts a JVM with the tests' own class path. */
 internal fun jvm(main: String, vararg args: String, options: List<String> = emptyList()): ProcessBuilder {
@@ -117,7 +114,7 @@ internal fun jvm(main: String, vararg args: String, options: List<String> = empt
 }
 
 /** Runs a process to its end. */
-internal fun ProcessBuilder.run(minutes: Long = 2): Ended {
+internal fun ProcessBuilder.run(minutes: Long = 2): ProcessResult {
     val output = createTempFile("quorumlite-output")
     try {
         redirectErrorStream(true)
@@ -127,7 +124,7 @@ internal fun ProcessBuilder.run(minutes: Long = 2): Ended {
             process.destroyForcibly().waitFor()
             fail<Unit>("the process did not end: ${output.readText()}")
         }
-        return Ended(process.exitValue(), output.readText())
+        return ProcessResult(process.exitValue(), output.readText())
     } finally {
         output.deleteIfExists()
     }

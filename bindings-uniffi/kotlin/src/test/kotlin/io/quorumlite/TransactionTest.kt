@@ -21,7 +21,7 @@ import org.junit.jupiter.api.io.TempDir
 internal class TransactionTest {
     @TempDir lateinit var dir: Path
 
-    private suspend fun count(node: Node) {
+    private suspend fun createCounter(node: Node) {
         node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
         node.execute("INSERT INTO t VALUES (1, 0)")
     }
@@ -35,9 +35,9 @@ internal class TransactionTest {
     }
 
     @Test
-    fun `a transaction that only reads has flows, which are of its state`() = test {
+    fun `a read-only transaction streams its snapshot`() = test {
         standalone(dir) { node ->
-            count(node)
+            createCounter(node)
             val seen =
                 node.transaction(readOnly = true) { tx ->
                     tx.query("SELECT v FROM t")
@@ -49,18 +49,18 @@ internal class TransactionTest {
     }
 
     @Test
-    fun `rows carry the declared types of their columns, those of RETURNING too`() = test {
+    fun `rows have declared types`() = test {
         standalone(dir) { node ->
-            count(node)
+            createCounter(node)
             assertEquals(listOf("INTEGER", null), node.query("SELECT id, id + 1 FROM t").declaredTypes)
             assertEquals(listOf(null, "INTEGER"), node.execute("DELETE FROM t RETURNING v, id").rows.declaredTypes)
         }
     }
 
     @Test
-    fun `a transaction reads its own writes, and nobody else does before it commits`() = test {
+    fun `uncommitted writes are isolated`() = test {
         standalone(dir) { node ->
-            count(node)
+            createCounter(node)
             var kept: Transaction? = null
             val given =
                 node.transaction { tx ->
@@ -83,9 +83,9 @@ internal class TransactionTest {
     }
 
     @Test
-    fun `eight callers add to one counter, and none is lost`() = test {
+    fun `concurrent increments are not lost`() = test {
         cluster(dir) { nodes ->
-            count(nodes.getValue("n1"))
+            createCounter(nodes.getValue("n1"))
             val all = nodes.values.toList()
             all.forEach { it.query("SELECT 1", consistency = Consistency.LINEARIZABLE) }
             val seen =
@@ -101,28 +101,28 @@ internal class TransactionTest {
     }
 
     @Test
-    fun `a conflict makes it run again, as often as retries says`() = test {
+    fun `conflicts are retried up to the limit`() = test {
         standalone(dir) { node ->
-            count(node)
+            createCounter(node)
             var runs = 0
-            suspend fun disturbed(tx: Transaction): Long {
+            suspend fun withConflict(tx: Transaction): Long {
                 val n = add(tx)
                 if (runs++ == 0) node.execute("UPDATE t SET v = 10 WHERE id = 1")
                 return n
             }
-            assertEquals(10L, node.transaction { disturbed(it) })
+            assertEquals(10L, node.transaction { withConflict(it) })
             assertEquals(2 to 11L, runs to value(node))
             runs = 0
-            val e = thrown<QuorumliteException.Conflict> { node.transaction(retries = 0) { disturbed(it) } }
+            val e = thrown<QuorumliteException.Conflict> { node.transaction(retries = 0) { withConflict(it) } }
             assertEquals("CONFLICT" to true, e.code to e.retryable)
             assertEquals(1 to 10L, runs to value(node))
         }
     }
 
     @Test
-    fun `an exception rolls back, and is thrown on`() = test {
+    fun `an exception rolls back and is rethrown`() = test {
         standalone(dir) { node ->
-            count(node)
+            createCounter(node)
             val mine = NoSuchElementException("mine")
             val e =
                 thrown<NoSuchElementException> {
@@ -139,8 +139,8 @@ internal class TransactionTest {
     @Test
     fun `a cancelled coroutine rolls back`() = test {
         standalone(dir) { node ->
-            count(node)
-            // More than may be under way at once: each has to give its permit back, before it is taken away.
+            createCounter(node)
+            // More transactions than permits: each must release its permit when cancelled.
             repeat(16 * Runtime.getRuntime().availableProcessors().coerceAtLeast(4) + 1) { i ->
                 val begun = CompletableDeferred<Unit>()
                 val job =
@@ -159,9 +159,9 @@ internal class TransactionTest {
     }
 
     @Test
-    fun `options do what they say`() = test {
+    fun `transaction options`() = test {
         standalone(dir) { node ->
-            count(node)
+            createCounter(node)
             node.transaction(readOnly = true, consistency = Consistency.LINEARIZABLE, timeout = 5.seconds) {
                 assertEquals(0L, it.query("SELECT v FROM t")[0].long(0))
                 node.execute("UPDATE t SET v = 1")
@@ -173,7 +173,7 @@ internal class TransactionTest {
             assertEquals(1L, node.transaction(mode = immediate, totalTimeout = bounds) { add(it) })
             thrown<QuorumliteException.Busy> {
                 node.transaction(idleTimeout = 50.milliseconds) { tx ->
-                    // Again and again, since what watches it may not have run meanwhile.
+                    // Repeated, because the idle timer may fire late.
                     repeat(30) {
                         add(tx)
                         delay(1.seconds)

@@ -19,7 +19,7 @@ internal class ValuesTest {
     @TempDir lateinit var dir: Path
 
     @Test
-    fun `what each value binds as, and comes back as`() = test {
+    fun `values round-trip`() = test {
         val cases =
             listOf(
                 Triple(null, null, "null"),
@@ -65,7 +65,7 @@ internal class ValuesTest {
     }
 
     @Test
-    fun `what cannot be stored is an IllegalArgumentException that names the argument`() = test {
+    fun `unsupported values are rejected with their position`() = test {
         val wrong =
             listOf<Any>(
                 'c',
@@ -86,7 +86,7 @@ internal class ValuesTest {
             )
         standalone(dir) { node ->
             for (v in wrong) {
-                for ((place, call) in
+                for ((location, call) in
                     listOf<Pair<String, suspend () -> Unit>>(
                         "parameter 2: " to { node.query("SELECT ?, ?", 1, v) },
                         "parameter 2: " to { node.execute("SELECT ?, ?", listOf(1, v)) },
@@ -98,7 +98,7 @@ internal class ValuesTest {
                             },
                     )) {
                     val e = thrown<IllegalArgumentException> { call() }
-                    assertTrue(e.message.orEmpty().startsWith(place), "$v: $e")
+                    assertTrue(e.message.orEmpty().startsWith(location), "$v: $e")
                 }
             }
             for (v in listOf(ULong.MAX_VALUE, "\ud800", "a\udc00", "\ud800\ud800\udc00")) {
@@ -107,13 +107,13 @@ internal class ValuesTest {
             }
             thrown<IllegalArgumentException> { node.query("SELECT '\ud800'") }
             thrown<IllegalArgumentException> { node.query("SELECT :a", mapOf("\ud800" to 1)) }
-            // Types that were lied about.
+            // Wrong types, hidden by erasure.
             @Suppress("UNCHECKED_CAST")
             val names = mapOf(1 to 1) as Map<String, Any?>
             thrown<IllegalArgumentException> { node.query("SELECT 1", names) }
             @Suppress("UNCHECKED_CAST") val batch = listOf("SELECT 1") as List<Statement>
             val e = thrown<IllegalArgumentException> { node.executeBatch(batch) }
-            assertEquals("executeBatch takes a list of Statement; item 1 is none", e.message)
+            assertEquals("executeBatch takes a list of Statement; item 1 is not a Statement", e.message)
         }
     }
 
@@ -187,7 +187,7 @@ internal class ValuesTest {
     }
 
     @Test
-    fun `a column is found in any case, as SQLite compares names`() = test {
+    fun `column lookup ignores case`() = test {
         standalone(dir) { node ->
             val row = node.query("SELECT 1 AS \"Name\", 2 AS name, 3 AS \"É\"")[0]
             val found = listOf("Name", "name", "NAME", "É").map { row.long(it) }
@@ -197,7 +197,7 @@ internal class ValuesTest {
     }
 
     @Test
-    fun `bytes are those of the moment of the call`() = test {
+    fun `byte arrays are copied at the call`() = test {
         standalone(dir) { node ->
             node.execute("CREATE TABLE t(a)")
             val bytes = ByteArray(8 shl 20) { 1 }

@@ -22,14 +22,14 @@ import kotlinx.coroutines.withContext
 import kotlinx.coroutines.yield
 
 /**
- * A [Node] for Java: each call that waits gives a [CompletableFuture], and does what the one of the same name does there.
+ * The Java API of [Node], with a [CompletableFuture] for each suspending call.
  *
- * A future fails with a [io.quorumlite.QuorumliteException], or with an [IllegalArgumentException] for a wrong argument.
- * To cancel it, or to end it by `orTimeout`, abandons the call: a read ends, but **cancelled does not mean not written**.
- * As always in Java, cancelling a future that was derived from it (`thenApply`) does not reach it. Calls that are under
- * way together have no order. What is chained to a future may wait for another one.
+ * Futures fail with [io.quorumlite.QuorumliteException] or [IllegalArgumentException]. `cancel` and
+ * `orTimeout` stop a read, but **cancelled does not mean not written**. Cancelling a derived future
+ * (`thenApply`) does not affect the call. Concurrent calls are unordered. A chained stage may block
+ * on another future.
  *
- * @property node the same node for Kotlin.
+ * @property node the underlying Kotlin node.
  */
 public class AsyncNode(public val node: Node) : AutoCloseable {
     /** Runs one write, with positional parameters: see [Node.execute]. */
@@ -48,20 +48,20 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         options: WriteOptions = WriteOptions(),
     ): CompletableFuture<List<ExecuteResult>> = calls.promise { node.executeBatch(statements, options.timeout, options.key) }
 
-    /** Runs many statements in one text: see [Node.executeScript]. */
+    /** Runs an SQL script: see [Node.executeScript]. */
     public fun executeScript(script: String): CompletableFuture<ScriptSummary> = calls.promise { node.executeScript(script) }
 
-    /** Reads, with positional parameters; a result of at most 64 MiB. */
+    /** Runs a query, with positional parameters. The result is limited to 64 MiB. */
     public fun query(sql: String, vararg params: Any?): CompletableFuture<Rows> = query(Statement(sql, params.asList()))
 
-    /** Reads; a result of at most 64 MiB. */
+    /** Runs a query. The result is limited to 64 MiB. */
     @JvmOverloads
     public fun query(statement: Statement, options: ReadOptions = ReadOptions()): CompletableFuture<Rows> =
         calls.promise { node.query(statement, options.consistency, options.maxStaleness, options.timeout) }
 
     /**
-     * Hands [each] the rows of a result of any size, one after the other: see [Node.queryStream]. What it throws ends the
-     * read, and fails the future.
+     * Calls [each] for every row of a result of any size: see [Node.queryStream]. An exception from
+     * it stops the read and fails the future.
      */
     @JvmOverloads
     public fun queryStream(
@@ -71,15 +71,15 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     ): CompletableFuture<Void?> =
         calls.completion {
             val rows = node.queryStream(statement, options.consistency, options.maxStaleness, options.timeout, null)
-            // Never on the caller's thread, who would have no future to cancel meanwhile.
+            // Leave the caller's thread, so that the caller gets a future that it can cancel.
             yield()
             rows.collect { each.accept(it) }
         }
 
     /**
-     * Runs [work] in a transaction, commits when the stage that it returns is complete, and gives the value of that: see
-     * [Node.transaction]. **[work] may run more than once.** It runs on a thread on which it may `join`. What it throws,
-     * or its stage fails with, rolls back; so does cancelling, unless that comes during the commit.
+     * Runs [work] in a transaction, commits when its stage completes, and returns the stage's
+     * value: see [Node.transaction]. **[work] may run more than once.** It may block on `join`. An
+     * exception, a failed stage or cancellation before the commit rolls back.
      */
     @JvmOverloads
     public fun <T> transaction(
@@ -94,41 +94,41 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
             }
         }
 
-    /** Applies the files of a folder that are called like `0001_people.sql`, each once: see [Node.migrate]. */
+    /** Applies a folder's migration files, named like `0001_people.sql`: see [Node.migrate]. */
     public fun migrate(folder: String): CompletableFuture<MigrationReport> = calls.promise { node.migrate(folder) }
 
-    /** Writes the database into a new SQLite file, while everything goes on: see [Node.backup]. */
+    /** Writes an online backup to a new SQLite file: see [Node.backup]. */
     public fun backup(path: String): CompletableFuture<BackupSummary> = calls.promise { node.backup(path) }
 
-    /** Replaces the whole content, on all nodes, by that of an SQLite file: see [Node.load]. */
+    /** Replaces the database on all nodes with an SQLite file: see [Node.load]. */
     public fun load(path: String): CompletableFuture<BackupSummary> = calls.promise { node.load(path) }
 
-    /** Tells what this node knows about itself and its cluster; never waits. */
+    /** Returns the state of this node and its cluster, without waiting. */
     public fun status(): Status = node.status()
 
     /** Returns this node's metrics in Prometheus's text format; never waits. */
     public fun metricsText(): String = node.metricsText()
 
-    /** Lists the members of the cluster, each asked whether it answers. */
+    /** Lists the cluster's members and checks whether each is reachable. */
     public fun members(): CompletableFuture<List<Member>> = calls.promise { node.members() }
 
-    /** Waits until some node leads, and gives its id. */
+    /** Waits for a leader and returns its ID. */
     public fun waitForLeader(): CompletableFuture<String> = calls.promise { node.waitForLeader() }
 
-    /** Stops the node and releases its directory: see [Node.shutdown]. Cancelled, it goes on closing. */
+    /** Stops the node and releases its directory, even if cancelled: see [Node.shutdown]. */
     public fun shutdown(): CompletableFuture<Void?> = calls.completion { withContext(NonCancellable) { node.shutdown() } }
 
     /** Like [shutdown], but blocks, for at most ten seconds. For `try` with resources. */
     override fun close(): Unit = node.close()
 
-    /** Where it begins. */
+    /** Factory methods. */
     public companion object {
         private val calls = newScope()
 
-        /** Opens a node, with a [Config] from a [ConfigBuilder]. Cancelled, it closes again what it has begun. */
+        /** Opens a node: see [ConfigBuilder]. Cancellation closes the partly opened node. */
         @JvmStatic
         public fun open(config: Config): CompletableFuture<AsyncNode> =
-            // The first one loads the native library, which the caller is not to wait for.
+            // The first call loads the native library, which must not block the caller.
             calls.promise(CoroutineStart.DEFAULT, { it.shutdown() }) { AsyncNode(Quorumlite.open(config)) }
 
         /** Opens a standalone node. */

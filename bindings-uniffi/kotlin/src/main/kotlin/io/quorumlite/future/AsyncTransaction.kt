@@ -17,43 +17,43 @@ import kotlinx.coroutines.job
 import kotlinx.coroutines.joinAll
 
 /**
- * A [Transaction] for Java: what the function given to [AsyncNode.transaction] gets. Wait for each statement before
- * the next, by `join` or `thenCompose`. One whose future is cancelled ends, and the transaction with it.
+ * The Java API of [Transaction]: see [AsyncNode.transaction]. Await each statement (`join`,
+ * `thenCompose`) before the next. Cancelling a statement aborts the transaction.
  */
 public class AsyncTransaction internal constructor(private val tx: Transaction, private val calls: CoroutineScope) {
     /** The log index of the commit; null before it. */
     public val index: Long? get() = tx.index
 
-    /** Reads, with what this transaction has written. */
+    /** Runs a query that sees this transaction's writes. */
     public fun query(sql: String, vararg params: Any?): CompletableFuture<Rows> = query(Statement(sql, params.asList()))
 
-    /** Reads; a [Statement] may have named parameters too. */
+    /** Runs a query; a [Statement] may have named parameters too. */
     public fun query(statement: Statement): CompletableFuture<Rows> = calls.promise { tx.query(statement) }
 
-    /** Writes. */
+    /** Runs a write. */
     public fun execute(sql: String, vararg params: Any?): CompletableFuture<TransactionResult> =
         execute(Statement(sql, params.asList()))
 
-    /** Writes; a [Statement] may have named parameters too. */
+    /** Runs a write; a [Statement] may have named parameters too. */
     public fun execute(statement: Statement): CompletableFuture<TransactionResult> = calls.promise { tx.execute(statement) }
 
-    /** Writes with several statements, all or none of them, with a result for each. */
+    /** Runs several statements atomically and returns a result for each. */
     public fun executeBatch(statements: List<Statement>): CompletableFuture<List<TransactionResult>> =
         calls.promise { tx.executeBatch(statements) }
 
-    /** Takes back what [work] wrote where that fails, and fails likewise: see [Transaction.savepoint]. */
+    /** Runs [work], and rolls back its writes if it fails: see [Transaction.savepoint]. */
     public fun <T> savepoint(work: Function<AsyncTransaction, out CompletionStage<T>>): CompletableFuture<T> =
         calls.promise { tx.savepoint { runWork(it, work) } }
 }
 
 /**
- * Runs a caller's function in [tx]. Its statements end where this is cancelled, also one that it blocks on; one that it
- * has not waited for is not overtaken by the commit.
+ * Runs [work] in [tx], then awaits its pending statements so that they precede the commit.
+ * Cancellation stops its statements, including one that it is blocked on.
  */
 internal suspend fun <T> runWork(tx: Transaction, work: Function<AsyncTransaction, out CompletionStage<T>>): T {
     val calls = newScope()
     try {
-        // In a coroutine of its own, so that this one is free to notice the cancelling.
+        // A separate coroutine, so that this one can react to cancellation while `work` blocks.
         val done = newScope().promise(CoroutineStart.DEFAULT) { runCatching { work.await(AsyncTransaction(tx, calls)) } }
         val result = done.await()
         calls.coroutineContext.job.children.toList().joinAll()

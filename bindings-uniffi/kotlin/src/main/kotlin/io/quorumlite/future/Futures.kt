@@ -16,8 +16,8 @@ import kotlinx.coroutines.future.await
 import kotlinx.coroutines.launch
 
 /**
- * The threads that complete futures, and so run what callers have chained to them. Where that waits for another future,
- * such a pool adds a thread; one of a fixed size would be left with none to complete it.
+ * Completes futures and runs their chained stages. A ForkJoinPool adds a thread when a stage blocks
+ * on another future; a fixed pool could deadlock.
  */
 private val threads =
     ForkJoinPool(
@@ -27,12 +27,12 @@ private val threads =
         true,
     ).asCoroutineDispatcher()
 
-/** For calls that fail each for itself, and may be cancelled together. */
+/** A scope whose calls fail independently and can be cancelled together. */
 internal fun newScope(): CoroutineScope = CoroutineScope(threads + SupervisorJob())
 
 /**
- * Runs [call], which is cancelled where the future is ended from outside; what it still gives then goes to [abandoned].
- * By default it begins on the caller's thread, so that arguments are copied before the caller can change them.
+ * Runs [call]. Completing the future externally cancels it; a late result goes to [abandoned]. By
+ * default it starts on the caller's thread, to copy arguments before the caller can change them.
  */
 internal fun <T> CoroutineScope.promise(
     start: CoroutineStart = CoroutineStart.UNDISPATCHED,
@@ -53,13 +53,13 @@ internal fun <T> CoroutineScope.promise(
     return future
 }
 
-/** The same for a call that gives nothing. */
+/** Like [promise], for a call without a result. */
 internal fun CoroutineScope.completion(call: suspend () -> Unit): CompletableFuture<Void?> = promise {
     call()
     null
 }
 
-/** Awaits a caller's function. What `join` or `get` threw in it is unwrapped: a conflict must be seen as one. */
+/** Awaits a callback. Unwraps exceptions from `join` and `get`, so that conflicts are retried. */
 internal suspend fun <A, T> Function<A, out CompletionStage<T>>.await(argument: A): T {
     val stage =
         try {

@@ -38,12 +38,12 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
-/** In Java, so that it also shows what Java can call. `join` is deaf to interrupts, hence the thread of its own. */
+/** In Java, to check interop. `join` ignores interrupts, hence the separate thread. */
 @Timeout(value = 2, unit = TimeUnit.MINUTES, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 class AsyncNodeTest {
     private static final String NUMBERS = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) ";
     private static final String ENDLESS = NUMBERS + "SELECT count(*) FROM c";
-    /** Longer than a test may take: only cancelling ends a read. */
+    /** Longer than the test timeout, so only cancellation stops a read. */
     private static final Duration LONG = Duration.ofHours(1);
 
     @TempDir Path dir;
@@ -95,7 +95,7 @@ class AsyncNodeTest {
     }
 
     @Test
-    void optionsArrive() {
+    void optionsAreApplied() {
         for (int i = 0; i < 2; i++) {
             node.execute(new Statement("INSERT INTO t(v) VALUES (1)"), new WriteOptions().key("once").timeout(LONG)).join();
         }
@@ -155,7 +155,7 @@ class AsyncNodeTest {
     }
 
     @Test
-    void whatFailsIsRolledBack() {
+    void failuresRollBack() {
         failure(QuorumliteException.Sql.class, node.transaction(tx -> {
             tx.execute("INSERT INTO t(v) VALUES (1)").join();
             return completedFuture(tx.query("SELECT nothing").join());
@@ -165,7 +165,7 @@ class AsyncNodeTest {
         node.transaction(tx -> {
             failure(QuorumliteException.Sql.class, tx.savepoint(
                     inner -> inner.execute("INSERT INTO t(v) VALUES (1)").thenCompose(r -> inner.query("SELECT nothing"))));
-            // Not waited for, and committed all the same.
+            // Not awaited, but still committed.
             tx.execute("INSERT INTO t(v) VALUES (2)");
             return completedFuture(null);
         }).join();
@@ -209,7 +209,7 @@ class AsyncNodeTest {
     }
 
     @Test
-    void whatIsChainedMayWait() {
+    void callbacksMayBlock() {
         int callers = 4 * Runtime.getRuntime().availableProcessors();
         AtomicInteger waiting = new AtomicInteger();
         CompletableFuture<Void> allWait = new CompletableFuture<>();
