@@ -115,11 +115,19 @@ pub fn digest(statement: &Statement, rows: &Rows) -> [u8; 16] {
     finish_128(all)
 }
 
-/// A 128-bit hash of an error's code and message.
+/// A 128-bit hash of an error's code, and of its message where only that identifies the cause.
+///
+/// Other messages contain our own advice. If they were hashed, two builds with different wording
+/// would disagree on whether a transaction commits.
 pub fn digest_error(error: &Error) -> [u8; 16] {
     let mut hash = Sha256::new();
-    update(&mut hash, TEXT, error.code().as_bytes());
-    update(&mut hash, TEXT, error.message().as_bytes());
+    let code = error.code();
+    update(&mut hash, TEXT, code.as_bytes());
+    let names_a_constraint =
+        code.starts_with("SQLITE_CONSTRAINT") && code != "SQLITE_CONSTRAINT_FOREIGNKEY";
+    if names_a_constraint || code == "SQLITE_ERROR" {
+        update(&mut hash, TEXT, error.message().as_bytes());
+    }
     finish_128(hash)
 }
 
@@ -127,6 +135,7 @@ pub fn digest_error(error: &Error) -> [u8; 16] {
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
+    use quorumlite_base::error::ErrorKind;
     use quorumlite_base::value::Value;
 
     use super::*;
@@ -164,6 +173,18 @@ mod tests {
             }
             prop_assert_eq!(of(a.clone()), of(rotated));
             prop_assert_eq!(of(a.clone()) == of(b.clone()), sorted_strings(&a) == sorted_strings(&b));
+        }
+    }
+
+    #[test]
+    fn error_digests_include_sqlites_wording_but_not_ours() {
+        let of = |code, message| digest_error(&Error::new(ErrorKind::Sql, code, message));
+        for code in ["SQL_TOO_COMPLEX", "SQLITE_FULL", "SQLITE_CONSTRAINT_FOREIGNKEY"] {
+            assert_eq!(of(code, "old advice"), of(code, "new advice"));
+            assert_ne!(of(code, "advice"), of("SQLITE_TOOBIG", "advice"));
+        }
+        for code in ["SQLITE_ERROR", "SQLITE_CONSTRAINT_UNIQUE", "SQLITE_CONSTRAINT_TRIGGER"] {
+            assert_ne!(of(code, "t.a"), of(code, "t.b"));
         }
     }
 
