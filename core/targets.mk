@@ -57,7 +57,7 @@ MIRI_TESTS ?= recovery::a_frame recovery::a_newer durability::a_failed durabilit
 	basics::a_new basics::appends basics::truncation
 memory-check:
 	PROPTEST_CASES=20 $(VALGRIND_TEST) -p quorumlite-log -- --test-threads=2
-	PROPTEST_CASES=2 $(VALGRIND_TEST) -p quorumlite-sqlite -- --test-threads=2 --skip endless --skip without_end
+	PROPTEST_CASES=2 $(VALGRIND_TEST) -p quorumlite-sqlite -- --test-threads=2 --skip endless
 	if cargo +nightly miri --version >/dev/null 2>&1; then \
 		MIRIFLAGS='-Zmiri-disable-isolation -Zmiri-permissive-provenance' \
 		cargo +nightly miri test $(CARGO_FLAGS) -p quorumlite-log --lib -- $(MIRI_TESTS); \

@@ -74,9 +74,9 @@ impl NativeMigrator {
     }
 
     #[napi]
-    pub fn again<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
+    pub fn prepare_retry<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
         let migrator = self.migrator.clone();
-        let work = async move { Ok(Success::Again(migrator.again().await)) };
+        let work = async move { Ok(Success::Bool(migrator.prepare_retry().await)) };
         start(env, self.bigint, None, OnCancel::Detach, work)
     }
 

@@ -31,7 +31,7 @@ pub(crate) enum Success {
     Statement(TransactionResult),
     Queued(QueuedWrite),
     Statements(Vec<TransactionResult>),
-    Again(bool),
+    Bool(bool),
     Locked(quorumlite::Lock),
     Holder(Option<quorumlite::LockHolder>),
     Step(quorumlite::MigrationStep),
@@ -222,7 +222,7 @@ fn success<'e>(env: &'e Env, s: Success, bigint: bool) -> Result<Object<'e>> {
             }
             o.set(value, array)?
         }
-        Success::Again(again) => o.set(value, again)?,
+        Success::Bool(flag) => o.set(value, flag)?,
         Success::Locked(lock) => o.set(value, NativeLock { lock })?,
         Success::Holder(holder) => set_holder(env, &mut o, holder)?,
         Success::Step(step) => o.set(value, crate::migration::step(env, step, bigint)?)?,

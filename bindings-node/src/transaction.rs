@@ -73,7 +73,7 @@ impl NativeAttempts {
 
     /// Whether to retry after the transaction `last`.
     #[napi]
-    pub fn again<'e>(
+    pub fn prepare_retry<'e>(
         &self,
         env: &'e Env,
         last: &NativeTransaction,
@@ -81,7 +81,7 @@ impl NativeAttempts {
     ) -> Result<Object<'e>> {
         let (attempts, last) = (self.attempts.clone(), last.tx.clone());
         start(env, self.bigint, cancel, OnCancel::Abandon, async move {
-            Ok(Success::Again(attempts.again(&last).await))
+            Ok(Success::Bool(attempts.prepare_retry(&last).await))
         })
     }
 }

@@ -78,7 +78,7 @@ export async function migrate(
         await runCallback(step.transaction, functions.get(step.version) as Run, dates, signal);
       } catch (e) {
         const conflict = e instanceof QuorumliteError && e.kind === "Conflict";
-        if (!conflict || !(await call(undefined, () => migrator.again()))) throw e;
+        if (!conflict || !(await call(undefined, () => migrator.prepareRetry()))) throw e;
       }
     }
   } finally {

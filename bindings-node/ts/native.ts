@@ -109,7 +109,7 @@ export interface NativeQueuedWrite {
 
 export interface NativeAttempts {
   begin(): Outcome<NativeTransaction>;
-  again(last: NativeTransaction, cancel: Cancel): Pending<boolean>;
+  prepareRetry(last: NativeTransaction, cancel: Cancel): Pending<boolean>;
 }
 
 export interface NativeLock {
@@ -131,7 +131,7 @@ export interface NativeMigrator {
   next(
     cancel: Cancel,
   ): Pending<{ version: number; transaction: NativeTransaction } | MigrationReport>;
-  again(): Pending<boolean>;
+  prepareRetry(): Pending<boolean>;
   close(): Pending<null>;
 }
 

@@ -99,7 +99,7 @@ impl NativeLock {
         let timeout = convert::seconds("timeout", timeout)?.unwrap_or(std::time::Duration::MAX);
         let lost = lock.lost();
         self.lock.run(py, async move {
-            Ok(Success::Again(tokio::time::timeout(timeout, lost).await.is_ok()))
+            Ok(Success::Bool(tokio::time::timeout(timeout, lost).await.is_ok()))
         })
     }
 

@@ -50,9 +50,9 @@ impl NativeMigrator {
         self.0.run(py, async move { migrator.next().await.map(Success::Step) })
     }
 
-    fn again(&self, py: Python<'_>) -> PyResult<Operation> {
+    fn prepare_retry(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, migrator) = self.0.begin(py)?;
-        self.0.run(py, async move { Ok(Success::Again(migrator.again().await)) })
+        self.0.run(py, async move { Ok(Success::Bool(migrator.prepare_retry().await)) })
     }
 
     /// Continues even if the caller stops waiting.

@@ -47,7 +47,7 @@ pub(crate) enum Success {
     Queued(quorumlite::QueuedWrite),
     /// A log index or a savepoint number.
     Index(u64),
-    Again(bool),
+    Bool(bool),
     Locked(quorumlite::Lock),
     Holder(Option<quorumlite::LockHolder>),
     Step(quorumlite::MigrationStep),
@@ -84,7 +84,7 @@ impl Success {
             }
             Success::Queued(write) => Py::new(py, NativeQueuedWrite::new(write))?.into_any(),
             Success::Index(index) => index.into_pyobject(py)?.into_any().unbind(),
-            Success::Again(again) => PyBool::new(py, again).to_owned().into_any().unbind(),
+            Success::Bool(flag) => PyBool::new(py, flag).to_owned().into_any().unbind(),
             Success::Locked(lock) => Py::new(py, NativeLock::new(lock))?.into_any(),
             Success::Holder(h) => h.map(|h| (h.node_id, h.token)).into_pyobject(py)?.unbind(),
             Success::Step(step) => crate::migrations::step_to_py(py, step)?,

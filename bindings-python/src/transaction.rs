@@ -166,10 +166,10 @@ impl NativeAttempts {
     }
 
     /// Whether to run it again after that transaction.
-    fn again(&self, py: Python<'_>, ended: &Bound<'_, NativeTransaction>) -> PyResult<Operation> {
+    fn prepare_retry(&self, py: Python<'_>, ended: &Bound<'_, NativeTransaction>) -> PyResult<Operation> {
         let (_call, attempts) = self.0.begin(py)?;
         let (_other, ended) = ended.get().0.begin(py)?;
-        let work = async move { Ok(Success::Again(attempts.again(&ended).await)) };
+        let work = async move { Ok(Success::Bool(attempts.prepare_retry(&ended).await)) };
         Operation::start(self.0.process, work).map_err(|f| f.into_py(py))
     }
 }

@@ -103,9 +103,9 @@ impl NativeMigrator {
     }
 
     /// Whether to retry after the last callback had a conflict.
-    pub async fn again(&self) -> Result<bool> {
+    pub async fn prepare_retry(&self) -> Result<bool> {
         let migrator = self.migrator.clone();
-        detachable(async move { Ok(migrator.again().await) }).await
+        detachable(async move { Ok(migrator.prepare_retry().await) }).await
     }
 
     /// Rolls back uncommitted work and releases the lock. (UniFFI reserves the name `close`.)

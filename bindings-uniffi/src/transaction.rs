@@ -96,9 +96,9 @@ impl NativeAttempts {
     }
 
     /// Whether to retry after the attempt `last`. Backs off briefly.
-    pub async fn again(&self, last: Arc<NativeTransaction>) -> Result<bool> {
+    pub async fn prepare_retry(&self, last: Arc<NativeTransaction>) -> Result<bool> {
         let attempts = self.attempts.clone();
-        detachable(async move { Ok(attempts.again(&last.tx).await) }).await
+        detachable(async move { Ok(attempts.prepare_retry(&last.tx).await) }).await
     }
 }
 

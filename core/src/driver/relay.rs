@@ -148,11 +148,11 @@ impl Proxy {
         let Proxy { callback, group, .. } = *self;
         // Check under the lock, so that a cancelled statement sends nothing after `clear`.
         let sender = self.sender.lock();
-        if !Callbacks::must_end() {
+        if !Callbacks::should_stop() {
             _ = sender.send(Some(Call { callback, method, group, arguments, reply, waiting }));
         }
         drop(sender);
-        while !Callbacks::must_end() {
+        while !Callbacks::should_stop() {
             match receive(&replies) {
                 Ok(result) => return result,
                 Err(RecvTimeoutError::Timeout) => {}

@@ -82,7 +82,7 @@ pub struct Migrator(tokio::sync::Mutex<Option<Run>>);
 /// The result of [`Migrator::next`].
 #[derive(Debug)]
 pub enum MigrationStep {
-    /// Call this migration's function. Then call [`Migrator::next`] on success, [`Migrator::again`]
+    /// Call this migration's function. Then call [`Migrator::next`] on success, [`Migrator::prepare_retry`]
     /// on a `Conflict`, or [`Migrator::close`] on any other error.
     Call {
         /// The migration's version.
@@ -114,12 +114,12 @@ impl Migrator {
 
     /// Rolls back the previous step and returns whether to retry it with [`Migrator::next`]. If
     /// not, the migrator is closed.
-    pub fn again(&self) -> impl Future<Output = bool> + Send {
+    pub fn prepare_retry(&self) -> impl Future<Output = bool> + Send {
         boxed(async move {
             let mut slot = self.0.lock().await;
             let Some(mut run) = slot.take() else { return false };
             run.called = None;
-            if run.again().await {
+            if run.prepare_retry().await {
                 *slot = Some(run);
             } else {
                 run.end().await;
@@ -151,7 +151,7 @@ impl Migrator {
                     _ => Err(invalid_migration("an external migration has no function: run it with a Migrator")),
                 };
                 if let Err(error) = result
-                    && !(error.kind() == ErrorKind::Conflict && self.again().await)
+                    && !(error.kind() == ErrorKind::Conflict && self.prepare_retry().await)
                 {
                     self.close().await;
                     return Err(error.context(migration.title()));
@@ -321,15 +321,15 @@ impl Run {
                 self.roll_back().await;
                 (self.lock, self.losses) = (None, self.losses + 1);
             }
-            Err(error) if error.kind() == ErrorKind::Conflict && self.again().await => {}
+            Err(error) if error.kind() == ErrorKind::Conflict && self.prepare_retry().await => {}
             Err(error) => return Err(error.context(migration.title())),
         }
         Ok(())
     }
 
-    async fn again(&mut self) -> bool {
+    async fn prepare_retry(&mut self) -> bool {
         match (self.roll_back().await, &self.attempts) {
-            (Some(ended), Some(attempts)) => attempts.again(&ended).await,
+            (Some(ended), Some(attempts)) => attempts.prepare_retry(&ended).await,
             _ => false,
         }
     }

@@ -59,7 +59,7 @@ impl OpenTransaction {
     pub(super) async fn undo(&mut self, at: usize) -> Result<()> {
         while self.savepoints.len() > at {
             if self.savepoints.last().is_some_and(|(_, marked)| *marked) {
-                self.transaction.return_to_savepoint().await?;
+                self.transaction.rollback_to_savepoint().await?;
             }
             if self.savepoints.len() == at + 1 {
                 self.savepoints[at].1 = false;

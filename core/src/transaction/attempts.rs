@@ -19,7 +19,7 @@ const BASE_BACKOFF: Duration = Duration::from_millis(1);
 const MAX_BACKOFF: Duration = Duration::from_millis(64);
 
 /// The retry policy of [`Node::transaction`](crate::Node::transaction), for callers that write
-/// their own loop. After a `Conflict`, [`Attempts::again`] decides whether to retry.
+/// their own loop. After a `Conflict`, [`Attempts::prepare_retry`] decides whether to retry.
 pub struct Attempts {
     node: LocalNode,
     options: TransactionOptions,
@@ -56,7 +56,7 @@ impl Attempts {
                 }
             };
             match result {
-                Err(error) if is_conflict(&error) && self.again(&transaction).await => {}
+                Err(error) if is_conflict(&error) && self.prepare_retry(&transaction).await => {}
                 result => return result,
             }
         }
@@ -76,7 +76,7 @@ impl Attempts {
 
     /// Whether to retry after `ended`, the latest attempt: true if it had a conflict and retries
     /// remain. Backs off briefly first.
-    pub async fn again(&self, ended: &Transaction) -> bool {
+    pub async fn prepare_retry(&self, ended: &Transaction) -> bool {
         let Some(index) = ended.conflict() else { return false };
         let conflicts = self.conflicts.fetch_add(1, Ordering::Relaxed);
         if conflicts >= self.options.retries {

@@ -82,7 +82,7 @@ impl Call<'_> {
             match act {
                 StepKind::Run => Ok(()),
                 StepKind::Savepoint => snapshot.savepoint(deadline, cancel),
-                StepKind::RollBack => snapshot.return_to_savepoint(deadline, cancel),
+                StepKind::RollBack => snapshot.rollback_to_savepoint(deadline, cancel),
                 StepKind::Release => snapshot.release_savepoint(deadline, cancel),
             }
             .map_err(broken)?;
@@ -109,7 +109,7 @@ impl Call<'_> {
                         done.recorded.push(Recorded::read(statement, &speculative, at));
                     }
                     if several {
-                        snapshot.return_to_savepoint(deadline, cancel).map_err(broken)?;
+                        snapshot.rollback_to_savepoint(deadline, cancel).map_err(broken)?;
                         done.recorded.push(Recorded::act(StepKind::RollBack));
                     }
                     done.error = Some(match several {

@@ -9,7 +9,7 @@ use super::call::CallKind;
 use super::handle::{NO_SAVEPOINT, Transaction};
 
 impl Transaction {
-    /// Creates a savepoint for [`Transaction::return_to_savepoint`]. Savepoints nest.
+    /// Creates a savepoint for [`Transaction::rollback_to_savepoint`]. Savepoints nest.
     ///
     /// # Errors
     /// As [`Transaction::query`].
@@ -22,7 +22,7 @@ impl Transaction {
     /// # Errors
     /// `Config` (`CONFIG_SAVEPOINT`) if there is no savepoint. Otherwise as [`Transaction::query`],
     /// after which the transaction cannot commit.
-    pub async fn return_to_savepoint(&self) -> Result<()> {
+    pub async fn rollback_to_savepoint(&self) -> Result<()> {
         let result = self.run(Vec::new(), CallKind::Savepoint(StepKind::RollBack, 0)).await.map(drop);
         // Writes that should have been rolled back must not commit.
         result.inspect_err(|error| {
@@ -35,7 +35,7 @@ impl Transaction {
     /// Releases the latest savepoint, keeping the writes made since.
     ///
     /// # Errors
-    /// As [`Transaction::return_to_savepoint`].
+    /// As [`Transaction::rollback_to_savepoint`].
     pub async fn release_savepoint(&self) -> Result<()> {
         self.run(Vec::new(), CallKind::Savepoint(StepKind::Release, 0)).await.map(drop)
     }

@@ -9,6 +9,8 @@
 //! `LogScale::get` reduces a program with one histogram from 28 MB to 2, and passes the crate's
 //! tests.
 
+#![forbid(unsafe_code)]
+
 use std::fmt;
 use std::marker::PhantomData;
 

@@ -271,7 +271,7 @@ class AsyncNode(AsyncClusterMethods):
                 async with AsyncTransaction._wrap(native) as transaction:
                     return await work(transaction)
             except ConflictError:
-                if not await run(attempts.again, native):
+                if not await run(attempts.prepare_retry, native):
                     raise
 
     def session(
@@ -447,7 +447,7 @@ class AsyncNode(AsyncClusterMethods):
                     elif isinstance(result, Awaitable):
                         raise TypeError(f"migration {version} is async: use quorumlite.aio")
                 except ConflictError:
-                    if not await run(migrator.again):
+                    if not await run(migrator.prepare_retry):
                         raise
             return MigrationReport(*map(tuple, step))
         finally:

@@ -264,7 +264,7 @@ class Node(ClusterMethods):
                 with Transaction._wrap(native) as transaction:
                     return work(transaction)
             except ConflictError:
-                if not attempts.again(native).wait():
+                if not attempts.prepare_retry(native).wait():
                     raise
 
     def session(
@@ -431,7 +431,7 @@ class Node(ClusterMethods):
                     if isinstance(result, Awaitable):
                         raise TypeError(f"migration {version} is async: use quorumlite.aio")
                 except ConflictError:
-                    if not migrator.again().wait():
+                    if not migrator.prepare_retry().wait():
                         raise
             return MigrationReport(*map(tuple, step))
         finally:

@@ -94,7 +94,7 @@ private func run(_ migrator: NativeMigrator, _ all: [Migration]) async throws ->
                 try await all.first { $0.version == version }?.body?(Transaction(transaction))
             } catch {
                 guard case QuorumliteError.conflict(_) = error,
-                    try await detachable({ try await migrator.again() })
+                    try await detachable({ try await migrator.prepareRetry() })
                 else { throw error }
             }
         }

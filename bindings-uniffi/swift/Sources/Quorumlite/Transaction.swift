@@ -127,7 +127,7 @@ func runTransaction<T: Sendable>(
             // Runs even after cancellation. A no-op if the commit has ended the transaction.
             _ = await Task { try? await attempt.rollback() }.value
             guard case QuorumliteError.conflict(_) = error,
-                try await detachable({ try await attempts.again(last: attempt) })
+                try await detachable({ try await attempts.prepareRetry(last: attempt) })
             else { throw error }
         }
     }

@@ -330,6 +330,6 @@ fn read_too_long() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT",
-        "the read did not finish before its deadline: read less data, or raise the timeout",
+        "the read did not finish before its deadline: read less data, or increase the timeout",
     )
 }

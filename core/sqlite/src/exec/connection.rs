@@ -111,10 +111,10 @@ pub(crate) fn open_checkpointer(path: &Path) -> quorumlite_base::error::Result<C
     Ok(conn)
 }
 
-/// Makes a connection deterministic. `must_end` interrupts its statements.
+/// Makes a connection deterministic. `should_stop` interrupts its statements.
 fn make_deterministic(
     conn: &mut Connection,
-    must_end: impl FnMut() -> bool + Send + 'static,
+    should_stop: impl FnMut() -> bool + Send + 'static,
 ) -> quorumlite_base::error::Result<()> {
     full_text::install(conn)?;
     functions::install_seeded_random(conn)?;
@@ -122,7 +122,7 @@ fn make_deterministic(
     substring::install(conn)?;
     count::install(conn)?;
     rowids::install_update_hook(conn);
-    budget::install(conn, must_end)?;
+    budget::install(conn, should_stop)?;
     authorizer::install(conn, Role::Writer)?;
     #[cfg(debug_assertions)]
     crate::functions::fault::install(conn)?;
@@ -130,14 +130,14 @@ fn make_deterministic(
 }
 
 /// Opens a connection for speculative execution under the writer's rules. `prepare` runs before the
-/// first read; `must_end` interrupts statements.
+/// first read; `should_stop` interrupts statements.
 ///
 /// # Errors
 /// As [`open_writer`].
 pub(crate) fn open_speculative(
     path: &Path,
     prepare: impl FnOnce(&mut Connection) -> quorumlite_base::error::Result<()>,
-    must_end: impl FnMut() -> bool + Send + 'static,
+    should_stop: impl FnMut() -> bool + Send + 'static,
 ) -> quorumlite_base::error::Result<Connection> {
     let mut conn = open_lazily(path, SHARED, crate::vfs::overlay::name(path)?)?;
     planner::install(&conn);
@@ -150,7 +150,7 @@ pub(crate) fn open_speculative(
          PRAGMA cache_spill = {SPECULATIVE_PAGES}"
     ))
     .map_err(error::internal)?;
-    make_deterministic(&mut conn, must_end)?;
+    make_deterministic(&mut conn, should_stop)?;
     Ok(conn)
 }
 

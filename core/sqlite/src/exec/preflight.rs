@@ -250,9 +250,9 @@ fn not_compiled() -> Error {
 
 fn open(path: &Path) -> Result<Connection> {
     let mut conn = connection::open_compiler(path)?;
-    let must_end =
+    let should_stop =
         || context::with(|c| c.compile_deadline.get()).is_some_and(CompileDeadline::is_reached);
-    conn.progress_handler(STEPS, Some(must_end)).map_err(error::internal)?;
+    conn.progress_handler(STEPS, Some(should_stop)).map_err(error::internal)?;
     Ok(conn)
 }
 

@@ -135,8 +135,8 @@ impl Shared {
         drop(opening);
         self.check_names()?;
         let interrupt = self.interrupt.clone();
-        let must_end = move || interrupt.load(Ordering::Relaxed) || ActiveRead::must_end();
-        conn.progress_handler(PROGRESS_INSTRUCTIONS, Some(must_end)).map_err(error::internal)?;
+        let should_stop = move || interrupt.load(Ordering::Relaxed) || ActiveRead::should_stop();
+        conn.progress_handler(PROGRESS_INSTRUCTIONS, Some(should_stop)).map_err(error::internal)?;
         let handle = Arc::new(conn.get_interrupt_handle());
         Ok(Reader {
             speculative: None,

@@ -187,7 +187,7 @@ impl Readers {
             }
             // A commit came in between, so the snapshot could be either state.
             internal::run(&reader.conn, "ROLLBACK")?;
-            if ActiveRead::must_end() {
+            if ActiveRead::should_stop() {
                 return Err(node_error("SQLITE_INTERRUPT", "interrupted"));
             }
         };
@@ -196,13 +196,13 @@ impl Readers {
         }
         if reader.speculative.is_none() {
             let interrupt = self.0.interrupt.clone();
-            let must_end = move || interrupt.load(Ordering::Relaxed) || ActiveRead::must_end();
+            let should_stop = move || interrupt.load(Ordering::Relaxed) || ActiveRead::should_stop();
             reader.speculative = Some(
                 SpeculativeExecutor::open(
                     &self.0.path,
                     &reader.conn,
                     self.0.dirty_pages.new_share(),
-                    must_end,
+                    should_stop,
                 )?
                 .into(),
             );
@@ -306,8 +306,8 @@ impl Snapshot {
     }
 
     /// Rolls back to the last savepoint and releases it.
-    pub fn return_to_savepoint(&self, deadline: Instant, cancel: &Cancel) -> Result<()> {
-        self.speculate(deadline, cancel, |speculative| speculative.return_to_savepoint())
+    pub fn rollback_to_savepoint(&self, deadline: Instant, cancel: &Cancel) -> Result<()> {
+        self.speculate(deadline, cancel, |speculative| speculative.rollback_to_savepoint())
     }
 
     /// Releases the last savepoint.

@@ -51,14 +51,14 @@ impl ActiveRead {
         context::with(|c| c.read.borrow().is_some())
     }
 
-    /// As [`ActiveRead::must_end`], without running callbacks.
+    /// As [`ActiveRead::should_stop`], without running callbacks.
     pub fn has_ended() -> bool {
         let has_ended = |read: &ReadState| env::now() >= read.deadline || read.cancel.ended();
         context::with(|c| c.read.borrow().as_ref().is_some_and(has_ended))
     }
 
     /// Whether the read of this thread must end.
-    pub(crate) fn must_end() -> bool {
+    pub(crate) fn should_stop() -> bool {
         ActiveRead::poll_ended() || CallbackScope::interrupts()
     }
 

@@ -31,13 +31,13 @@ pub(crate) struct Budget {
     _scope: Scoped<Option<BudgetState>>,
 }
 
-/// Interrupts statements on `conn` when their [`Budget`] runs out or `must_end` returns true.
+/// Interrupts statements on `conn` when their [`Budget`] runs out or `should_stop` returns true.
 pub(crate) fn install(
     conn: &mut Connection,
-    mut must_end: impl FnMut() -> bool + Send + 'static,
+    mut should_stop: impl FnMut() -> bool + Send + 'static,
 ) -> quorumlite_base::error::Result<()> {
-    let must_end = move || !charge(INSTRUCTIONS_PER_TICK as u64) || must_end();
-    conn.progress_handler(INSTRUCTIONS_PER_TICK, Some(must_end)).map_err(error::internal)
+    let should_stop = move || !charge(INSTRUCTIONS_PER_TICK as u64) || should_stop();
+    conn.progress_handler(INSTRUCTIONS_PER_TICK, Some(should_stop)).map_err(error::internal)
 }
 
 /// Charges this thread's budget, if any. Returns false if it is exceeded.

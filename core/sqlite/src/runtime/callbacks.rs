@@ -108,7 +108,7 @@ impl Callbacks {
     }
 
     /// Whether the current statement was cancelled or timed out. Blocking callbacks should poll it.
-    pub fn must_end() -> bool {
+    pub fn should_stop() -> bool {
         ActiveRead::has_ended()
     }
 

@@ -100,16 +100,16 @@ pub(crate) struct SpeculativeExecutor {
 }
 
 impl SpeculativeExecutor {
-    /// Opens the database at `path` on the snapshot of `reader`. `must_end` interrupts statements,
+    /// Opens the database at `path` on the snapshot of `reader`. `should_stop` interrupts statements,
     /// and `dirty_pages` tracks the memory of dirty pages.
     pub(crate) fn open(
         path: &Path,
         reader: &Connection,
         dirty_pages: DirtyPages,
-        must_end: impl FnMut() -> bool + Send + 'static,
+        should_stop: impl FnMut() -> bool + Send + 'static,
     ) -> Result<SpeculativeExecutor> {
         let prepare = |conn: &mut Connection| overlay::index_of(conn)?.copy(reader).map(drop);
-        let conn = connection::open_speculative(path, prepare, must_end)?;
+        let conn = connection::open_speculative(path, prepare, should_stop)?;
         Ok(SpeculativeExecutor {
             conn,
             dirty_pages,
@@ -328,7 +328,7 @@ impl SpeculativeExecutor {
     }
 
     /// Rolls back to the last savepoint and releases it.
-    pub(crate) fn return_to_savepoint(&mut self) -> Result<(), Failure> {
+    pub(crate) fn rollback_to_savepoint(&mut self) -> Result<(), Failure> {
         compile::roll_back_to(&self.conn, ROLLBACK_TO_SAVEPOINT).map_err(Failure::Node)?;
         self.stale_caches.roll_back();
         internal::run(&self.conn, RELEASE_SAVEPOINT).map_err(Failure::Node)

@@ -58,7 +58,7 @@ fn a_rolled_back_schema_does_not_affect_the_next_transaction() {
     run(&snapshot, &"CREATE TABLE u(a, b)".into()).unwrap().outcome.unwrap();
     // This clears SQLite's schema-changed flag.
     snapshot.savepoint(soon(), &Cancel::new()).unwrap();
-    snapshot.return_to_savepoint(soon(), &Cancel::new()).unwrap();
+    snapshot.rollback_to_savepoint(soon(), &Cancel::new()).unwrap();
     assert_eq!(integer(&snapshot, "SELECT count(a) FROM u"), 0);
     drop(snapshot);
     r.execute(&["CREATE TABLE u(b, a)"]).unwrap();
@@ -224,7 +224,7 @@ fn a_savepoint_rollback_restores_the_schema() {
     for sql in ["CREATE TABLE x(a)", "SELECT 1 FROM x"] {
         run(&snapshot, &sql.into()).unwrap().outcome.unwrap();
     }
-    snapshot.return_to_savepoint(soon(), &Cancel::new()).unwrap();
+    snapshot.rollback_to_savepoint(soon(), &Cancel::new()).unwrap();
     run(&snapshot, &"CREATE TABLE x(a, b)".into()).unwrap().outcome.unwrap();
 }
 

@@ -73,9 +73,7 @@ fn register() -> Option<DefaultVfs> {
     vfs.xOpen = Some(open);
     vfs.szOsFile = Slot::<DiskFile>::SIZE;
     vfs.xCurrentTime = Some(current_time);
-    if vfs.iVersion >= 2 {
-        vfs.xCurrentTimeInt64 = Some(current_time_int64);
-    }
+    vfs.xCurrentTimeInt64 = Some(current_time_int64);
     // SQLite keeps the pointer for the life of the process.
     let vfs = Box::into_raw(Box::new(vfs));
     // SAFETY: `vfs` is a valid VFS that is never freed nor changed by us again.

@@ -94,7 +94,7 @@ async fn run_actions(tx: &Transaction, actions: &[Action]) -> Result<Rows, Error
                 tx.savepoint().await?;
                 match Box::pin(run_actions(tx, inner)).await {
                     Ok(_) => tx.release_savepoint().await?,
-                    Err(_) => tx.return_to_savepoint().await?,
+                    Err(_) => tx.rollback_to_savepoint().await?,
                 }
             }
         }

@@ -56,7 +56,7 @@ async fn a_failed_rollback_prevents_the_commit() {
         }
         let returned = match block {
             true => transaction.end_savepoint(number, false).await,
-            false => transaction.return_to_savepoint().await,
+            false => transaction.rollback_to_savepoint().await,
         };
         assert_eq!(returned.unwrap_err().code(), "BUSY_TRANSACTION_TIME");
         assert_eq!(transaction.commit().await.unwrap_err().code(), "BUSY_TRANSACTION_TIME");

@@ -79,7 +79,7 @@ internal suspend fun runMigrations(
                     try {
                         checkNotNull(functions[step.version])(Transaction(step.transaction))
                     } catch (e: QuorumliteException.Conflict) {
-                        if (!detachable { migrator.again() }) throw e
+                        if (!detachable { migrator.prepareRetry() }) throw e
                     }
             }
         }

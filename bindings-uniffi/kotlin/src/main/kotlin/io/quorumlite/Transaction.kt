@@ -143,7 +143,7 @@ internal suspend fun <T> runTransaction(
         } catch (e: Throwable) {
             // A no-op if the commit has ended the transaction.
             withContext(NonCancellable) { detachable { attempt.rollback() } }
-            if (e !is QuorumliteException.Conflict || !detachable { attempts.again(attempt) }) throw e
+            if (e !is QuorumliteException.Conflict || !detachable { attempts.prepareRetry(attempt) }) throw e
         }
     }
 }
