@@ -28,7 +28,7 @@ fuzz-sql:
 	QUORUMLITE_FUZZ_SQL_SECONDS=$(or $(SECONDS),600) \
 		cargo test $(CARGO_FLAGS) --profile fuzz -p quorumlite --test hostile_sql -- --nocapture
 
-LONG_RUN = $(NEXTEST) --profile long --no-capture
+LONG_RUN = $(NEXTEST) --profile long --ignore-default-filter --no-capture
 
 # Measures how long calls wait when the leader is killed, closed or suspended.
 failover-test: rust-build cargo-nextest

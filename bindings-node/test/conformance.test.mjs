@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { open } from "quorumlite";
 import { load, runStep } from "./conformance.mjs";
-import { cluster, standalone } from "./support.mjs";
+import { SLOW, cluster, standalone } from "./support.mjs";
 
 const CASES = load();
 const LEFT_OVER =
@@ -44,7 +44,7 @@ async function cleanUp(node, prefix) {
   }
 }
 
-test("cluster", async (t) => {
+test("cluster", SLOW, async (t) => {
   const nodes = await cluster(t, { bigint: true });
   for (const [i, c] of CASES.entries()) {
     for (const [via, node] of nodes) {

@@ -26,9 +26,12 @@ test("querySync returns rows even if it must wait for other nodes", async (t) =>
   }
   assert.equal(n2.querySync(`${numbers(20_000)} SELECT i FROM n`).at(-1).i, 20_000n);
   assert.throws(() => n2.querySync("DELETE FROM t"), { kind: "Forbidden" });
-  assert.throws(() => n2.querySync(`${numbers(-1)} SELECT count(*) FROM n`, [], { timeoutMs: 20 }), {
-    kind: "Timeout",
-  });
+  assert.throws(
+    () => n2.querySync(`${numbers(-1)} SELECT count(*) FROM n`, [], { timeoutMs: 20 }),
+    {
+      kind: "Timeout",
+    },
+  );
   assert.throws(() => n2.querySync("SELECT 1", [], { signal: AbortSignal.abort() }), TypeError);
   await n2.close();
   assert.throws(() => n2.querySync("SELECT 1"), { kind: "Closed" });

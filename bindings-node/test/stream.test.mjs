@@ -3,7 +3,7 @@ import { getEventListeners } from "node:events";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 import { RowStream } from "quorumlite";
-import { cluster, program, standalone } from "./support.mjs";
+import { SLOW, cluster, program, standalone } from "./support.mjs";
 
 const NUMBERS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT x, 'a' AS t FROM c";
@@ -22,7 +22,7 @@ async function within(ms, what, promise) {
   return result;
 }
 
-test("a stream gives any number of rows, in bounded memory", async (t) => {
+test("a stream gives any number of rows, in bounded memory", SLOW, async (t) => {
   const node = await standalone(t);
   const many = 1_500_000;
   await assert.rejects(node.query(NUMBERS, [many]), { code: "BUSY_RESULT_TOO_LARGE" });

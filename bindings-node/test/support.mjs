@@ -91,3 +91,6 @@ export function run(command, args, { cwd = PACKAGE, timeout = 60_000, env = proc
     child.on("close", (status, signal) => resolve({ status, signal, stdout, stderr }));
   });
 }
+
+/** Options for a test that `make node-test` leaves to `make node-release-test`. */
+export const SLOW = { skip: Boolean(process.env.QUORUMLITE_SKIP_SLOW) && "slow" };

@@ -43,6 +43,7 @@ class Pet(Base):
 
 
 @pytest.mark.parametrize("template", ["generic", "async"])
+@pytest.mark.slow
 def test_guide_examples(template: str, tmp_path: Path) -> None:
     def run(*arguments: str) -> None:
         done = subprocess.run(

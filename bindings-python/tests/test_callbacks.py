@@ -63,9 +63,7 @@ def db(node: quorumlite.Node) -> Iterator[dbapi2.Connection]:
 
 @pytest.mark.skipif(not hasattr(sqlite3.Connection, "create_window_function"), reason="from 3.11")
 @pytest.mark.parametrize("before", ["", "INSERT INTO t VALUES (4, 'aaaa')"])
-def test_reads_match_sqlite3(
-    db: dbapi2.Connection, before: str
-) -> None:
+def test_reads_match_sqlite3(db: dbapi2.Connection, before: str) -> None:
     with closing(sqlite3.connect(":memory:")) as plain:
         prepare(plain)
         for sql in 3 * (

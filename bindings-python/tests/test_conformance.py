@@ -167,6 +167,7 @@ def test_standalone(case: case_format.Case, alone: quorumlite.Node) -> None:
 
 @pytest.mark.parametrize("via", NODE_IDS)
 @pytest.mark.parametrize("case", case_parameters())
+@pytest.mark.slow
 def test_cluster(case: case_format.Case, via: str, cluster: dict[str, quorumlite.Node]) -> None:
     """Writes go through one node; all answer alike afterwards and hold the same content."""
     node = cluster[via]

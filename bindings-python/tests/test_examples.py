@@ -72,6 +72,7 @@ def ask(method: str, url: str, body: bytes | None = None) -> object:
 @pytest.mark.skipif(
     importlib.util.find_spec("fastapi") is None, reason="needs fastapi; install the dev extra"
 )
+@pytest.mark.slow
 def test_fastapi(tmp_path: Path, free_port: Callable[[], int]) -> None:
     http, raft = first_of(3, free_port), first_of(3, free_port)
     with ExitStack() as stack:
@@ -104,6 +105,7 @@ def test_fastapi(tmp_path: Path, free_port: Callable[[], int]) -> None:
 @pytest.mark.skipif(
     importlib.util.find_spec("fastapi") is None, reason="needs fastapi; install the dev extra"
 )
+@pytest.mark.slow
 def test_several_workers_of_a_server(tmp_path: Path, free_port: Callable[[], int]) -> None:
     port, raft = free_port(), first_of(3, free_port)
     options = ["--app-dir", str(EXAMPLES), "--workers", "3", "--port", str(port)]
@@ -157,6 +159,7 @@ def said_until(process: subprocess.Popen[str], *words: str) -> str:
     pytest.fail(f"it has ended: {printed}")
 
 
+@pytest.mark.slow
 def test_workers(tmp_path: Path, free_port: Callable[[], int]) -> None:
     raft = first_of(3, free_port)
     with ExitStack() as stack:

@@ -44,9 +44,7 @@ NAMED = [{"a": i, "b": b} for i, b in ROWS]
         ("UPDATE t SET b = ?2 WHERE a >= ?1", ROWS[:20]),
     ],
 )
-def test_matches_sqlite3(
-    sql: str, rows: list[Any], connection: dbapi2.Connection
-) -> None:
+def test_matches_sqlite3(sql: str, rows: list[Any], connection: dbapi2.Connection) -> None:
     outcomes = []
     theirs = sqlite3.connect(":memory:")
     theirs.execute("CREATE TABLE t(a INTEGER PRIMARY KEY, b, c DEFAULT 'c')")
@@ -64,6 +62,7 @@ def test_matches_sqlite3(
     assert outcomes[0] == outcomes[1]
 
 
+@pytest.mark.slow
 def test_a_transaction_takes_hundreds_of_thousands_of_rows(connection: dbapi2.Connection) -> None:
     rows = ((i, "some text") for i in range(300_000))
     assert connection.executemany("INSERT INTO t(a, b) VALUES (?, ?)", rows).rowcount == 300_000

@@ -10,6 +10,7 @@ import pytest
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+@pytest.mark.slow
 def test_memory_and_descriptors_do_not_leak() -> None:
     program = Path(__file__).with_name("leaks.py")
     result = subprocess.run(

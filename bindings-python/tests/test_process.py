@@ -84,9 +84,7 @@ def test_daemon_output_does_not_reach_data_files(tmp_path: Path, run_python: Run
     assert count(tmp_path / "n") == 30
 
 
-def test_output_does_not_reach_a_file_being_opened(
-    tmp_path: Path, run_python: RunPython
-) -> None:
+def test_output_does_not_reach_a_file_being_opened(tmp_path: Path, run_python: RunPython) -> None:
     """The backup opens the database once more, and SQLite gives that another number only then."""
     check(
         run_python(

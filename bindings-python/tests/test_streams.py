@@ -26,6 +26,7 @@ NUMBERS = (
 )
 
 
+@pytest.mark.slow
 def test_a_stream_gives_any_number_of_rows(node: quorumlite.Node) -> None:
     many = 1_500_000
     with pytest.raises(quorumlite.BusyError):

@@ -54,9 +54,7 @@ def test_a_path_in_bytes_is_refused(tmp_path: Path) -> None:
 
 
 @unix
-def test_files_are_private_regardless_of_umask(
-    tmp_path: Path, run_python: RunPython
-) -> None:
+def test_files_are_private_regardless_of_umask(tmp_path: Path, run_python: RunPython) -> None:
     check(
         run_python(
             """
@@ -176,6 +174,7 @@ def test_peers_that_die_send_no_sigpipe(
 
 
 @unix
+@pytest.mark.slow
 def test_150_nodes_in_a_process(tmp_path: Path) -> None:
     import resource
 

@@ -10,6 +10,7 @@ import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assumptions.assumeTrue
 import org.junit.jupiter.api.DynamicTest
 import org.junit.jupiter.api.DynamicTest.dynamicTest
+import org.junit.jupiter.api.Tag
 import org.junit.jupiter.api.TestFactory
 import org.junit.jupiter.api.TestInstance
 import org.junit.jupiter.api.io.TempDir
@@ -53,6 +54,7 @@ internal class ConformanceTest {
     }
 
     @TestFactory
+    @Tag("slow")
     fun cluster(@TempDir dir: Path): List<DynamicTest> {
         val addresses = freeAddresses(3)
         test {

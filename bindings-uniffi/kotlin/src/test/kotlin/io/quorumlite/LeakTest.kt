@@ -1,6 +1,7 @@
 package io.quorumlite
 
 import org.junit.jupiter.api.Assertions.assertEquals
+import org.junit.jupiter.api.Tag
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.condition.EnabledOnOs
 import org.junit.jupiter.api.condition.OS
@@ -8,6 +9,7 @@ import org.junit.jupiter.api.condition.OS
 internal class LeakTest {
     @Test
     @EnabledOnOs(OS.LINUX, disabledReason = "reads /proc")
+    @Tag("slow")
     fun `memory and file descriptors do not leak`() {
         val opens = System.getProperty("quorumlite.opens")
         val calls = System.getProperty("quorumlite.calls")

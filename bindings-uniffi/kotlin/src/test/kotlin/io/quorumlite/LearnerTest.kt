@@ -7,6 +7,7 @@ import kotlinx.coroutines.delay
 import kotlinx.coroutines.runBlocking
 import kotlinx.coroutines.withContext
 import org.junit.jupiter.api.Assertions.assertEquals
+import org.junit.jupiter.api.Tag
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.condition.DisabledOnOs
 import org.junit.jupiter.api.condition.OS
@@ -56,6 +57,7 @@ internal class LearnerTest {
 
     @Test
     @DisabledOnOs(OS.WINDOWS, disabledReason = "has no SIGSTOP")
+    @Tag("slow")
     fun `a suspended learner catches up without an election`() = test {
         cluster(dir) { nodes ->
             val n1 = nodes.getValue("n1")

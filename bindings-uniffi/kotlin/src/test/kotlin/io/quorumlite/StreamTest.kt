@@ -26,6 +26,7 @@ import kotlinx.coroutines.withTimeoutOrNull
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertNull
 import org.junit.jupiter.api.Assertions.assertTrue
+import org.junit.jupiter.api.Tag
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.io.TempDir
 
@@ -48,6 +49,7 @@ internal class StreamTest {
     }
 
     @Test
+    @Tag("slow")
     fun `a million rows take little memory`() {
         val ended = jvm("io.quorumlite.MillionKt", dir.resolve("n").toString(), options = listOf("-Xmx48m")).run()
         assertEquals(0, ended.status, ended.output)
@@ -143,6 +145,7 @@ internal class StreamTest {
     }
 
     @Test
+    @Tag("slow")
     fun `a stream cancelled as it starts does not leak`() = test {
         standalone(dir) { node ->
             val flow = node.queryStream(NUMBERS, 1_000_000)
@@ -153,6 +156,7 @@ internal class StreamTest {
     }
 
     @Test
+    @Tag("slow")
     fun `random cancellation of concurrent reads and streams`() = test {
         standalone(dir) { node ->
             node.execute("CREATE TABLE t(a)")
