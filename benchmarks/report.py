@@ -11,7 +11,7 @@ The first results are shown in full; further ones, of another disk, beside the t
 import sys
 from pathlib import Path
 
-from figures import COSTS, NAMES, TIMES, BASELINE, Results, number, table
+from figures import BASELINE, COSTS, NAMES, TIMES, Results, number, table
 from growth import growth
 from plots import over_callers, over_time
 from targets import targets

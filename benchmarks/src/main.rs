@@ -158,7 +158,8 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     let begin = Instant::now();
     run.all();
     let before: Vec<_> = SYSTEMS.iter().filter(|s| !s.durable).map(|s| s.name).collect();
-    let not_found: Vec<_> = missing.iter().map(|(name, reason)| format!("{name}: {reason}")).collect();
+    let not_found: Vec<_> =
+        missing.iter().map(|(name, reason)| format!("{name}: {reason}")).collect();
     let json = [
         ("machine", machine),
         ("rounds", json!(run.rounds)),

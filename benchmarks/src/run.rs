@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::instance::{Instance, LONG_TIMEOUT, TIMEOUT};
 use crate::recovery::catch_up;
 use crate::results::Results;
-use crate::systems::{Kind, Location, Programs, System, BASELINE};
+use crate::systems::{BASELINE, Kind, Location, Programs, System};
 
 /// Rows of the table that reads pick from.
 const READ_ROWS: usize = 50_000;

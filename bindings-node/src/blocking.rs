@@ -11,7 +11,7 @@ use crate::connection::NativeConnection;
 use crate::node::NativeNode;
 use crate::operation::{ended, wait};
 use crate::outcome::{Success, given};
-use crate::runtime::forget;
+use crate::runtime::unregister;
 use crate::session::SessionOptions;
 
 /// Opens a node.
@@ -25,7 +25,7 @@ pub fn open_blocking<'e>(env: &'e Env, options: OpenOptions) -> Result<Object<'e
 pub fn close_blocking<'e>(env: &'e Env, node: &NativeNode) -> Result<Object<'e>> {
     wait(env, async {
         let closed = node.node.close().await;
-        forget(node.key);
+        unregister(node.key);
         closed.map(|()| Success::Done)
     })
 }

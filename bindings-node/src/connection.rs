@@ -191,7 +191,8 @@ impl NativeConnection {
         };
         let mut all = self.cached.borrow_mut();
         let Some(cached) = all.get_mut(usize::from(index)) else { return Ok(false) };
-        let statement = plain_statement(std::mem::take(&mut cached.sql), cached.names.clone(), values);
+        let statement =
+            plain_statement(std::mem::take(&mut cached.sql), cached.names.clone(), values);
         let answer = guarded(|| self.session.try_query_inline(&statement));
         cached.sql = statement.sql;
         match &answer {

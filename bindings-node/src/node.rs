@@ -13,7 +13,7 @@ use crate::events::NativeEvents;
 use crate::generated::Status;
 use crate::operation::{Cancel, OnCancel, block, ended, guarded, outcome, start};
 use crate::outcome::{Success, given};
-use crate::runtime::{unregister, register, runtime};
+use crate::runtime::{register, runtime, unregister};
 use crate::session::{NativeSession, SessionOptions};
 use crate::transaction::{NativeAttempts, TransactionOptions};
 

@@ -171,7 +171,8 @@ export async function runTransaction<T>(
       // A no-op after a commit.
       await next(() => call(undefined, () => native.rollback()));
       const conflict = e instanceof QuorumliteError && e.kind === "Conflict";
-      if (!conflict || !(await call(signal, (cancel) => attempts.prepareRetry(native, cancel)))) throw e;
+      if (!conflict || !(await call(signal, (cancel) => attempts.prepareRetry(native, cancel))))
+        throw e;
     }
   }
 }

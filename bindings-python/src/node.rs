@@ -280,7 +280,12 @@ impl NativeNode {
         let process = self.handle.process;
         let raised = Arc::new(Mutex::new(None));
         let cancellable = ReadOptions {
-            cancel: Some(signals::cancel_on_signal(process, self.handle.key, raised.clone(), || true)),
+            cancel: Some(signals::cancel_on_signal(
+                process,
+                self.handle.key,
+                raised.clone(),
+                || true,
+            )),
             ..options.clone()
         };
         let now = detached(py, &call, || node.try_query_blocking(&statement, &cancellable));

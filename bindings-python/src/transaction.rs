@@ -166,7 +166,11 @@ impl NativeAttempts {
     }
 
     /// Whether to run it again after that transaction.
-    fn prepare_retry(&self, py: Python<'_>, ended: &Bound<'_, NativeTransaction>) -> PyResult<Operation> {
+    fn prepare_retry(
+        &self,
+        py: Python<'_>,
+        ended: &Bound<'_, NativeTransaction>,
+    ) -> PyResult<Operation> {
         let (_call, attempts) = self.0.begin(py)?;
         let (_other, ended) = ended.get().0.begin(py)?;
         let work = async move { Ok(Success::Bool(attempts.prepare_retry(&ended).await)) };

@@ -32,10 +32,7 @@ impl Cancellation {
 
 impl Cancellation {
     /// Runs `call`. On cancellation, drops it and returns `None`.
-    pub(crate) async fn run<T>(
-        &self,
-        call: impl Future<Output = Result<T>>,
-    ) -> Result<Option<T>> {
+    pub(crate) async fn run<T>(&self, call: impl Future<Output = Result<T>>) -> Result<Option<T>> {
         tokio::select! {
             biased;
             outcome = call => outcome.map(Some),

@@ -14,7 +14,7 @@ use crate::events::NativeEvents;
 use crate::generated::{Config, ContentHash, Member, Status};
 use crate::operation::{Result, cancellable, detachable};
 use crate::queue::NativeQueuedWrite;
-use crate::runtime::{unregister, register, runtime};
+use crate::runtime::{register, runtime, unregister};
 use crate::session::{NativeSession, ScriptSummary, SessionOptions};
 use crate::stream::NativeStream;
 use crate::transaction::{NativeAttempts, TransactionOptions};
@@ -300,7 +300,8 @@ impl NativeNode {
     /// Like `shutdown`, but blocks for up to `seconds` (at most an hour). Returns whether the node
     /// has closed; if not, closing continues in the background.
     pub fn close_within(&self, seconds: f64) -> Result<bool> {
-        let timeout = Duration::try_from_secs_f64(seconds).unwrap_or_default().min(MAX_CLOSE_TIMEOUT);
+        let timeout =
+            Duration::try_from_secs_f64(seconds).unwrap_or_default().min(MAX_CLOSE_TIMEOUT);
         let mut closing = self.start_closing()?;
         if closing.has_changed().is_err() {
             return self.take_close_error().map(|()| true);

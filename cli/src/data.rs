@@ -34,7 +34,9 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     let mut last_report = ("", Instant::now());
     let progress = |BackupProgress { stage, done, total }| {
         if args.progress
-            && (stage != last_report.0 || done == total || last_report.1.elapsed() >= PROGRESS_INTERVAL)
+            && (stage != last_report.0
+                || done == total
+                || last_report.1.elapsed() >= PROGRESS_INTERVAL)
         {
             last_report = (stage, Instant::now());
             match json {
@@ -45,7 +47,8 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     };
     if file != Path::new(STANDARD) {
         let connection = NodeConnection::new(&args.dir, &args.node)?;
-        let made = connection.once(async |node| Ok(node.backup(file, options, progress).await?))?;
+        let made =
+            connection.once(async |node| Ok(node.backup(file, options, progress).await?))?;
         return report(file, made, json, io::stdout());
     }
     if io::stdout().is_terminal() {

@@ -22,7 +22,11 @@ pub fn remove(args: MemberArgs, force: bool, json: bool) -> Result<(), Failure> 
 pub fn transfer(args: MemberArgs, json: bool) -> Result<(), Failure> {
     let id = &args.member;
     admin("transfer_leadership", &args, false)?;
-    let text = if json { json!({ "leader_id": id }).to_string() } else { format!("{id} is now the leader") };
+    let text = if json {
+        json!({ "leader_id": id }).to_string()
+    } else {
+        format!("{id} is now the leader")
+    };
     Ok(writeln!(io::stdout(), "{text}")?)
 }
 

@@ -29,7 +29,9 @@ pub fn members(args: NodeArgs, json: bool) -> Result<(), Failure> {
     let ask = |connection: NodeConnection| connection.once(async |node| Ok(node.members().await?));
     let members = match args.node.flags.listen.is_none().then(|| quorumlite::check(&args.dir)) {
         None => ask(NodeConnection::new(&args.dir, &args.node)?)?,
-        Some(Err(error)) => ask(NodeConnection::attach_if_in_use(error.into(), &args.dir, &args.node)?)?,
+        Some(Err(error)) => {
+            ask(NodeConnection::attach_if_in_use(error.into(), &args.dir, &args.node)?)?
+        }
         Some(Ok(report)) => {
             refuse_damage(&report, &[])?;
             report.members

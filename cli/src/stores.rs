@@ -200,7 +200,10 @@ fn list(all: &[StoredBackup], json: bool) -> Result<(), Failure> {
         for b in of_one {
             let (time, last) = (shown(b.time), shown(b.last_time));
             let (index, bytes, end) = (b.index, b.bytes, b.last_index);
-            writeln!(out, "  {time}  index {index}, {bytes} bytes; restorable up to {last}, index {end}")?;
+            writeln!(
+                out,
+                "  {time}  index {index}, {bytes} bytes; restorable up to {last}, index {end}"
+            )?;
         }
     }
     Ok(())

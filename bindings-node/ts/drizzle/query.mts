@@ -23,7 +23,9 @@ export interface RunResult {
 }
 
 /** The arguments of Drizzle's `prepareQuery`. */
-export type PrepareArguments = Parameters<SQLiteSession<"async", RunResult, {}, {}>["prepareQuery"]>;
+export type PrepareArguments = Parameters<
+  SQLiteSession<"async", RunResult, {}, {}>["prepareQuery"]
+>;
 
 /** Settings shared by all queries of a database. */
 export interface Settings {
@@ -111,7 +113,10 @@ export class Query extends SQLitePreparedQuery<PreparedQueryConfig & { type: "as
   }
 
   /** The application's cache may store the result of `convert`. */
-  async #execute<T>(values: Record<string, unknown> = {}, convert: (from: Executed) => T): Promise<T> {
+  async #execute<T>(
+    values: Record<string, unknown> = {},
+    convert: (from: Executed) => T,
+  ): Promise<T> {
     const { sql } = this.query;
     const params = orm.fillPlaceholders(this.query.params, values);
     this.#logger?.logQuery(sql, params);

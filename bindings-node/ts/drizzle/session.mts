@@ -6,7 +6,13 @@ import { type SQLiteAsyncDialect, SQLiteSession, SQLiteTransaction } from "drizz
 import type { SQLiteTransactionConfig } from "drizzle-orm/sqlite-core";
 import { inOrder } from "../order.js";
 import type { Connection, Executed } from "./connection.mjs";
-import { type Settings, Query, type PrepareArguments, type RunResult, runResult } from "./query.mjs";
+import {
+  type Settings,
+  Query,
+  type PrepareArguments,
+  type RunResult,
+  runResult,
+} from "./query.mjs";
 
 type Schema = Record<string, unknown>;
 

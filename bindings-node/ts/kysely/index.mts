@@ -25,7 +25,9 @@ export class QuorumliteDialect implements Dialect {
   constructor(config: QuorumliteDialectConfig) {
     const { node, transactionMode = "immediate" } = config;
     if (typeof node !== "function" && typeof node?.session !== "function") {
-      throw new TypeError("QuorumliteDialect takes { node }: an open node, or a function that opens one");
+      throw new TypeError(
+        "QuorumliteDialect takes { node }: an open node, or a function that opens one",
+      );
     }
     if (transactionMode !== "immediate" && transactionMode !== "optimistic") {
       throw new TypeError('transactionMode must be "immediate" or "optimistic"');

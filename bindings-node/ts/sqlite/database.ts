@@ -224,6 +224,7 @@ export function backup(source: DatabaseSync, to: Path, options?: BackupOptions):
   if (progress !== undefined && typeof progress !== "function") {
     throw invalidType("options.progress", "a function", progress);
   }
-  const onProgress = (pages: number) => void progress?.({ totalPages: pages, remainingPages: pages });
+  const onProgress = (pages: number) =>
+    void progress?.({ totalPages: pages, remainingPages: pages });
   return image.backup(connectionOf(source), path(to), progress && onProgress);
 }

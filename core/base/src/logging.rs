@@ -286,7 +286,8 @@ impl Subscriber for Hook {
         let levels = usize::from(LEVEL.load(Ordering::Relaxed));
         let Some((_, max_level)) = LEVELS[..levels].last() else { return false };
         // Spans are enabled at every level, because they give errors their context.
-        metadata.target().starts_with(TARGET) && (metadata.is_span() || metadata.level() <= max_level)
+        metadata.target().starts_with(TARGET)
+            && (metadata.is_span() || metadata.level() <= max_level)
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {

@@ -60,7 +60,10 @@ impl VoterPolicy {
                 MIN_DELAY.as_secs()
             )));
         }
-        if self.remove_after.is_some_and(|duration| duration <= self.replace_after || duration > MAX_DELAY) {
+        if self
+            .remove_after
+            .is_some_and(|duration| duration <= self.replace_after || duration > MAX_DELAY)
+        {
             return Err(invalid(
                 "remove_after must be longer than replace_after and at most a day",
             ));

@@ -177,7 +177,11 @@ impl Scan {
         }
         self.end = offset;
         if all_synced && offset != len || offset < synced {
-            return Err(corruption(&self.segment.path, offset, "a frame that was synced is not valid"));
+            return Err(corruption(
+                &self.segment.path,
+                offset,
+                "a frame that was synced is not valid",
+            ));
         }
         if !all_synced
             && let Some(proof) = format::proof_of_sync(binding, bytes, offset + 8, offset)

@@ -120,7 +120,9 @@ pub fn find_bugs(seeds: u64, only: &[InjectedBug]) -> bool {
             failed.is_empty()
         });
         let (needed, by) = match failed.first_key_value() {
-            Some((seed, reason)) => ((seed + 1).to_string(), reason.split(':').next().unwrap_or(reason)),
+            Some((seed, reason)) => {
+                ((seed + 1).to_string(), reason.split(':').next().unwrap_or(reason))
+            }
             None => (format!("over {seeds}"), "NOT FOUND"),
         };
         println!("| `{bug:?}` | {what} | {needed} | {} |", by.replace('_', " "));
@@ -169,7 +171,8 @@ fn verdict(seed: u64, core: usize, bug: Option<InjectedBug>) -> Result<String, S
     });
     let text = receiver.recv_timeout(HANG_TIMEOUT).inspect_err(|_| _ = child.kill());
     let status = child.wait().expect("it has started");
-    let text = text.map_err(|_| format!("hang: still running after {HANG_TIMEOUT:?} of real time"))?;
+    let text =
+        text.map_err(|_| format!("hang: still running after {HANG_TIMEOUT:?} of real time"))?;
     let text = text.replace(&root.path().display().to_string(), "");
     match text.lines().last().and_then(|line| line.split_once(' ')) {
         Some((PASSED, summary)) if status.success() => Ok(summary.to_owned()),

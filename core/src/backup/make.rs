@@ -158,10 +158,12 @@ pub(super) fn produce(
     on_progress: &dyn Fn(BackupProgress),
 ) -> Result<(PathBuf, u64)> {
     if !options.tables.is_empty() && options.format != BackupFormat::Sql {
-        let message = "a SQLite backup includes all tables: to select tables, use the format \"sql\"";
+        let message =
+            "a SQLite backup includes all tables: to select tables, use the format \"sql\"";
         return Err(Error::config("CONFIG_BACKUP_FORMAT", message));
     }
-    let stage_progress = |stage| move |done, total| on_progress(BackupProgress { stage, done, total });
+    let stage_progress =
+        |stage| move |done, total| on_progress(BackupProgress { stage, done, total });
     let run_stage = |stage, file: &Path, work: &dyn Fn() -> Result<()>| {
         let total = files::len(file).map_err(|e| backup_failed("read", file, e))?;
         stage_progress(stage)(0, total);

@@ -61,7 +61,8 @@ impl Backup {
                 }
                 let folder = StagingDir::make(folder)?;
                 let within = folder.path();
-                let (path, index) = produce(database, within, within, &options, cancel, &on_progress)?;
+                let (path, index) =
+                    produce(database, within, within, &options, cancel, &on_progress)?;
                 // The file is unlinked with the folder, so it cannot outlive the process.
                 let failed = |e| backup_failed("read", &path, e);
                 let file = File::open_before_removal(&path).map_err(failed)?;
@@ -109,7 +110,9 @@ impl State {
                     };
                     let next = match ended {
                         None => State::Building(made, progress),
-                        Some(Ok((summary, Some(file)))) => State::Streaming(summary, Arc::new(file)),
+                        Some(Ok((summary, Some(file)))) => {
+                            State::Streaming(summary, Arc::new(file))
+                        }
                         Some(ended) => State::Ended(ended.map(|(summary, _)| summary)),
                     };
                     match last {

@@ -64,7 +64,9 @@ impl Client {
 
     async fn connection(&self) -> Result<Connection> {
         match &self.endpoint {
-            Endpoint::Directory(dir) => Connection::to(dir, self.timeout).await?.ok_or_else(disconnected),
+            Endpoint::Directory(dir) => {
+                Connection::to(dir, self.timeout).await?.ok_or_else(disconnected)
+            }
             Endpoint::InProcess(node) => {
                 let (node, (near, mut far)) = (node.clone(), tokio::io::duplex(PIPE_BYTES));
                 env::spawn(async move { server::serve(node, &mut far).await });
@@ -167,7 +169,8 @@ impl Client {
 
     /// As [`Node::load`]. The node reads the file.
     pub async fn load(&self, path: &Path) -> Result<BackupSummary> {
-        let found = system::canonicalize(path).and_then(|real| Ok((FileId::of_target(&real)?, real)));
+        let found =
+            system::canonicalize(path).and_then(|real| Ok((FileId::of_target(&real)?, real)));
         let (found, real) = found.map_err(|e| {
             Error::config("CONFIG_LOAD", format!("{} cannot be read: {e}", path.display()))
         })?;

@@ -21,7 +21,7 @@ mod wire;
 pub use client::Client;
 pub(crate) use listener::open;
 pub use quorumlite_cluster::backup_file::AutoDecompress;
-pub use session::{StatementResult, ClientSession};
+pub use session::{ClientSession, StatementResult};
 
 /// The name of the socket in the data directory.
 const SOCKET: &str = "quorumlite.sock";

@@ -134,7 +134,8 @@ impl ClientState {
         body: Option<RequestBody>,
         timeout: Option<Duration>,
     ) -> Result<Option<ReplyBody>> {
-        let (node, operation) = (&self.node, std::mem::replace(&mut self.operation, Operation::Nothing));
+        let (node, operation) =
+            (&self.node, std::mem::replace(&mut self.operation, Operation::Nothing));
         let session = || self.session.as_ref().ok_or_else(out_of_order);
         let load = LoadOptions { timeout, ..LoadOptions::default() };
         let upload = |operation| match operation {
@@ -182,7 +183,9 @@ impl ClientState {
                 let (last, total) = (session()?.changes(), session()?.total_changes());
                 Some(ReplyBody::Changes(Changes { last, total }))
             }
-            RequestBody::InTransaction(()) => Some(ReplyBody::InTransaction(session()?.in_transaction())),
+            RequestBody::InTransaction(()) => {
+                Some(ReplyBody::InTransaction(session()?.in_transaction()))
+            }
             RequestBody::Status(()) => Some(ReplyBody::Status(Box::new(node.status()?.into()))),
             RequestBody::Members(()) => {
                 let members = node.members().await?.into_iter().map(Into::into).collect();

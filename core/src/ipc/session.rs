@@ -106,7 +106,8 @@ impl ClientSession {
 
     /// Whether a transaction is open.
     pub async fn in_transaction(&self) -> Result<bool> {
-        Ok(self.call(RequestBody::InTransaction(()), None).await? == Some(ReplyBody::InTransaction(true)))
+        Ok(self.call(RequestBody::InTransaction(()), None).await?
+            == Some(ReplyBody::InTransaction(true)))
     }
 
     /// Cancels a dropped call and discards unread rows.

@@ -122,7 +122,11 @@ impl LocalNode {
     }
 
     /// Gives a write its position in the queue.
-    pub(crate) fn enqueue(&self, statement: Statement, key: Option<&str>) -> Result<PendingAdmission> {
+    pub(crate) fn enqueue(
+        &self,
+        statement: Statement,
+        key: Option<&str>,
+    ) -> Result<PendingAdmission> {
         let core = self.core()?;
         let key =
             key.map(|key| Key::of_write(key, std::slice::from_ref(&statement))).transpose()?;

@@ -52,7 +52,12 @@ impl LocalNode {
                         .await;
                 }
                 self.read_consistent(core, &read, &options, || {
-                    core.reads.query_local(statement.clone(), deadline, &read.cancel, read_guard.clone())
+                    core.reads.query_local(
+                        statement.clone(),
+                        deadline,
+                        &read.cancel,
+                        read_guard.clone(),
+                    )
                 })
                 .await
             };
@@ -79,7 +84,16 @@ impl LocalNode {
             let stream_timeouts = StreamTimeouts { batch: read.timeout, idle };
             let work = async {
                 self.catch_up(core, &read, &options).await?;
-                readers.stream(statement, None, stream_timeouts, read.deadline, &read.cancel, read_guard).await
+                readers
+                    .stream(
+                        statement,
+                        None,
+                        stream_timeouts,
+                        read.deadline,
+                        &read.cancel,
+                        read_guard,
+                    )
+                    .await
             };
             let rows = read.cancel.unless(work).await;
             core.counters.read(&rows);
@@ -282,9 +296,14 @@ impl LocalNode {
             let work = async {
                 self.catch_up(core, &read, &options).await?;
                 core.reads
-                    .on_reader(deadline, &read.cancel, read_guard, move |readers, cancel, _permit| {
-                        readers.describe(&sql, &callbacks, deadline, cancel)
-                    })
+                    .on_reader(
+                        deadline,
+                        &read.cancel,
+                        read_guard,
+                        move |readers, cancel, _permit| {
+                            readers.describe(&sql, &callbacks, deadline, cancel)
+                        },
+                    )
                     .await
             };
             read.cancel.unless(work).await

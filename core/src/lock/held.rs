@@ -109,7 +109,13 @@ pub(super) struct LeaseState {
 impl LeaseState {
     pub(super) fn new(requested: BootInstant, ttl: Duration) -> LeaseState {
         let (ended, release_requested, released) = Default::default();
-        LeaseState { requested: Mutex::new(requested), valid_for: ttl * 4 / 5, ended, release_requested, released }
+        LeaseState {
+            requested: Mutex::new(requested),
+            valid_for: ttl * 4 / 5,
+            ended,
+            release_requested,
+            released,
+        }
     }
 
     /// How long the lock is certain to stay held. Once `None`, always `None`.
@@ -136,7 +142,8 @@ impl LeaseState {
     /// Returns whether the lock was already lost; true only on the first call.
     fn request_release(&self) -> bool {
         let requested = self.requested.lock();
-        let was_lost = !self.release_requested.is_cancelled() && self.left_since(*requested).is_none();
+        let was_lost =
+            !self.release_requested.is_cancelled() && self.left_since(*requested).is_none();
         self.ended.cancel();
         self.release_requested.cancel();
         was_lost

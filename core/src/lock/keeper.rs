@@ -9,10 +9,10 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::ClusterCore;
-use quorumlite_sqlite::leases::{ClaimResult, Claim};
+use quorumlite_sqlite::leases::{Claim, ClaimResult};
 use tokio::sync::oneshot;
 
-use super::held::{Lock, BootInstant, LeaseState};
+use super::held::{BootInstant, LeaseState, Lock};
 use crate::local::LocalNode;
 
 /// The delay before retrying a failed renewal.
@@ -28,7 +28,11 @@ pub(super) enum AcquireResult {
 }
 
 /// Requests the lock once.
-pub(super) async fn take(node: &LocalNode, claim: Claim, deadline: Instant) -> Result<AcquireResult> {
+pub(super) async fn take(
+    node: &LocalNode,
+    claim: Claim,
+    deadline: Instant,
+) -> Result<AcquireResult> {
     // Closing waits for the release as for any write.
     let in_flight = node.writes().token();
     let ttl = Duration::from_micros(claim.ttl_us.cast_unsigned());
@@ -68,7 +72,8 @@ impl RenewalTask {
                     if env::now() < deadline && !sender.is_closed() {
                         continue;
                     }
-                    let message = "the cluster takes more than half of the ttl to respond: increase the ttl";
+                    let message =
+                        "the cluster takes more than half of the ttl to respond: increase the ttl";
                     Error::new(ErrorKind::Timeout, "TIMEOUT", message)
                 }
                 Err(error) => error,

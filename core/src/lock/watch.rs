@@ -82,7 +82,8 @@ impl<'a> LeaseWatcher<'a> {
         self.applied.mark_unchanged();
         let (query, read_guard) = (Arc::new(Lease::query(self.name)), node.reads().token());
         let read = node.begin_read(&ReadOptions::default());
-        let (rows, _) = core.reads.query_local(query, read.deadline, &read.cancel, read_guard).await?;
+        let (rows, _) =
+            core.reads.query_local(query, read.deadline, &read.cancel, read_guard).await?;
         Ok(Lease::of(&rows))
     }
 

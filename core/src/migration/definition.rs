@@ -105,13 +105,16 @@ impl Migrations {
         all.sort_by_key(|migration| migration.version);
         if let Some([one, other]) = all.windows(2).find(|two| two[0].version == two[1].version) {
             let (one, other) = (one.title(), other.title());
-            return Err(invalid_migration(format!("{one} and {other} have the same version: renumber one")));
+            return Err(invalid_migration(format!(
+                "{one} and {other} have the same version: renumber one"
+            )));
         }
         match all.last() {
             None => Err(invalid_migration("no migrations were found: check the folder or list")),
-            Some(last) if last.version > MAX_VERSION => {
-                Err(invalid_migration(format!("{}: the version exceeds {MAX_VERSION}", last.title())))
-            }
+            Some(last) if last.version > MAX_VERSION => Err(invalid_migration(format!(
+                "{}: the version exceeds {MAX_VERSION}",
+                last.title()
+            ))),
             Some(_) => Ok(all),
         }
     }
@@ -139,7 +142,8 @@ pub(super) fn invalid_migration(message: impl Into<String>) -> Error {
 /// `Config` if a file is unreadable or has no version: skipping it would hide a mistake.
 fn read_folder(folder: &Path) -> Result<Vec<Migration>> {
     let failed = |path: &Path, e: std::io::Error| {
-        invalid_migration(format!("migrations cannot be read from {}: {e}", path.display())).with_source(e)
+        invalid_migration(format!("migrations cannot be read from {}: {e}", path.display()))
+            .with_source(e)
     };
     let mut all = Vec::new();
     for entry in std::fs::read_dir(folder).map_err(|e| failed(folder, e))? {
@@ -148,7 +152,10 @@ fn read_folder(folder: &Path) -> Result<Vec<Migration>> {
         let file = file.to_string_lossy();
         let Some(stem) = stem(&file) else { continue };
         let (version, name) = numbered(stem).ok_or_else(|| {
-            invalid_migration(format!("{} has no version: name it like 0001_people.sql", path.display()))
+            invalid_migration(format!(
+                "{} has no version: name it like 0001_people.sql",
+                path.display()
+            ))
         })?;
         let sql = std::fs::read_to_string(&path).map_err(|e| failed(&path, e))?;
         all.push(Migration::sql(version, name, sql));

@@ -148,7 +148,9 @@ impl Migrator {
                 let Some(migration) = called else { continue };
                 let result = match &migration.work {
                     Work::Function(Some(function)) => function(transaction).await,
-                    _ => Err(invalid_migration("an external migration has no function: run it with a Migrator")),
+                    _ => Err(invalid_migration(
+                        "an external migration has no function: run it with a Migrator",
+                    )),
                 };
                 if let Err(error) = result
                     && !(error.kind() == ErrorKind::Conflict && self.prepare_retry().await)
@@ -201,7 +203,8 @@ impl Run {
         }
         loop {
             // Read it every time: after a lost lock, another migrator may have made progress.
-            let mut report = History::read(&self.node, self.read_options()).await?.compare(&self.all)?;
+            let mut report =
+                History::read(&self.node, self.read_options()).await?.compare(&self.all)?;
             let is_next =
                 |m: &&Migration| report.pending.contains(&m.version) && !self.was_dry_run(m);
             let Some(migration) = self.all.iter().find(is_next).cloned() else {
@@ -216,7 +219,8 @@ impl Run {
                 return Err(invalid_migration(reason).context(migration.title()));
             }
             let in_transaction = self.transaction.is_some();
-            let Some(lock) = self.lock.as_ref().filter(|lock| lock.is_held() || in_transaction) else {
+            let Some(lock) = self.lock.as_ref().filter(|lock| lock.is_held() || in_transaction)
+            else {
                 self.take_lock().await?;
                 continue;
             };

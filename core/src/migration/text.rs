@@ -8,7 +8,7 @@ use quorumlite_sqlite::{
 
 use super::definition::{Migration, Work, invalid_migration};
 use super::history::record;
-use crate::session::{PragmaAction, Control, Settings, control, pragma};
+use crate::session::{Control, PragmaAction, Settings, control, pragma};
 
 /// Where a statement comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,7 +64,9 @@ impl Statements {
             // The whole migration is one transaction anyway.
             Some(Control::Begin { .. } | Control::Commit) => return Ok(()),
             Some(_) => {
-                return Err(invalid_migration("SQL migrations cannot use ROLLBACK or savepoints: write a function"));
+                return Err(invalid_migration(
+                    "SQL migrations cannot use ROLLBACK or savepoints: write a function",
+                ));
             }
         }
         if let Some(pragma) = pragma(sql).transpose()? {

@@ -22,7 +22,8 @@ use super::temporary::TemporaryTables;
 use super::virtual_tables::VirtualTables;
 use crate::local::{LocalNode, ReadOptions, WriteOptions};
 use crate::session::{
-    PragmaAction, Control, PRAGMA_PREFIX, CASCADING_TABLES, Settings, Verb, control, dropped_table, pragma, cascading_drop,
+    CASCADING_TABLES, Control, PRAGMA_PREFIX, PragmaAction, Settings, Verb, cascading_drop,
+    control, dropped_table, pragma,
 };
 
 /// The default timeout for each of a script's commands, which may be large.
@@ -123,7 +124,9 @@ async fn check_drop(
     let rows = node.query_with(referring, read).await?;
     let mut children = rows.iter().filter_map(|row| row[0].as_str().map(String::from));
     let is_gone = |child: &str| gone.iter().any(|table| table.eq_ignore_ascii_case(child));
-    children.find(|child| !is_gone(child)).map_or(Ok(()), |child| Err(cascading_drop(table, &child)))
+    children
+        .find(|child| !is_gone(child))
+        .map_or(Ok(()), |child| Err(cascading_drop(table, &child)))
 }
 
 /// Whether the statements may need the rowid that an earlier command inserted.
@@ -286,7 +289,9 @@ impl<R: Read> Loader<R> {
                     (self.virtual_tables, self.analyzes) = std::mem::take(&mut self.at_begin);
                     Ok(false)
                 }
-                Control::Rollback => Err(script("cannot roll back: no transaction is active, or it is partly applied")),
+                Control::Rollback => Err(script(
+                    "cannot roll back: no transaction is active, or it is partly applied",
+                )),
                 Control::Savepoint(_) | Control::RollbackTo(_) | Control::Release(_) => {
                     Err(script("a script cannot use savepoints: run its statements in a session"))
                 }

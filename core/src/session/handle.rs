@@ -24,7 +24,7 @@ use super::description_cache::{DescriptionCache, SCHEMA_VERSION};
 use super::limited::{COLUMNS, LimitedWrite};
 use super::open::{OpenTransaction, no_savepoint};
 use super::options::SessionOptions;
-use super::pragmas::{PragmaAction, CONTENT_FOREIGN_KEYS, Settings, pragma};
+use super::pragmas::{CONTENT_FOREIGN_KEYS, PragmaAction, Settings, pragma};
 use super::temporary::Temporary;
 use crate::driver::numbered;
 use crate::local::{LocalNode, ReadOptions, STREAM_IDLE, WriteOptions};
@@ -154,13 +154,19 @@ impl Session {
     ) -> Result<Option<TransactionResult>> {
         let Ok(state) = self.inner.state.try_lock() else { return Ok(None) };
         let callbacks = self.callbacks();
-        if !self.is_stateless_read(&state, &statement.sql) || callbacks.has_hooks() || self.is_behind()? {
+        if !self.is_stateless_read(&state, &statement.sql)
+            || callbacks.has_hooks()
+            || self.is_behind()?
+        {
             return Ok(None);
         }
         // Unlock first: `cancel` may run a callback on this thread that uses the session.
         drop(state);
         match self.inner.node.try_query(statement, &self.read_options(cancel), may_block) {
-            Err(error) if callbacks.missing_callback(&error).is_some() || self.needs_lossy_retry(&error) => {
+            Err(error)
+                if callbacks.missing_callback(&error).is_some()
+                    || self.needs_lossy_retry(&error) =>
+            {
                 Ok(None)
             }
             rows => Ok(rows?.map(TransactionResult::of_rows)),
@@ -188,7 +194,8 @@ impl Session {
     ) -> impl Future<Output = Result<Option<RowStream>>> + Send {
         boxed(async move {
             let guard = self.lock().await;
-            if !self.is_stateless_read(&guard.state, &statement.sql) || !self.callbacks().is_empty() {
+            if !self.is_stateless_read(&guard.state, &statement.sql) || !self.callbacks().is_empty()
+            {
                 return Ok(None);
             }
             self.catch_up().await?;
@@ -368,7 +375,9 @@ impl Session {
             _ => self.read(&Statement::new(COLUMNS, [table.into()])).await?,
         };
         if by_position && limited.moves_parameters() {
-            return Ok(numbered(sql).and_then(|(sql, _)| LimitedWrite::of(&sql)?.rewritten(&columns)));
+            return Ok(
+                numbered(sql).and_then(|(sql, _)| LimitedWrite::of(&sql)?.rewritten(&columns))
+            );
         }
         Ok(limited.rewritten(&columns))
     }
@@ -567,7 +576,11 @@ impl Session {
     }
 
     /// Sends the session's settings before the transaction's first statement.
-    pub(super) async fn begin_once(&self, open: &mut OpenTransaction, settings: &mut Settings) -> Result<()> {
+    pub(super) async fn begin_once(
+        &self,
+        open: &mut OpenTransaction,
+        settings: &mut Settings,
+    ) -> Result<()> {
         if !open.begun {
             for statement in self.before(settings, true) {
                 open.transaction.execute(statement.sql, ()).await?;
@@ -594,7 +607,9 @@ impl Session {
         let skipped = before.len();
         let all: Vec<_> = before.into_iter().chain(statements).collect();
         match (node.write(all.into(), options).await, kept) {
-            (Err(error), Some((before, statements))) if callbacks.missing_write_function(&error).is_some() => {
+            (Err(error), Some((before, statements)))
+                if callbacks.missing_write_function(&error).is_some() =>
+            {
                 self.autocommit_with_callbacks(&before, &statements, callbacks).await
             }
             (written, _) => {

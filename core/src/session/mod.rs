@@ -20,6 +20,6 @@ pub(crate) use control::{Control, control};
 pub use handle::Session;
 pub(crate) use open::{CASCADING_TABLES, cascading_drop};
 pub use options::SessionOptions;
-pub(crate) use pragmas::{PragmaAction, CONTENT_FOREIGN_KEYS, PRAGMA_PREFIX, Settings, pragma};
+pub(crate) use pragmas::{CONTENT_FOREIGN_KEYS, PRAGMA_PREFIX, PragmaAction, Settings, pragma};
 pub use quorumlite_sqlite::first_row_only;
 pub(crate) use quorumlite_sqlite::{Verb, dropped_table};

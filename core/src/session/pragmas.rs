@@ -214,7 +214,9 @@ impl Settings {
                 nothing()
             }
             ("defer_foreign_keys", _) => PragmaAction::Write,
-            ("journal_mode", _) => PragmaAction::Rows(one(name, journal_mode(self.in_memory).into())),
+            ("journal_mode", _) => {
+                PragmaAction::Rows(one(name, journal_mode(self.in_memory).into()))
+            }
             ("wal_checkpoint", _) => {
                 let columns = ["busy", "log", "checkpointed"].map(String::from);
                 PragmaAction::Rows(Rows::new(

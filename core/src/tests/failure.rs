@@ -318,7 +318,12 @@ async fn a_delayed_heartbeat_does_not_reset_staleness() {
     let nodes = cluster(dir.path()).await;
     let [leader, other, follower] = &nodes;
     let index = leader.execute("CREATE TABLE t(a)", ()).await.unwrap().index;
-    follower.core_for_test().replica.wait_applied(index, Instant::now() + TEST_TIMEOUT).await.unwrap();
+    follower
+        .core_for_test()
+        .replica
+        .wait_applied(index, Instant::now() + TEST_TIMEOUT)
+        .await
+        .unwrap();
     let term = leader.status().unwrap().term;
     // From here on it receives only this test's messages, and no leader is elected.
     for gone in [other, leader] {

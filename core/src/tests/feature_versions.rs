@@ -11,7 +11,7 @@ use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
 use quorumlite_sqlite::FIRST_FEATURE_VERSION as OLD;
 
-use super::{TEST_TIMEOUT, SECRET};
+use super::{SECRET, TEST_TIMEOUT};
 use crate::{Config, ErrorKind, Node};
 
 const NEW: u32 = OLD + 1;

@@ -14,7 +14,7 @@ use quorumlite_cluster::proto::Method;
 use quorumlite_transport::srv::test_server as srv;
 use quorumlite_transport::{Build, ClusterId, Handler, Local, Peer, Security, Server, Tls};
 
-use super::{TEST_TIMEOUT, SECRET, close, cluster, member};
+use super::{SECRET, TEST_TIMEOUT, close, cluster, member};
 #[cfg(feature = "dns-srv")]
 use crate::Config;
 use crate::{Node, Role, VoterPolicy};
@@ -60,10 +60,12 @@ async fn stalled_peer(of: &Node, node_id: &str) -> (Server, proto::JoinRequest) 
         u128::from_str_radix(&core.replica.identity.cluster_hex(), 16).unwrap().to_be_bytes();
     let instance = b"an open node    ".to_vec();
     let (node_id, build) = (node_id.to_owned(), core.replica.identity.build());
-    let stalled_peer = Arc::new(StalledPeer { node_id, cluster, build, instance: instance.clone() });
+    let stalled_peer =
+        Arc::new(StalledPeer { node_id, cluster, build, instance: instance.clone() });
     let address = free_address();
     let tls = Tls::from_config(&Security::Secret(SECRET.to_owned())).unwrap();
-    let server = Server::bind(&address, tls, stalled_peer.clone(), stalled_peer.clone()).await.unwrap();
+    let server =
+        Server::bind(&address, tls, stalled_peer.clone(), stalled_peer.clone()).await.unwrap();
     let request = proto::JoinRequest {
         node_id: stalled_peer.node_id.clone(),
         address,
@@ -201,8 +203,11 @@ async fn a_diverged_node_cannot_rejoin() {
         let applied = Some(proto::LogId { term, index });
         let request = proto::JoinRequest { applied, ..request.clone() };
         let leader = nodes[0].core_for_test();
-        let refused =
-            leader.membership.join_on_leader(request, Instant::now() + TEST_TIMEOUT).await.unwrap_err();
+        let refused = leader
+            .membership
+            .join_on_leader(request, Instant::now() + TEST_TIMEOUT)
+            .await
+            .unwrap_err();
         assert_eq!(refused.code(), "CORRUPTION_HISTORY");
         assert_eq!(names(&nodes[0]).len(), 3);
     }

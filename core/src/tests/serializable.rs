@@ -9,7 +9,7 @@ mod alone;
 mod checker;
 
 use alone::ran_in_subprocess;
-use checker::{CommitOutcome, Step, Attempt, check};
+use checker::{Attempt, CommitOutcome, Step, check};
 use quorumlite_base::env::InjectedBug;
 
 use crate::{Config, ErrorKind, Node, TransactionOptions};
@@ -22,9 +22,7 @@ const SCHEMA: &[&str] = &[
 
 #[tokio::test(flavor = "multi_thread")]
 async fn skipping_result_comparison_loses_an_update() {
-    if ran_in_subprocess(
-        "tests::serializable::skipping_result_comparison_loses_an_update",
-    ) {
+    if ran_in_subprocess("tests::serializable::skipping_result_comparison_loses_an_update") {
         return;
     }
     is_found_by_the_checker(InjectedBug::SkipDigest, "SELECT n FROM counter").await;

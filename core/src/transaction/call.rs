@@ -45,7 +45,11 @@ pub(super) struct Call<'a> {
 
 impl Call<'_> {
     /// Runs the statements of a read-only transaction.
-    pub(super) fn read(&self, statements: Vec<Statement>, kind: CallKind) -> Result<CallResult, CallFailure> {
+    pub(super) fn read(
+        &self,
+        statements: Vec<Statement>,
+        kind: CallKind,
+    ) -> Result<CallResult, CallFailure> {
         let mut done = CallResult::default();
         if matches!(kind, CallKind::Savepoint(..)) {
             return Ok(done);
@@ -99,11 +103,13 @@ impl Call<'_> {
             let reads = kind == CallKind::Read;
             let speculative = snapshot.run(&statement, reads, self.callbacks, at, deadline, cancel);
             let mut speculative = speculative.map_err(broken)?;
-            let outcome = std::mem::replace(&mut speculative.outcome, Ok(StatementOutcome::default()));
+            let outcome =
+                std::mem::replace(&mut speculative.outcome, Ok(StatementOutcome::default()));
             match outcome {
                 Err(error) => {
                     // A statement that was rejected before it ran reveals nothing about the data.
-                    if !(reads && speculative.writes || speculative.callback_effect == CallbackEffect::Stopped)
+                    if !(reads && speculative.writes
+                        || speculative.callback_effect == CallbackEffect::Stopped)
                     {
                         speculative.outcome = Err(error.clone());
                         done.recorded.push(Recorded::read(statement, &speculative, at));

@@ -101,7 +101,8 @@ impl Inner {
         let mut unwritten = read;
         if is_local || time.checked_sub(RESERVATION_COST).is_some_and(is_long) {
             let read_set = self.read_set(&progress.recorded, is_chosen, read);
-            match Box::pin(self.validate_and_reserve(core, &mut progress, read_set, deadline)).await {
+            match Box::pin(self.validate_and_reserve(core, &mut progress, read_set, deadline)).await
+            {
                 Ok(Some(index)) => unwritten = index,
                 Ok(None) if is_local => return Err(not_comparable()),
                 Err(error) if is_local => return Err(error),

@@ -325,8 +325,10 @@ impl Transaction {
                 if inner.options.mode == TransactionMode::Immediate && !reads_only {
                     // An earlier call may have reserved, then failed to get a snapshot.
                     progress.reservation = None;
-                    progress.reservation =
-                        core.reservations.reserve_writes(inner.reservation_timeout, deadline).await?;
+                    progress.reservation = core
+                        .reservations
+                        .reserve_writes(inner.reservation_timeout, deadline)
+                        .await?;
                     after = after.max(
                         progress.reservation.as_ref().map_or(0, |reservation| reservation.index),
                     );
@@ -343,10 +345,12 @@ impl Transaction {
             }
         };
         let snapshot = progress.snapshot.clone();
-        let is_brief = snapshot.as_ref().zip(single).is_some_and(|(held, single)| held.is_brief(single));
+        let is_brief =
+            snapshot.as_ref().zip(single).is_some_and(|(held, single)| held.is_brief(single));
         progress.may_be_large |= !is_brief;
         inner.statement_started(is_first, &self.inner);
-        let (cancel, read_guard, key) = (inner.cancel.clone(), inner.node.reads().token(), inner.key);
+        let (cancel, read_guard, key) =
+            (inner.cancel.clone(), inner.node.reads().token(), inner.key);
         let first_seed = inner.seeds.fetch_add(statements.len() as u64, Ordering::Relaxed);
         let work = move || {
             let _read_guard = (read_guard, StandardFloats::new());
@@ -399,7 +403,9 @@ impl Transaction {
         progress.recorded.append(&mut done.recorded);
         match kind {
             CallKind::Savepoint(StepKind::Savepoint, number) => progress.savepoints.push(number),
-            CallKind::Savepoint(StepKind::RollBack | StepKind::Release, _) => _ = progress.savepoints.pop(),
+            CallKind::Savepoint(StepKind::RollBack | StepKind::Release, _) => {
+                _ = progress.savepoints.pop()
+            }
             _ => {}
         }
         match done.error {

@@ -28,9 +28,7 @@ impl FromStr for TransactionMode {
             "immediate" => Ok(TransactionMode::Immediate),
             other => Err(Error::config(
                 "CONFIG_TRANSACTION_MODE",
-                format!(
-                    "unknown transaction mode {other:?}; use \"optimistic\" or \"immediate\""
-                ),
+                format!("unknown transaction mode {other:?}; use \"optimistic\" or \"immediate\""),
             )),
         }
     }

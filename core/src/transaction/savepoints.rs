@@ -23,7 +23,8 @@ impl Transaction {
     /// `Config` (`CONFIG_SAVEPOINT`) if there is no savepoint. Otherwise as [`Transaction::query`],
     /// after which the transaction cannot commit.
     pub async fn rollback_to_savepoint(&self) -> Result<()> {
-        let result = self.run(Vec::new(), CallKind::Savepoint(StepKind::RollBack, 0)).await.map(drop);
+        let result =
+            self.run(Vec::new(), CallKind::Savepoint(StepKind::RollBack, 0)).await.map(drop);
         // Writes that should have been rolled back must not commit.
         result.inspect_err(|error| {
             if error.code() != NO_SAVEPOINT {

@@ -41,8 +41,14 @@ impl Transaction {
         let stream_timeouts = StreamTimeouts { batch, idle: inner.options.idle_timeout };
         let statement = Statement::new(sql, params);
         let readers = core.consensus.database().readers();
-        let opened =
-            readers.stream(statement, Some(snapshot_reader), stream_timeouts, deadline, &inner.cancel, read_guard);
+        let opened = readers.stream(
+            statement,
+            Some(snapshot_reader),
+            stream_timeouts,
+            deadline,
+            &inner.cancel,
+            read_guard,
+        );
         let rows = inner.cancel.unless(opened).await;
         core.counters.read(&rows);
         rows.map(RowStream::new)

@@ -163,7 +163,10 @@ fn check(what: &str, mut times: Vec<Duration>, bound: Duration) {
     let (middle, most) = (times[times.len() / 2], times[times.len() - 1]);
     println!("{what}: {middle:?} at the median of {}, {most:?} at worst", times.len());
     assert!(times[0] < bound, "{what}: {times:?}");
-    assert!(times.len() <= DEFAULT_ROUNDS || middle < bound && most < 2 * bound, "{what}: {times:?}");
+    assert!(
+        times.len() <= DEFAULT_ROUNDS || middle < bound && most < 2 * bound,
+        "{what}: {times:?}"
+    );
 }
 
 #[test]

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::support::process::{self, Processes, now};
-use crate::support::serializable::{CommitOutcome, Step, Attempt, check, format_rows};
+use crate::support::serializable::{Attempt, CommitOutcome, Step, check, format_rows};
 use crate::support::{eventually_sync, query};
 
 const MEMBER: &str = "transactions::child_node";

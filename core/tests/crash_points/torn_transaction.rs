@@ -75,7 +75,12 @@ fn cut(begin: &Disk, ops: &[Op], wal: FileId, at: usize, frames: usize) -> Disk 
 }
 
 /// Reopens the crashed directory and reads all rows on another connection after each write.
-async fn overwrite_and_verify(dir: tempfile::TempDir, state: String, progress: Progress, tally: Arc<Tally>) {
+async fn overwrite_and_verify(
+    dir: tempfile::TempDir,
+    state: String,
+    progress: Progress,
+    tally: Arc<Tally>,
+) {
     let watch = Watch::new(dir.path());
     let checked = |node: Node, progress: Progress, state: String| async move {
         let found = ledger::verify(&node, Consistency::None, progress, None).await;
@@ -140,7 +145,8 @@ async fn writes_after_a_torn_transaction_are_intact() {
         let state = temporary();
         cut(&begin, &ops, wal, at, left).after_power_cut(Loss::None, &mut Random(0), state.path());
         let permit = permits.clone().acquire_owned().await.expect("open");
-        let going = overwrite_and_verify(state, format!("{left} frames left"), progress, tally.clone());
+        let going =
+            overwrite_and_verify(state, format!("{left} frames left"), progress, tally.clone());
         running.spawn(async move {
             going.await;
             drop(permit);

@@ -104,7 +104,10 @@ impl Fuzzer {
                     history.lock().expect("no panic").push(format!("{at}: {shown_sql}"));
                     let outcome = match result {
                         Ok(_) => {
-                            assert!(!command.refused, "seed {seed}, statement {count}: {shown_sql}");
+                            assert!(
+                                !command.refused,
+                                "seed {seed}, statement {count}: {shown_sql}"
+                            );
                             succeeded.fetch_add(size, Ordering::Relaxed);
                             "ok".to_string()
                         }

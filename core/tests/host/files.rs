@@ -233,7 +233,8 @@ fn an_open_node_survives_the_removal_of_old_log_segments() {
 fn a_data_directory_that_is_moved_stops_the_node_and_nothing_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let moved = dir.path().join("moved");
-    let (error, acknowledged) = error_after_damage(dir.path(), |data| fs::rename(data, &moved).unwrap());
+    let (error, acknowledged) =
+        error_after_damage(dir.path(), |data| fs::rename(data, &moved).unwrap());
     assert_replaced(&error);
     let runtime = runtime();
     let node = runtime.block_on(Node::open(small_log(&moved))).unwrap();

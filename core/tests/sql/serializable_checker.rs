@@ -1,6 +1,6 @@
 //! Tests that the serializability checker rejects anomalies.
 
-use crate::support::serializable::{CommitOutcome, Step, Attempt, check};
+use crate::support::serializable::{Attempt, CommitOutcome, Step, check};
 
 const SCHEMA: &[&str] = &[
     "CREATE TABLE counter(n INTEGER)",

@@ -194,7 +194,8 @@ fn a_member_that_is_killed_has_the_old_content_or_the_new_one() {
     let is_whole = |content: &str| ["a3000", "b3000"].contains(&content);
     let everywhere = |nodes: &mut Processes| {
         eventually_sync("the same content everywhere", || {
-            let responses: BTreeSet<String> = nodes.others().map(|node| node.ask("content")).collect();
+            let responses: BTreeSet<String> =
+                nodes.others().map(|node| node.ask("content")).collect();
             assert!(
                 responses.iter().all(|content| is_whole(content) || !content.contains("000")),
                 "{responses:?}"

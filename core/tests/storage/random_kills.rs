@@ -301,8 +301,10 @@ async fn members_that_are_killed_together_at_any_moment_lose_nothing() {
                 Node::open(member(dir.path(), &format!("n{}", i + 1), &addresses[i], join))
             });
             let nodes = futures_util::future::try_join_all(opening).await.expect("all open");
-            let acked: BTreeMap<_, _> =
-                output.iter().flat_map(|output| output.lock().expect("no panic").acked.clone()).collect();
+            let acked: BTreeMap<_, _> = output
+                .iter()
+                .flat_map(|output| output.lock().expect("no panic").acked.clone())
+                .collect();
             let mut rows = 0;
             for node in &nodes {
                 rows = verify(node, &acked).await;

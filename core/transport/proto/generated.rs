@@ -17,8 +17,8 @@ pub struct Hello {
     /// 1 control, 2 data, 3 bulk.
     #[prost(uint32, tag = "6")]
     pub lane: u32,
-    /// The feature version in force, or the oldest that the build knows where there is none yet: older versions
-    /// want theirs to be equal. See `Build`; absent from versions that did not say.
+    /// The feature version of the cluster, or the build's oldest if there is none yet. Older
+    /// releases require it to equal theirs, or omit it. See `Build`.
     #[prost(uint32, tag = "7")]
     pub announced_version: u32,
     #[prost(string, tag = "8")]
@@ -32,14 +32,14 @@ pub struct Hello {
     #[prost(message, optional, tag = "11")]
     pub feature_versions: ::core::option::Option<FeatureVersions>,
 }
-/// The feature versions that a build knows; older versions know the one that they name.
+/// The feature versions that a build supports. Older releases support only the announced one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FeatureVersions {
     #[prost(uint32, tag = "1")]
     pub oldest: u32,
     #[prost(uint32, tag = "2")]
     pub newest: u32,
-    /// No feature version is in force yet.
+    /// The cluster has no feature version yet.
     #[prost(bool, tag = "3")]
     pub undecided: bool,
 }
@@ -89,7 +89,7 @@ pub struct WireError {
     pub leader: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(sint32, optional, tag = "6")]
     pub sqlite_code: ::core::option::Option<i32>,
-    /// The log index at which a write was refused; older nodes do not tell.
+    /// The log index at which a write was refused; older nodes omit it.
     #[prost(uint64, optional, tag = "7")]
     pub index: ::core::option::Option<u64>,
     /// The failed write may still have been applied.
@@ -111,7 +111,7 @@ pub struct Frame {
     #[prost(bytes = "bytes", tag = "5")]
     pub body: ::prost::bytes::Bytes,
 }
-/// What a `Frame` is.
+/// The type of a `Frame`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum FrameKind {
@@ -123,7 +123,7 @@ pub enum FrameKind {
     Response = 2,
     /// A keep-alive message, which gets no response.
     Ping = 3,
-    /// The request with this id was not handed to the handler, and why.
+    /// The request with this ID was refused before it reached the handler.
     Refused = 4,
 }
 impl FrameKind {

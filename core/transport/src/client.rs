@@ -395,7 +395,12 @@ async fn run(
 }
 
 /// Delivers responses to pending calls. Returns the error that ended the connection.
-async fn read_responses(limits: &Limits, address: &str, calls: &Calls, reader: &mut Reader) -> Error {
+async fn read_responses(
+    limits: &Limits,
+    address: &str,
+    calls: &Calls,
+    reader: &mut Reader,
+) -> Error {
     loop {
         let frame = match reader.next_frame(limits.silence).await {
             Ok(Some(frame)) => frame,

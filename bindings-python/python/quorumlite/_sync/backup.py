@@ -30,7 +30,7 @@ def _write_all(file: Any, chunk: bytes) -> None:
         if not isinstance(file, io.RawIOBase):
             break
         if not isinstance(written, int):
-            raise BlockingIOError("a backup needs a file object that blocks")
+            raise BlockingIOError("a backup needs a blocking file object")
         chunk = chunk[written:]
 
 

@@ -41,7 +41,7 @@ class Session(Handle[NativeSession]):
             IntegrityError: A constraint failed.
             ConflictError: COMMIT conflicted with another write, and nothing was applied.
         """
-        start = self._native.execute_here
+        start = self._native.execute_inline
         return start(sql, params).wait()
 
     def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:

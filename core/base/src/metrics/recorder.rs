@@ -42,7 +42,9 @@ impl Exporter {
     pub fn begin(&mut self, node_id: &str) -> bool {
         let has_recorder = Cell::new(false);
         let key = key(SERVING, &vec![("node", node_id.to_owned())]);
-        with_recorder(|recorder| recorder.register_gauge(&key, &METADATA).set(Probe(&has_recorder)));
+        with_recorder(|recorder| {
+            recorder.register_gauge(&key, &METADATA).set(Probe(&has_recorder))
+        });
         has_recorder.get()
     }
 

@@ -72,7 +72,8 @@ impl Backups {
         let scheme = if cfg!(windows) { "file:///" } else { "file://" };
         let folder = Path::new(self.url.strip_prefix(scheme).unwrap_or(&self.url));
         let has_parent_dir = folder.components().any(|part| part.as_os_str() == "..");
-        if folder.is_absolute() && !has_parent_dir && folder.starts_with(host::absolute(dir.into())) {
+        if folder.is_absolute() && !has_parent_dir && folder.starts_with(host::absolute(dir.into()))
+        {
             return Err(invalid_store(
                 "backups in the data directory would be lost with it: choose a folder elsewhere",
             ));

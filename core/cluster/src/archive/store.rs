@@ -67,8 +67,7 @@ impl Store {
         let unusable = |reason: &dyn std::fmt::Display| {
             invalid_store(format!("{url} cannot be used: {}", secrets.hide(&reason.to_string())))
         };
-        let unknown =
-            || unusable(&"use s3://, gs://, az://, file:// or the path of a folder");
+        let unknown = || unusable(&"use s3://, gs://, az://, file:// or the path of a folder");
         let parsed = match is_path(url) {
             true => std::path::absolute(url).ok().and_then(|p| Url::from_file_path(p).ok()),
             false => Url::parse(url).ok(),

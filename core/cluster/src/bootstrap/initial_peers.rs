@@ -215,9 +215,7 @@ fn peers_missing(reason: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "PEERS_MISSING",
-        format!(
-            "timed out waiting for all nodes in peers to bootstrap the cluster: {reason}"
-        ),
+        format!("timed out waiting for all nodes in peers to bootstrap the cluster: {reason}"),
     )
 }
 

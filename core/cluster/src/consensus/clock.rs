@@ -136,7 +136,9 @@ mod tests {
             let warning = clock.warning(clock.now_us());
             match expected {
                 None => assert_eq!(warning, None, "{others:?}"),
-                Some(expected) => assert!(warning.is_some_and(|w| w.contains(expected)), "{others:?}"),
+                Some(expected) => {
+                    assert!(warning.is_some_and(|w| w.contains(expected)), "{others:?}")
+                }
             }
             clock.compare(vec![0, 0], 3);
             assert_eq!(clock.warning(clock.now_us()), None, "{others:?}");

@@ -333,7 +333,10 @@ pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, fast_p
             // An unlisted node may still have to commit its own removal.
             let committed = || now.committed_membership_config.membership().get_node(&now.id);
             let listed = membership.get_node(&now.id).or_else(committed);
-            (is_single_node_leader(&now), listed.is_some_and(|listed| !is_predecessor(listed, directory)))
+            (
+                is_single_node_leader(&now),
+                listed.is_some_and(|listed| !is_predecessor(listed, directory)),
+            )
         };
         fast_path.set_single_node(alone);
         raft.runtime_config().elect(is_this_node);

@@ -67,11 +67,7 @@ impl VersionUpgrade {
             if let Some(index) =
                 self.consensus.membership.raise_feature_version(&seen, feature_version).await?
             {
-                tracing::info!(
-                    feature_version,
-                    index,
-                    "raising the cluster feature version"
-                );
+                tracing::info!(feature_version, index, "raising the cluster feature version");
                 return Ok(());
             }
         }

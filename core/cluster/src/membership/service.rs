@@ -87,7 +87,10 @@ pub(crate) fn unknown_member(node_id: &str, members: &[MemberEntry]) -> Error {
     let names: Vec<_> = members.iter().map(|m| m.node_id.as_str()).collect();
     Error::config(
         "CONFIG_MEMBER",
-        format!("{node_id:?} is not a member of this cluster; its members are {}", names.join(", ")),
+        format!(
+            "{node_id:?} is not a member of this cluster; its members are {}",
+            names.join(", ")
+        ),
     )
 }
 

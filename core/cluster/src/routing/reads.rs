@@ -260,10 +260,7 @@ impl Reads {
                     "the age of this node's data is {}, max_staleness is {} s: it has lost \
                      contact with the leader or is behind in applying the log; read from another \
                      node, or raise max_staleness",
-                    age.map_or("unknown".to_owned(), |a| format!(
-                        "{:.3} s",
-                        a.as_secs_f64()
-                    )),
+                    age.map_or("unknown".to_owned(), |a| format!("{:.3} s", a.as_secs_f64())),
                     max.as_secs_f64()
                 ),
             )),

@@ -70,8 +70,7 @@ pub(super) fn anomaly(history: &[Transaction], lists: &Lists) -> Result<(), Stri
             }
             let writers = writers.get(key).map_or(&[][..], Vec::as_slice);
             let own = own.get(key).map_or(&[][..], Vec::as_slice);
-            let own_visible =
-                writers[..seen.len()].iter().filter(|writer| **writer == id).count();
+            let own_visible = writers[..seen.len()].iter().filter(|writer| **writer == id).count();
             if !seen.ends_with(own) || own_visible != own.len() {
                 return Err(format!(
                     "transaction {id} had appended {own:?} to list {key}, and read {seen:?}"

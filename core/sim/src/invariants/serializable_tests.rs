@@ -131,7 +131,12 @@ fn transactions_are_internally_consistent() {
     let two = concurrent(&[(Applied, &[Append(X, 1), Append(X, 2)])]);
     assert_anomaly(&two, &[1, 2, 2], &[], "more often");
     assert_anomaly(&two, &[2, 1], &[], "out of order");
-    assert_anomaly(&concurrent(&[(Applied, &[Append(X, 1), read(X, &[])])]), &[1], &[], "had appended");
+    assert_anomaly(
+        &concurrent(&[(Applied, &[Append(X, 1), read(X, &[])])]),
+        &[1],
+        &[],
+        "had appended",
+    );
     assert_anomaly(
         &concurrent(&[(Applied, &[read(X, &[1]), Append(X, 1)])]),
         &[1],

@@ -49,7 +49,9 @@ fn degrade_some(what: String, degrade: impl Fn(&mut Link), repair: impl Fn(&mut 
 }
 
 pub fn isolate(machine: usize, time: Duration) {
-    cut(format!("{} is isolated", name(machine)), time, |from, to| from == machine || to == machine);
+    cut(format!("{} is isolated", name(machine)), time, |from, to| {
+        from == machine || to == machine
+    });
 }
 
 pub fn partition() {
@@ -65,9 +67,9 @@ pub fn one_way() {
         true => cut(format!("{} cannot send", name(machine)), fault_duration(), |from, _| {
             from == machine
         }),
-        false => {
-            cut(format!("{} cannot receive", name(machine)), fault_duration(), |_, to| to == machine)
-        }
+        false => cut(format!("{} cannot receive", name(machine)), fault_duration(), |_, to| {
+            to == machine
+        }),
     }
 }
 

@@ -80,7 +80,13 @@ fn remove() {
     let id = name(machine);
     world().machine(machine).may_be_removed = true;
     match rng::one_in(3) {
-        true => admin_call(machine, "leave", |node| async move { node.leave(false, Some(TIMEOUT)).await }),
+        true => {
+            admin_call(
+                machine,
+                "leave",
+                |node| async move { node.leave(false, Some(TIMEOUT)).await },
+            )
+        }
         false => admin_call(any_machine(), &format!("remove {id}"), |node| async move {
             node.remove_member(&id, false, Some(TIMEOUT)).await
         }),

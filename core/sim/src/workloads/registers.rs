@@ -5,7 +5,7 @@ use quorumlite::Consistency;
 use super::client::Client;
 use super::histories;
 use crate::invariants::exactly_once::Outcome;
-use crate::invariants::linearizable::{Response, Call, History};
+use crate::invariants::linearizable::{Call, History, Response};
 use crate::rng;
 
 pub const SCHEMA: &[&str] =

@@ -31,7 +31,9 @@ use crate::runtime::{error, internal};
 use crate::sql::{identifier, quote, tokens};
 use crate::state::meta::{Applied, Position};
 use crate::storage::content_hash::rowid_name;
-use crate::storage::copy::{INSTRUCTIONS, check_free_space, set_journal_mode, on_copy, vacuum_into};
+use crate::storage::copy::{
+    INSTRUCTIONS, check_free_space, on_copy, set_journal_mode, vacuum_into,
+};
 use crate::storage::database::Database;
 use crate::storage::image::{open_immutable, open_immutable_for, open_to_read};
 use crate::vfs::paths::{Files, beside, disk_error};
@@ -129,8 +131,7 @@ fn objects(
                 return Err(unusable(file, reason));
             }
             Some(sql) if kind == "table" && sql.to_ascii_lowercase().contains(INTERNAL_PREFIX) => {
-                let reason =
-                    format!("{name} refers to an internal table ({INTERNAL_PREFIX}...)");
+                let reason = format!("{name} refers to an internal table ({INTERNAL_PREFIX}...)");
                 return Err(unusable(file, reason));
             }
             Some(sql) if !lower.starts_with("sqlite_") => objects.push((kind, name, sql)),
@@ -288,7 +289,8 @@ fn check_rows(conn: &Connection, file: &Path) -> Result<()> {
         s.query_row([MAX_VALUE_BYTES], |row| row.get(0)).optional()
     })?;
     large.map_or(Ok(()), |table| {
-        let reason = format!("a row of {table} has more than {} MiB: split it", MAX_VALUE_BYTES >> 20);
+        let reason =
+            format!("a row of {table} has more than {} MiB: split it", MAX_VALUE_BYTES >> 20);
         Err(unusable(file, reason))
     })
 }

@@ -135,7 +135,9 @@ impl Writer {
             return Ok(Err(damaged(&problem)));
         }
         let applied = Applied { position: Some(at), ..self.applied.clone() };
-        with_copy(image, cancel, prepare_to_check, |copy| copy_internal_tables(conn, copy, &applied, load))?;
+        with_copy(image, cancel, prepare_to_check, |copy| {
+            copy_internal_tables(conn, copy, &applied, load)
+        })?;
         self.check_image(image).map(Ok)
     }
 
@@ -198,7 +200,12 @@ fn each_chunk(
 }
 
 /// Copies the internal tables to the new database and stores `applied`.
-fn copy_internal_tables(old: &Connection, new: &Connection, applied: &Applied, load: u64) -> Result<()> {
+fn copy_internal_tables(
+    old: &Connection,
+    new: &Connection,
+    applied: &Applied,
+    load: u64,
+) -> Result<()> {
     let own = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND substr(name, 1, ?1) = ?2 AND name <> ?3";
     let own: Vec<(String, String)> = internal::with(old, own, |s| {
         let rows = s

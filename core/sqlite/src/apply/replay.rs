@@ -12,7 +12,9 @@ use crate::apply::command::CommandRun;
 use crate::apply::step::{Step, StepKind};
 use crate::exec::compile;
 use crate::exec::directives::directive;
-use crate::exec::execute::{RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction};
+use crate::exec::execute::{
+    RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction,
+};
 use crate::exec::stale_caches::StaleCaches;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;

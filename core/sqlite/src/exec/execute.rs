@@ -4,7 +4,9 @@ use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Rows, Statement};
 use rusqlite::{Connection, ffi};
 
-use crate::exec::cursor::{Columns, EachRow, ReusedStatement, StatementOutcome, step_all, step_each};
+use crate::exec::cursor::{
+    Columns, EachRow, ReusedStatement, StatementOutcome, step_all, step_each,
+};
 use crate::exec::diagnostics::rowid_exhausted;
 use crate::exec::plain_dml::is_plain_dml;
 use crate::exec::rowids::RowidWatch;

@@ -201,7 +201,13 @@ pub(crate) fn run_claim(
     Some(answer.map(|answer| StatementOutcome { rows: answer.rows(), ..Default::default() }))
 }
 
-fn decide(conn: &Connection, sql: &str, claim: Claim, index: u64, now_us: i64) -> Result<ClaimResult> {
+fn decide(
+    conn: &Connection,
+    sql: &str,
+    claim: Claim,
+    index: u64,
+    now_us: i64,
+) -> Result<ClaimResult> {
     let Claim { name, holder, ttl_us, node_id } = claim;
     let token = match Lease::load(conn, &name)? {
         Some(own) if own.holder == holder && sql == RELEASE => {

@@ -170,10 +170,7 @@ impl Preflight {
     ///
     /// # Errors
     /// `Sql` (`SQL_TOO_COMPLEX`).
-    pub fn check_total_time<'a>(
-        &self,
-        texts: impl Iterator<Item = &'a str> + Clone,
-    ) -> Result<()> {
+    pub fn check_total_time<'a>(&self, texts: impl Iterator<Item = &'a str> + Clone) -> Result<()> {
         if self.total_compile_time(texts) < TOTAL_COMPILE_TIME {
             return Ok(());
         }

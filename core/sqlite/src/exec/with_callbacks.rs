@@ -89,7 +89,8 @@ impl CallbackScope {
         };
         while purpose != Purpose::SpeculativeWrite
             && let Err(Failure::Statement(error)) = &result
-            && let Some(missing) = callbacks.missing_callback(error).filter(|m| !defined.contains(m))
+            && let Some(missing) =
+                callbacks.missing_callback(error).filter(|m| !defined.contains(m))
         {
             result = scope.define(conn, &missing).map_err(node_failure).and_then(|()| statement());
             defined.push(missing);

@@ -42,8 +42,9 @@ pub(crate) fn check_text(sql: &str) -> Result<()> {
 pub(crate) fn check(conn: &Connection) -> Result<Option<Error>> {
     let sql = "SELECT name FROM sqlite_schema AS t WHERE type = 'table' AND rootpage > 0 AND octet_length(sql) > ?1 \
                AND EXISTS (SELECT 1 FROM pragma_table_xinfo(t.name) WHERE hidden = 2) LIMIT 1";
-    let found: Option<String> =
-        internal::with(conn, sql, |s| s.query_row([MAX_DEFINITION_BYTES as i64], |row| row.get(0)).optional())?;
+    let found: Option<String> = internal::with(conn, sql, |s| {
+        s.query_row([MAX_DEFINITION_BYTES as i64], |row| row.get(0)).optional()
+    })?;
     Ok(found.map(|table| refusal(&table)))
 }
 

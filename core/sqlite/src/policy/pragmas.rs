@@ -139,7 +139,9 @@ pub(crate) fn refusal(role: Role, name: &str, has_value: bool) -> Denial {
         (Role::Writer, _) if is_one_of(name, UNORDERED_PRAGMAS) => {
             "its row order may differ between nodes: use query(), or read sqlite_schema"
         }
-        (Role::Writer, _) if !has_value && is_queryable => "it is node-specific: read it with query()",
+        (Role::Writer, _) if !has_value && is_queryable => {
+            "it is node-specific: read it with query()"
+        }
         (_, Some((_, advice))) => advice,
         (Role::Writer, None) if is_one_of(name, CHECK_PRAGMAS) => {
             "it is node-specific: read it with query()"

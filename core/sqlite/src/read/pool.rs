@@ -128,7 +128,10 @@ impl Shared {
         open: impl FnOnce(&Path) -> quorumlite_base::error::Result<Connection>,
     ) -> quorumlite_base::error::Result<Reader> {
         let opening = self.opening.lock();
-        if !only && !MemoryFolder::is_memory_path(&self.path) && !descriptors::are_free(MIN_FREE_DESCRIPTORS) {
+        if !only
+            && !MemoryFolder::is_memory_path(&self.path)
+            && !descriptors::are_free(MIN_FREE_DESCRIPTORS)
+        {
             return Err(too_many_files("opening one more connection to the database"));
         }
         let mut conn = open(&self.path)?;
@@ -242,7 +245,9 @@ impl Pool {
 
     /// The current limit on the pool size.
     fn max_size(&self) -> usize {
-        self.shortage.filter(|s| env::since(s.since) < BACKOFF_TIME).map_or(usize::MAX, |s| s.max_size)
+        self.shortage
+            .filter(|s| env::since(s.since) < BACKOFF_TIME)
+            .map_or(usize::MAX, |s| s.max_size)
     }
 }
 
@@ -296,7 +301,11 @@ impl<'a> RunningRead<'a> {
                     drop(pool);
                     return Err(error);
                 }
-                let max_size = pool.checked_out.saturating_sub(BACKOFF_CONNECTIONS).max(1).min(pool.max_size());
+                let max_size = pool
+                    .checked_out
+                    .saturating_sub(BACKOFF_CONNECTIONS)
+                    .max(1)
+                    .min(pool.max_size());
                 pool.shortage = Some(Shortage { max_size, since: env::now() });
                 open_error = Some(error);
                 if !pool.idle.is_empty() || pool.checked_out == 0 {

@@ -196,7 +196,8 @@ impl Readers {
         }
         if reader.speculative.is_none() {
             let interrupt = self.0.interrupt.clone();
-            let should_stop = move || interrupt.load(Ordering::Relaxed) || ActiveRead::should_stop();
+            let should_stop =
+                move || interrupt.load(Ordering::Relaxed) || ActiveRead::should_stop();
             reader.speculative = Some(
                 SpeculativeExecutor::open(
                     &self.0.path,

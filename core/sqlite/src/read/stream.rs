@@ -341,7 +341,8 @@ impl Producer {
     /// Sends `batch` once the consumer has taken the previous one.
     fn send(&self, until: &dyn Fn(Instant), batch: Batch) -> Result<(), Failure> {
         until(env::now() + NO_DEADLINE);
-        let should_stop = || self.readers.0.interrupt.load(Ordering::Relaxed) || self.cancel.ended();
+        let should_stop =
+            || self.readers.0.interrupt.load(Ordering::Relaxed) || self.cancel.ended();
         let idle_deadline = env::now().checked_add(self.timeouts.idle);
         let permit = match park_until(self.batches.reserve(), idle_deadline, should_stop) {
             Ok(Ok(permit)) => permit,

@@ -100,7 +100,8 @@ impl TemporaryTables {
         cancel: &Cancel,
     ) -> Result<TemporaryOutcome> {
         self.connected(snapshot, deadline, cancel, |content, host| {
-            let mut run = Run { call, host, written, reads: BTreeSet::new(), was_rolled_back: false };
+            let mut run =
+                Run { call, host, written, reads: BTreeSet::new(), was_rolled_back: false };
             let results = match with_deep_stack(|| run.all(content)).map_err(error::failure)? {
                 Ok(results) => Ok(results),
                 Err(Failure::Statement(error)) => Err(error),

@@ -210,8 +210,7 @@ mod tests {
         act();
         let conn = Connection::open_in_memory().unwrap();
         let memory_limit = MemoryLimit::running(false);
-        let sql =
-            "SELECT json_array(hex(v), hex(v), hex(v)) FROM (SELECT zeroblob(50000000) AS v)";
+        let sql = "SELECT json_array(hex(v), hex(v), hex(v)) FROM (SELECT zeroblob(50000000) AS v)";
         assert!(conn.query_row(sql, [], |row| row.get::<_, String>(0)).is_err());
         assert!(memory_limit.was_refused());
     }

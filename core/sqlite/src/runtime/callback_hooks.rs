@@ -72,8 +72,7 @@ pub(crate) fn invoke<T>(callback: impl FnOnce() -> Result<T>) -> rusqlite::Resul
     let failed = || rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_ERROR), None);
     let scope =
         CallbackScope::current().filter(|c| c.failure.borrow().is_none()).ok_or_else(failed)?;
-    let panicked =
-        |_| Err(callback_registry::failure("an application callback panicked"));
+    let panicked = |_| Err(callback_registry::failure("an application callback panicked"));
     catch_unwind(AssertUnwindSafe(callback)).unwrap_or_else(panicked).map_err(|error| {
         scope.fail(error);
         failed()

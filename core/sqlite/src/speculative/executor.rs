@@ -10,7 +10,9 @@ use rusqlite::{Connection, ffi};
 use crate::exec::connection::{SPECULATIVE_CACHE, SPECULATIVE_PAGES};
 use crate::exec::cursor::StatementOutcome;
 use crate::exec::directives::{Directive, directive};
-use crate::exec::execute::{RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction};
+use crate::exec::execute::{
+    RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction,
+};
 use crate::exec::program::Program;
 use crate::exec::recorded_calls::RecordedCalls;
 use crate::exec::stale_caches::StaleCaches;
@@ -206,10 +208,12 @@ impl SpeculativeExecutor {
         if clears_caches {
             self.compiled_texts.clear();
         }
-        let is_compiled =
-            sql.len() <= CACHED_SQL && self.compiled_texts.contains_key(sql) && callbacks.is_empty();
+        let is_compiled = sql.len() <= CACHED_SQL
+            && self.compiled_texts.contains_key(sql)
+            && callbacks.is_empty();
         let is_brief = self.is_brief(statement) && !callbacks.has_hooks();
-        let run = || self.run_on_this_stack(statement, only_reads, callbacks, clears_caches, context);
+        let run =
+            || self.run_on_this_stack(statement, only_reads, callbacks, clears_caches, context);
         // Compilation needs more stack than an arbitrary thread may have.
         if is_compiled || is_brief {
             stack::with_stack(run)
@@ -221,7 +225,9 @@ impl SpeculativeExecutor {
     /// Whether `statement` is known to finish quickly.
     pub(crate) fn is_brief(&self, statement: &Statement) -> bool {
         let is_known = || {
-            self.compiled_texts.get(&statement.sql).is_some_and(|known| known.is_brief == Some(true))
+            self.compiled_texts
+                .get(&statement.sql)
+                .is_some_and(|known| known.is_brief == Some(true))
                 || matches!(directive(statement), Some(Directive::LastInsertRowid(_)))
         };
         self.schema.is_some() && is_known() && statement.size() <= MAX_INLINE_BYTES

@@ -101,10 +101,9 @@ impl ReadSet {
                 return Ok(false);
             }
             program.opened.iter().try_for_each(|page| self.add_table_of(conn, *page))?;
-            reached
-                .extend(writes.extract_if(.., |write| {
-                    program.reads_counters || self.is_written_by(write)
-                }));
+            reached.extend(
+                writes.extract_if(.., |write| program.reads_counters || self.is_written_by(write)),
+            );
         }
         Ok(true)
     }
@@ -138,7 +137,8 @@ impl ReadSet {
     }
 
     fn is_written_by(&self, program: &Program) -> bool {
-        program.writes_virtual_table && self.has_shadow_table || !program.written.is_disjoint(&self.pages)
+        program.writes_virtual_table && self.has_shadow_table
+            || !program.written.is_disjoint(&self.pages)
     }
 
     fn is_unaffected_by(&self, conn: &Connection, sql: &str) -> bool {

@@ -13,7 +13,7 @@ use rusqlite::functions::Context;
 use crate::exec::compile;
 use crate::exec::cursor::StatementOutcome;
 use crate::exec::execute::run_in_transaction;
-use crate::exec::recorded_calls::{RESULT_OVERHEAD, CallKey, Functions, RecordedCalls, is_free};
+use crate::exec::recorded_calls::{CallKey, Functions, RESULT_OVERHEAD, RecordedCalls, is_free};
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::context::CallbackScope;
 use crate::runtime::error::Failure;
@@ -43,7 +43,8 @@ pub(crate) fn run(
     let recording = Arc::new(Mutex::new(Recording::default()));
     while let Err(Failure::Statement(error)) = &outcome
         && !conn.is_autocommit()
-        && let Some(name) = callbacks.missing_write_function(error).filter(|name| !names.contains(name))
+        && let Some(name) =
+            callbacks.missing_write_function(error).filter(|name| !names.contains(name))
         && is_free(conn, &name).map_err(Failure::Node)?
     {
         if used_in_table_definition(&statement.sql, &name) {

@@ -24,7 +24,8 @@ pub fn outermost(sql: &str) -> Option<Vec<&str>> {
 pub fn first_row_only(sql: &str) -> Option<String> {
     let (sql, _) = split_first(sql);
     let prevents_limit = |token: &&str| is_one_of(token, &["LIMIT", "VALUES"]);
-    let accepts_limit = verb(sql).eq_ignore_ascii_case("SELECT") && !outermost(sql)?.iter().any(prevents_limit);
+    let accepts_limit =
+        verb(sql).eq_ignore_ascii_case("SELECT") && !outermost(sql)?.iter().any(prevents_limit);
     // On a line of its own, as a comment may come last.
     accepts_limit.then(|| format!("{sql}\nLIMIT 1"))
 }

@@ -230,7 +230,11 @@ mod tests {
             "PRAGMA quorumlite_write_steps(5000000)",
             "PRAGMA quorumlite_write_steps ( 5000000 ) ;",
         ] {
-            assert_eq!(parsed(sql), Some(Ok(Request::Set(Setting::WriteSteps, 5_000_000))), "{sql}");
+            assert_eq!(
+                parsed(sql),
+                Some(Ok(Request::Set(Setting::WriteSteps, 5_000_000))),
+                "{sql}"
+            );
         }
         for value in
             ["= 1", "= -5000000", "= 1e7", "= 'x'", "=", "()", "(5000000", "= 99999999999999", "x"]

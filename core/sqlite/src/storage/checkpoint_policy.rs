@@ -76,7 +76,8 @@ impl CheckpointPolicy {
     pub async fn checkpoint(&mut self, database: &Database) -> Duration {
         let quiet = self.check_idle(database.applied_index());
         self.is_idle = false;
-        let may_truncate = quiet && self.prevented.is_none_or(|at| env::since(at) >= TRUNCATE_RETRY);
+        let may_truncate =
+            quiet && self.prevented.is_none_or(|at| env::since(at) >= TRUNCATE_RETRY);
         let file = database.wal_bytes();
         let wal = if file < PASSIVE_BYTES {
             file

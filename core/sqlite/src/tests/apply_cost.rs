@@ -117,7 +117,11 @@ fn plain(schema: &[&str]) -> (tempfile::TempDir, Connection) {
     (dir, conn)
 }
 
-fn run_plain(conn: &Connection, load: &Workload, numbers: &mut impl Iterator<Item = u64>) -> Duration {
+fn run_plain(
+    conn: &Connection,
+    load: &Workload,
+    numbers: &mut impl Iterator<Item = u64>,
+) -> Duration {
     let begin = Instant::now();
     for _ in 0..load.transactions {
         conn.prepare_cached("BEGIN IMMEDIATE").unwrap().execute([]).unwrap();

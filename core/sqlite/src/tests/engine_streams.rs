@@ -184,8 +184,10 @@ async fn an_idle_stream_releases_its_snapshot() {
     let deadline = soon();
     let mut rows = 'stream: loop {
         let begin = Instant::now();
-        let mut rows =
-            readers.stream(NUMBERS.into(), None, timeouts, soon(), &Cancel::new(), ()).await.unwrap();
+        let mut rows = readers
+            .stream(NUMBERS.into(), None, timeouts, soon(), &Cancel::new(), ())
+            .await
+            .unwrap();
         // Regular polling keeps the stream open. Retry if a busy machine delays a poll.
         for _ in 0..10 {
             match next(&mut rows).await {

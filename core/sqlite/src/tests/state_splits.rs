@@ -166,8 +166,7 @@ fn a_kind(virtual_tables: bool) -> impl Strategy<Value = EntryKind> {
 
 fn a_log(virtual_tables: bool) -> impl Strategy<Value = Vec<Entry>> {
     let schema = SCHEMA.iter().copied();
-    let schema: Vec<_> =
-        schema.filter(|sql| virtual_tables || !uses_virtual_tables(sql)).collect();
+    let schema: Vec<_> = schema.filter(|sql| virtual_tables || !uses_virtual_tables(sql)).collect();
     prop::collection::vec(a_kind(virtual_tables), 1..30).prop_map(move |kinds| {
         let first = entry(1, vec![command(100, 1, 0, &schema)]);
         let rest =

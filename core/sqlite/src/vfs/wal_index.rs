@@ -122,8 +122,9 @@ impl WalIndex {
             let source = shared.region(i)?;
             self.region(i);
             // The numbers of the new frames, and all of the hash table.
-            let word_after =
-                |frame: u32| (frame + HEADER_SLOTS).saturating_sub(i as u32 * FRAMES).min(FRAMES) as usize;
+            let word_after = |frame: u32| {
+                (frame + HEADER_SLOTS).saturating_sub(i as u32 * FRAMES).min(FRAMES) as usize
+            };
             for words in [word_after(known)..word_after(last), FRAMES as usize..WORDS] {
                 for (own, word) in self.regions[i][words.clone()].iter().zip(&source[words]) {
                     own.store(word.load(Ordering::Relaxed), Ordering::Relaxed);
@@ -194,8 +195,7 @@ impl<'a> Shared<'a> {
             }
         };
         if code != ffi::SQLITE_OK || address.is_null() {
-            let message =
-                format!("cannot map a region of SQLite's WAL index: {}", code_name(code));
+            let message = format!("cannot map a region of SQLite's WAL index: {}", code_name(code));
             return Err(node_error("SQLITE_IOERR_SHMMAP", message));
         }
         // SAFETY: a region has this size, is aligned to its words, and stays where it is while a

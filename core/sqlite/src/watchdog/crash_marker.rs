@@ -27,8 +27,8 @@ use quorumlite_base::host::private;
 use quorumlite_base::status::Halted;
 
 use crate::watchdog::marker_file::{
-    FAILED_AT, FILE, MarkerContent, HEAD, LENGTH, MarkerFile, REASON_AT, RUNNING_AT, Record, Suspect, decode,
-    write,
+    FAILED_AT, FILE, HEAD, LENGTH, MarkerContent, MarkerFile, REASON_AT, RUNNING_AT, Record,
+    Suspect, decode, write,
 };
 use crate::watchdog::monitor::ApplyMonitor;
 

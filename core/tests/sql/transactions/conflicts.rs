@@ -2,13 +2,14 @@
 
 use quorumlite::{TransactionOptions, params};
 
-use super::{standalone, begin, conflict, read, write};
+use super::{begin, conflict, read, standalone, write};
 use crate::support::integer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_conflicts_only_if_its_value_changed() {
     let (_dir, node) =
-        standalone(&["CREATE TABLE t(k INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 5)"]).await;
+        standalone(&["CREATE TABLE t(k INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 5)"])
+            .await;
     for (written, conflicts) in [("5", false), ("6", true)] {
         let transaction = begin(&node);
         assert_eq!(read(&transaction, "SELECT 1").await, 1);

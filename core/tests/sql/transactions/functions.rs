@@ -176,7 +176,8 @@ async fn the_writer_keeps_no_function_state() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_on_a_function_is_backed_up_and_loaded_without_it() {
-    let (dir, node) = standalone(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (3), (1), (2)"]).await;
+    let (dir, node) =
+        standalone(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (3), (1), (2)"]).await;
     let beside = tempfile::tempdir().unwrap();
     run(&calling(&node), &["CREATE INDEX doubled ON t(twice(first(a)))"]).await;
     let file = beside.path().join("copy.db");

@@ -10,7 +10,8 @@ const COUNT: &str =
 #[tokio::test(flavor = "multi_thread")]
 async fn known_key_lookups_run_inline() {
     let (_dir, node) =
-        standalone(&["CREATE TABLE t(k INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 0)"]).await;
+        standalone(&["CREATE TABLE t(k INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 0)"])
+            .await;
     let transaction = begin(&node);
     let add = "UPDATE t SET v = v + 1 WHERE k = 1";
     for _ in 0..2 {
@@ -62,7 +63,8 @@ async fn a_slow_instruction_blocks_no_task() {
 /// A statement is analyzed for inline execution on its second use.
 #[tokio::test(flavor = "multi_thread")]
 async fn analyzing_a_write_preserves_its_changes() {
-    let (_dir, node) = standalone(&["CREATE TABLE t(v)", "INSERT INTO t VALUES (0), (0), (0)"]).await;
+    let (_dir, node) =
+        standalone(&["CREATE TABLE t(v)", "INSERT INTO t VALUES (0), (0), (0)"]).await;
     let transaction = begin(&node);
     for _ in 0..4 {
         write(&transaction, "UPDATE t SET v = v + 1").await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorumlite::TransactionOptions;
 
-use super::{standalone, begin, write};
+use super::{begin, standalone, write};
 use crate::support::integer;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -53,8 +53,7 @@ async fn a_wrong_secret_is_refused_with_a_clear_error_on_both_sides() {
     let server = serve(secret("correct horse"), node("n1"), &probe).await;
     let outsider = client(secret("battery staple"));
     let (at_client, at_server) =
-        assert_refused(&server, &outsider, &probe, ErrorKind::Forbidden, "FORBIDDEN_SECRET")
-            .await;
+        assert_refused(&server, &outsider, &probe, ErrorKind::Forbidden, "FORBIDDEN_SECRET").await;
     assert!(at_client.message().contains(&server.local_addr().to_string()));
     assert!(at_client.message().contains("another secret"));
     assert!(at_server.message().contains("another secret"));
@@ -127,8 +126,7 @@ async fn a_node_of_another_cluster_is_refused_with_a_clear_error_on_both_sides()
     let server = serve(secret("s"), member("n1", 0xAA), &probe).await;
     let outsider = Client::new(secret("s"), member("n2", 0xBB));
     let (at_client, at_server) =
-        assert_refused(&server, &outsider, &probe, ErrorKind::Forbidden, "FORBIDDEN_CLUSTER")
-            .await;
+        assert_refused(&server, &outsider, &probe, ErrorKind::Forbidden, "FORBIDDEN_CLUSTER").await;
     for error in [at_client, at_server] {
         assert!(error.message().contains(&"aa".repeat(16)), "{error}");
         assert!(error.message().contains(&"bb".repeat(16)), "{error}");

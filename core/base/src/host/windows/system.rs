@@ -71,7 +71,8 @@ pub fn wide(path: &Path) -> io::Result<Vec<u16>> {
 pub fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
     let real = fs::canonicalize(path)?;
     let plain = real.to_str().and_then(|real| real.strip_prefix(r"\\?\")).filter(|plain| {
-        plain.len() <= MAX_PLAIN_PATH && std::path::absolute(plain).is_ok_and(|to| to.as_os_str() == *plain)
+        plain.len() <= MAX_PLAIN_PATH
+            && std::path::absolute(plain).is_ok_and(|to| to.as_os_str() == *plain)
     });
     Ok(plain.map(PathBuf::from).unwrap_or(real))
 }
@@ -94,10 +95,12 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let (old, new) = (wide(from.as_ref())?, wide(to.as_ref())?);
     let flags = MOVEFILE_REPLACE_EXISTING | MOVEFILE_WRITE_THROUGH;
     // SAFETY: both names are terminated.
-    retry_while_in_use(|| match check_win32(unsafe { MoveFileExW(old.as_ptr(), new.as_ptr(), flags) }) {
-        // `fs::rename` can replace an open file, if the file system supports that.
-        Err(e) if is_one_of(&e, &[ERROR_ACCESS_DENIED]) => fs::rename(&from, &to),
-        moved => moved,
+    retry_while_in_use(|| {
+        match check_win32(unsafe { MoveFileExW(old.as_ptr(), new.as_ptr(), flags) }) {
+            // `fs::rename` can replace an open file, if the file system supports that.
+            Err(e) if is_one_of(&e, &[ERROR_ACCESS_DENIED]) => fs::rename(&from, &to),
+            moved => moved,
+        }
     })
 }
 
@@ -160,7 +163,9 @@ pub fn lock_bytes(file: &File, start: u64, length: u32) -> io::Result<()> {
 /// Releases a [`lock_bytes`] lock. The range must match exactly.
 pub fn unlock_bytes(file: &File, start: u64, length: u32) -> io::Result<()> {
     // SAFETY: the handle is open and the call takes no pointers.
-    check_win32(unsafe { UnlockFile(file.as_raw_handle(), start as u32, (start >> 32) as u32, length, 0) })
+    check_win32(unsafe {
+        UnlockFile(file.as_raw_handle(), start as u32, (start >> 32) as u32, length, 0)
+    })
 }
 
 /// Takes an exclusive advisory lock. Returns false if the file is already locked.
@@ -190,7 +195,9 @@ pub fn space(file: &File) -> io::Result<(u64, u64)> {
     // The path of a network share must end with a backslash.
     let (dir, mut free, mut all) = (wide(&dir.join(""))?, 0, 0);
     // SAFETY: the name is terminated, and the output pointers are valid.
-    check_win32(unsafe { GetDiskFreeSpaceExW(dir.as_ptr(), &raw mut free, &raw mut all, null_mut()) })?;
+    check_win32(unsafe {
+        GetDiskFreeSpaceExW(dir.as_ptr(), &raw mut free, &raw mut all, null_mut())
+    })?;
     Ok((free, all))
 }
 

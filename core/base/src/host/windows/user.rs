@@ -61,7 +61,8 @@ impl Access {
 
 /// Creates a directory whose tree only this user, SYSTEM and administrators can access.
 pub fn create_dir(path: &Path) -> io::Result<()> {
-    let allowed = [&current_user_sid()?, "SY", "BA"].map(|who| format!("(A;OICI;FA;;;{who})")).concat();
+    let allowed =
+        [&current_user_sid()?, "SY", "BA"].map(|who| format!("(A;OICI;FA;;;{who})")).concat();
     let (access, path) = (Access::parse(&format!("D:P{allowed}"))?, wide(path)?);
     // SAFETY: the name is terminated, and the attributes are valid during the call.
     check_win32(unsafe { CreateDirectoryW(path.as_ptr(), &access.attributes()) })

@@ -69,7 +69,10 @@ impl ApplyQueue {
         }
     }
 
-    async fn request(&self, work: impl FnOnce(oneshot::Sender<Result<Applied>>) -> Work) -> Result<()> {
+    async fn request(
+        &self,
+        work: impl FnOnce(oneshot::Sender<Result<Applied>>) -> Work,
+    ) -> Result<()> {
         let queue = self.0.upgrade().ok_or_else(Error::closed)?;
         let (tx, rx) = oneshot::channel();
         queue.send(work(tx)).await.map_err(|_| Error::closed())?;

@@ -87,9 +87,7 @@ pub(crate) fn check_owners(
     let which = match directory {
         Some(id) if log.owner() == Some(id) => "the database belongs to another directory",
         Some(id) if database == Some(id) => "the log belongs to another directory",
-        Some(_) if log.owner() == database => {
-            "the identity file belongs to another directory"
-        }
+        Some(_) if log.owner() == database => "the identity file belongs to another directory",
         _ => "they belong to different directories",
     };
     Err(mismatch(which))

@@ -46,7 +46,10 @@ impl LogStore {
     fn read(&self, range: std::ops::Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let records = self.log.read(range, max_bytes)?.into_iter();
         // Record the original error as the failure before Raft wraps it.
-        records.map(record_to_entry).collect::<io::Result<_>>().inspect_err(|e| self.log.set_failed(e))
+        records
+            .map(record_to_entry)
+            .collect::<io::Result<_>>()
+            .inspect_err(|e| self.log.set_failed(e))
     }
 
     /// Reads uncached entries on the blocking pool, so that heartbeats are not delayed.

@@ -212,7 +212,8 @@ impl Names {
                     is_list = false;
                 }
                 _ if is_table => {
-                    if let Some(found) = name(&words[i..]).and_then(|name| self.table_scope(&name)) {
+                    if let Some(found) = name(&words[i..]).and_then(|name| self.table_scope(&name))
+                    {
                         let is_alike = scope.is_none_or(|scope| scope == found);
                         scope = Some(if is_alike { found } else { Scope::Both });
                     }

@@ -153,7 +153,11 @@ impl Content {
                  release some",
             ));
         }
-        self.marks.push(RollbackPoint { depth, image: Image::of(&own.conn)?, names: self.names.clone() });
+        self.marks.push(RollbackPoint {
+            depth,
+            image: Image::of(&own.conn)?,
+            names: self.names.clone(),
+        });
         Ok(())
     }
 

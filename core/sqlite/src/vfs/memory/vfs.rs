@@ -125,7 +125,8 @@ unsafe extern "C" fn access(
 ) -> c_int {
     let path = in_memory_or!(xAccess(name, flags, answer));
     // SQLite treats an empty journal as missing.
-    let is_accessible = files::len(path).is_ok_and(|len| len > 0 || flags != ffi::SQLITE_ACCESS_EXISTS);
+    let is_accessible =
+        files::len(path).is_ok_and(|len| len > 0 || flags != ffi::SQLITE_ACCESS_EXISTS);
     // SAFETY: SQLite passes a valid output pointer.
     unsafe { *answer = c_int::from(is_accessible) };
     ffi::SQLITE_OK
