@@ -1,0 +1,110 @@
+"""Compares the speed of two builds of the Python package.
+
+    python3 benchmarks/compare_builds.py OLD_PYTHON NEW_PYTHON [PAIRS]
+
+Each interpreter has one build installed. Short rounds alternate between the two, so that a change
+in the machine's speed affects both. Prints the median ratio of new to old time, with its quartiles.
+"""
+
+import random
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from statistics import median, quantiles
+
+ROWS = 20_000
+SELECT = "SELECT v FROM t WHERE id = ?"
+UPDATE = "UPDATE t SET v = ? WHERE id = ?"
+
+
+def ids(count):
+    return random.choices(range(ROWS), k=count)
+
+
+def read(node, count=10_000, **options):
+    for i in ids(count):
+        node.query(SELECT, (i,), **options)
+
+
+def write(node, count=100):
+    for i in ids(count):
+        node.execute(UPDATE, (random.randbytes(200), i))
+
+
+def write_concurrently(node):
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(lambda _: write(node, 30), range(16)))
+
+
+def write_batch(node):
+    node.execute_batch([(UPDATE, (random.randbytes(200), i)) for i in ids(3000)])
+
+
+def transact(node):
+    for i in ids(50):
+        with node.transaction() as tx:
+            tx.execute(UPDATE, (tx.query(SELECT, (i,))[0][0][::-1], i))
+
+
+WORKLOADS = {
+    "single: point reads": read,
+    "single: scan": lambda node: list(node.query("SELECT * FROM t")),
+    "single: writes": write,
+    "single: writes, 16 threads": write_concurrently,
+    "single: batch": write_batch,
+    "single: transactions": transact,
+    "follower: linearizable reads": lambda node: read(node, 300, consistency="linearizable"),
+    "follower: writes": lambda node: write(node, 50),
+    "follower: writes, 16 threads": write_concurrently,
+}
+
+
+def serve():
+    """Runs the workload that each line of input names, and prints its time in seconds."""
+    import quorumlite
+
+    with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
+        nodes, join = {"single": stack.enter_context(quorumlite.open(f"{folder}/single"))}, []
+        for name in ("leader", "other", "follower"):
+            options = {"node_id": name, "listen": "127.0.0.1:0", "secret": "compare two builds"}
+            node = quorumlite.open(f"{folder}/{name}", join=join, **options)
+            nodes[name] = stack.enter_context(node)
+            join = [member.address for member in node.members()]
+        for node in (nodes["single"], nodes["follower"]):
+            node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v BLOB)")
+            insert = "INSERT INTO t VALUES (?, randomblob(200))"
+            node.execute_batch([(insert, (i,)) for i in range(ROWS)])
+        for line in sys.stdin:
+            started = time.perf_counter()
+            WORKLOADS[line.strip()](nodes[line.split(":")[0]])
+            print(time.perf_counter() - started, flush=True)
+
+
+def compare(old_python, new_python, pairs=60):
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with (
+        subprocess.Popen([old_python, __file__, "--serve"], **pipes) as old,
+        subprocess.Popen([new_python, __file__, "--serve"], **pipes) as new,
+    ):
+        for name in WORKLOADS:
+            times = {old: [], new: []}
+            for _ in range(int(pairs)):
+                for build in random.sample([old, new], 2):
+                    print(name, file=build.stdin, flush=True)
+                    times[build].append(float(build.stdout.readline()))
+            low, ratio, high = quantiles(b / a for a, b in zip(*times.values(), strict=True))
+            round_ms = median(times[old]) * 1e3
+            print(f"{name:30}{ratio:6.3f}  ({low:.2f} to {high:.2f}; old: {round_ms:.0f} ms)")
+
+
+if __name__ == "__main__":
+    match sys.argv[1:]:
+        case ["--serve"]:
+            serve()
+        case [_, _] | [_, _, _] as arguments:
+            compare(*arguments)
+        case _:
+            sys.exit(__doc__)
