@@ -189,34 +189,6 @@ async fn max_staleness_measures_data_age_not_last_contact() {
     close(nodes).await;
 }
 
-/// Compiling a write recurses for each trigger that fires another.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_long_trigger_chain_crashes_no_node() {
-    const DEPTH: usize = 950;
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
-    let table = |i| format!("CREATE TABLE k{i}(x INTEGER PRIMARY KEY, y)");
-    let trigger = |i| {
-        format!(
-            "CREATE TRIGGER g{i} AFTER UPDATE ON k{i} BEGIN INSERT INTO k{} VALUES (new.x, new.y) \
-             ON CONFLICT(x) DO UPDATE SET y = excluded.y; END",
-            i + 1
-        )
-    };
-    let statements = |all: Vec<String>| all.into_iter().map(Statement::from).collect::<Vec<_>>();
-    let chain = (0..=DEPTH).map(table).chain((1..DEPTH).map(trigger)).collect();
-    node.execute_batch_with(statements(chain), Default::default()).await.unwrap();
-    let insert = "INSERT INTO k0 VALUES (1, 2) ON CONFLICT(x) DO UPDATE SET y = 3";
-    // The chain cannot be compiled in advance, because the batch creates its first trigger.
-    let batch = statements(vec![trigger(0), insert.to_owned()]);
-    node.execute_batch_with(batch, Default::default()).await.unwrap();
-    node.execute(insert, ()).await.unwrap();
-    node.query(format!("EXPLAIN {insert}").as_str(), ()).await.unwrap();
-    let last = node.query("SELECT y FROM k0", ()).await.unwrap();
-    assert_eq!(last.get(0).and_then(|row| row[0].as_i64()), Some(3));
-    node.close().await.unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reservation_starts_after_earlier_writes_are_applied() {
     let dir = tempfile::tempdir().unwrap();

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite::{Config, Consistency, Error, Node, Statement, WriteOptions};
 
+use crate::support::alone::ran_with_faults;
 use crate::support::{self, TEST_TIMEOUT, eventually_sync, free_address, member};
 
 const CHILD: &str = "QUORUMLITE_WAY_OUT_CHILD";
@@ -545,4 +546,18 @@ fn the_survivor_of_a_lost_cluster_voids_alone() {
     assert_eq!(cluster.node(1).ask(&format!("void {index}")), "");
     assert!(!cluster.node(1).ask("execute INSERT INTO t VALUES (8)").starts_with("error"));
     assert_eq!(cluster.node(1).ask("linearizable SELECT count(*) FROM t"), "2");
+}
+
+/// A stack overflow during apply would crash every replica.
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_are_applied_on_a_deep_stack() {
+    if ran_with_faults("halted_commands::writes_are_applied_on_a_deep_stack", "stack") {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path())).await.unwrap();
+    node.execute("CREATE TABLE t AS SELECT quorumlite_fault('stack') AS bytes", ()).await.unwrap();
+    let bytes = support::integer(&node.query("SELECT bytes FROM t", ()).await.unwrap());
+    assert!(bytes > 96 << 20, "{bytes}");
+    node.close().await.unwrap();
 }

@@ -1,17 +1,19 @@
-//! A runaway write, which evades the command budget and would block all nodes for hours, is voided on all of them.
+//! A runaway write, which takes far longer than its budget suggests, is voided on all nodes.
+
+#![cfg(debug_assertions)]
 
 use std::time::{Duration, Instant};
 
 use quorumlite::{
-    Config, Consistency, Error, EventKind, Node, Params, ReadOptions, Statement, Value,
-    WriteOptions,
+    Config, Consistency, Error, EventKind, Node, ReadOptions, Statement, WriteOptions,
 };
 
+use crate::support::alone::ran_with_faults;
 use crate::support::{self, Cluster, equal_content, eventually, integer, query};
 
-/// Compares two long values that differ in their last byte, ten million times.
-const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 10000000) \
-                       INSERT INTO t SELECT count(*) FROM n WHERE iif(i % 2, ?1, ?2) < ?2";
+/// Slow only because of the injected fault.
+const RUNAWAY: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000000) \
+    INSERT INTO t(a) SELECT sum(quorumlite_fault('spin')) FROM n";
 
 fn impatient(config: Config) -> Config {
     config.runaway_after(Duration::from_millis(300))
@@ -19,11 +21,8 @@ fn impatient(config: Config) -> Config {
 
 /// With `before` in the same command.
 async fn start_runaway_after(before: &str, node: &Node) -> Error {
-    let (mut a, b) = (vec![7; 7 << 20], vec![7; 7 << 20]);
-    a.extend([1]);
-    let params = Params::Positional(vec![Value::Blob(a), Value::Blob(b)]);
     let options = WriteOptions { timeout: Some(Duration::from_secs(60)), ..Default::default() };
-    let statements = vec![Statement::from(before), Statement::new(ENDLESS, params)];
+    let statements = vec![Statement::from(before), Statement::from(RUNAWAY)];
     node.execute_batch_with(statements, options).await.expect_err("it does not end")
 }
 
@@ -43,6 +42,9 @@ async fn count(node: &Node) -> i64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_runaway_write_is_voided_on_all_nodes() {
+    if ran_with_faults("runaway::a_runaway_write_is_voided_on_all_nodes", "spin") {
+        return;
+    }
     let mut cluster = Cluster::start_with(impatient).await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     let write = |node: Node| async move {
@@ -89,6 +91,9 @@ async fn a_runaway_write_is_voided_on_all_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standalone_node_voids_a_runaway_write() {
+    if ran_with_faults("runaway::a_standalone_node_voids_a_runaway_write", "spin") {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(impatient(Config::new(dir.path()))).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
@@ -111,6 +116,9 @@ async fn a_standalone_node_voids_a_runaway_write() {
 /// Closing interrupts the write. It then neither prevents reopening nor runs forever afterwards.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_closed_during_a_runaway_write_reopens() {
+    if ran_with_faults("runaway::a_node_closed_during_a_runaway_write_reopens", "spin") {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let patient = Config::new(dir.path()).timeout(Duration::from_secs(3));
     let node = Node::open(patient.clone()).await.unwrap();
@@ -132,6 +140,9 @@ async fn a_node_closed_during_a_runaway_write_reopens() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn abandoned_writes_are_not_proposed() {
+    if ran_with_faults("runaway::abandoned_writes_are_not_proposed", "spin") {
+        return;
+    }
     let dir = tempfile::tempdir().expect("a directory");
     let config = Config::new(dir.path()).runaway_after(Duration::from_secs(2));
     let node = Node::open(config).await.expect("it opens");

@@ -8,6 +8,7 @@ use quorumlite::{
     Statement, StoredBackup, WriteOptions, params,
 };
 
+use crate::support::alone::ran_with_faults;
 use crate::support::{
     TEST_TIMEOUT, copy_directory, equal_content, eventually, free_address, integer, member,
 };
@@ -66,6 +67,9 @@ pub fn objects(dir: &Path, kind: &str) -> Vec<PathBuf> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_index_and_time_is_restored_as_it_was() {
+    if ran_with_faults("stores::every_index_and_time_is_restored_as_it_was", "spin") {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     // Closing uploads everything as one segment, so a restore must stop inside it.
@@ -97,10 +101,9 @@ async fn every_index_and_time_is_restored_as_it_was() {
     note().await;
     node.load(&file, LoadOptions::default()).await.unwrap();
     note().await;
-    let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 10000000) \
-                   INSERT INTO t(a) SELECT count(*) FROM n WHERE iif(i % 2, ?1, ?2) < ?2";
-    let long = vec![7u8; 3 << 20];
-    let voided = node.execute(endless, params![[&long[..], &[1]].concat(), long]).await;
+    let runaway = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000000) \
+    INSERT INTO t(a) SELECT sum(quorumlite_fault('spin')) FROM n";
+    let voided = node.execute(runaway, ()).await;
     assert_eq!(voided.unwrap_err().code(), "COMMAND_VOIDED");
     node.execute_with(insert(), WriteOptions::default()).await.unwrap();
     note().await;

@@ -11,7 +11,8 @@ use rusqlite::{Connection, ffi};
 use super::raw_call::{Function, RawCall, define};
 use crate::runtime::{command_context, memory};
 
-/// The enabled faults, separated by commas: `abort`, `nomem` or `sleep` (three seconds).
+/// The enabled faults, separated by commas: `abort`, `nomem`, `sleep` (three seconds), `spin` (a
+/// millisecond of CPU time) or `stack` (returns the bytes of stack left, so replicas differ).
 const VARIABLE: &str = "QUORUMLITE_TEST_FAULTS";
 
 pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
@@ -28,6 +29,11 @@ fn fault(call: &RawCall<'_>, (): ()) -> Option<()> {
         match kind {
             b"abort" => std::process::abort(),
             b"sleep" => env::block_for(Duration::from_secs(3)),
+            b"spin" => {
+                let end = env::now() + Duration::from_millis(1);
+                while env::now() < end {}
+            }
+            b"stack" => return call.return_integer(stacker::remaining_stack().unwrap_or(0) as i64),
             b"nomem" => {
                 memory::mark_exhausted();
                 return call.fail(ffi::SQLITE_NOMEM);
