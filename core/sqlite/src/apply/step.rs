@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 
 use crate::exec::cursor::StatementOutcome;
 use crate::exec::recorded_calls::RecordedCalls;
+use crate::runtime::limits;
 use crate::sql::has_keyword;
 use crate::state::hashing::{TEXT, finish_128, hash_row, update};
 
@@ -126,7 +127,7 @@ pub fn digest_error(error: &Error) -> [u8; 16] {
     let names_a_constraint =
         code.starts_with("SQLITE_CONSTRAINT") && code != "SQLITE_CONSTRAINT_FOREIGNKEY";
     if names_a_constraint || code == "SQLITE_ERROR" {
-        update(&mut hash, TEXT, error.message().as_bytes());
+        update(&mut hash, TEXT, limits::without_advice(error.message()).as_bytes());
     }
     finish_128(hash)
 }
@@ -183,6 +184,10 @@ mod tests {
             assert_eq!(of(code, "old advice"), of(code, "new advice"));
             assert_ne!(of(code, "advice"), of("SQLITE_TOOBIG", "advice"));
         }
+        assert_eq!(
+            of("SQLITE_ERROR", "too many columns: old"),
+            of("SQLITE_ERROR", "too many columns: new")
+        );
         for code in ["SQLITE_ERROR", "SQLITE_CONSTRAINT_UNIQUE", "SQLITE_CONSTRAINT_TRIGGER"] {
             assert_ne!(of(code, "t.a"), of(code, "t.b"));
         }

@@ -73,6 +73,15 @@ pub(crate) fn add_advice(error: Error) -> Error {
     error.with_advice(format_args!("at most {max} {advice}"))
 }
 
+/// Reduces a limit error's message to SQLite's own phrase. Other messages are unchanged.
+pub(crate) fn without_advice(message: &str) -> &str {
+    MESSAGES
+        .iter()
+        .map(|(text, ..)| *text)
+        .find(|text| message.starts_with(text))
+        .unwrap_or(message)
+}
+
 /// The maximum size of a read's result, in bytes.
 pub(crate) const RESULT_LIMIT: usize = 64 << 20;
 
