@@ -1,6 +1,6 @@
 """Measures a backup's effect on 64 writers, and its duration relative to a file copy.
 
-Run with the interpreter that has the package (`make bench-backups`). It needs room for the database
+Run with the interpreter that has the package (`make bench-backups`). It needs disk for the database
 three times. The rounds alternate, and the medians count. The goals: a p99 of at most 1.5 times that
 without a backup, and at most twice the time of copying the file and syncing it.
 """

@@ -56,9 +56,9 @@ test("backup and load accept streams", async (t) => {
   assert.equal(made.bytes, statSync(path).size);
   const { length } = gunzipSync(readFileSync(path));
   assert.deepEqual(updates.at(-1), { stage: "compress", done: length, total: length });
-  const pieces = [];
-  await node.backup(new WritableStream({ write: (piece) => void pieces.push(piece) }));
-  for (const from of [createReadStream(path), Readable.toWeb(Readable.from(pieces))]) {
+  const chunks = [];
+  await node.backup(new WritableStream({ write: (chunk) => void chunks.push(chunk) }));
+  for (const from of [createReadStream(path), Readable.toWeb(Readable.from(chunks))]) {
     await node.execute("DELETE FROM t");
     await node.load(from);
     assert.deepEqual(await node.query("SELECT length(a) AS n FROM t"), [{ n: 1500000 }]);

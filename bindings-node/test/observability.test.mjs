@@ -51,8 +51,8 @@ test("log records reach the callback", async (t) => {
   const [one, two] = await freeAddresses(2);
   const node = await open(join(dir, "1"), { nodeId: "one", listen: one, secret: "right" });
   t.after(() => node.close());
-  const stranger = { listen: two, join: [one], secret: "wrong", timeoutMs: 30_000 };
-  await assert.rejects(open(join(dir, "2"), stranger));
+  const unauthenticated = { listen: two, join: [one], secret: "wrong", timeoutMs: 30_000 };
+  await assert.rejects(open(join(dir, "2"), unauthenticated));
   const refused = () => records.find((r) => r.message.startsWith("refused a peer"));
   for (let i = 0; i < 600 && !refused(); i++) await new Promise((r) => setTimeout(r, 50));
   assert.equal(refused()?.nodeId, "one");

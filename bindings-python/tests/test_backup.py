@@ -81,9 +81,9 @@ def test_backup_and_load_accept_file_objects(node: quorumlite.Node) -> None:
     class Narrow(io.RawIOBase):
         taken = b""
 
-        def write(self, piece: Any) -> int:
-            self.taken += piece[:300_000]
-            return min(len(piece), 300_000)
+        def write(self, chunk: Any) -> int:
+            self.taken += chunk[:300_000]
+            return min(len(chunk), 300_000)
 
     narrow = Narrow()
     assert node.backup(narrow).bytes == len(narrow.taken)
@@ -106,10 +106,10 @@ def test_backup_and_load_accept_file_objects(node: quorumlite.Node) -> None:
 
 def test_a_failing_file_object_changes_nothing(node: quorumlite.Node, tmp_path: Path) -> None:
     class Broken:
-        pieces = iter([b"SQLite format 3\0"])
+        chunks = iter([b"SQLite format 3\0"])
 
         def read(self, _size: int = 0, /) -> bytes:
-            return next(self.pieces)
+            return next(self.chunks)
 
         def write(self, _piece: bytes, /) -> None:
             raise BrokenPipeError

@@ -29,10 +29,10 @@ def test_others_run_while_a_call_waits(tmp_path: Path, free_port: Callable[[], i
         )
         until(lambda: joining.done() or listens())
         with (
-            quorumlite.open(tmp_path / "first", listen=first, secret="s") as founder,
+            quorumlite.open(tmp_path / "first", listen=first, secret="s") as first_node,
             joining.result() as joined,
         ):
-            assert joined.status().cluster_id == founder.status().cluster_id
+            assert joined.status().cluster_id == first_node.status().cluster_id
 
 
 def test_others_run_while_a_read_computes(node: quorumlite.Node) -> None:

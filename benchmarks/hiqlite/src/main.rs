@@ -1,6 +1,8 @@
 //! The hiqlite benchmark subject: 1 or 3 nodes in this process. It runs without TLS, so it has no
 //! overhead that Quorumlite lacks.
 
+#![forbid(unsafe_code)]
+
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 

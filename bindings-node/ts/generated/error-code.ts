@@ -433,7 +433,7 @@ export const ErrorCode = {
    * The startup consistency check failed: the log, the database or the file `node` was copied
    * or restored without the others.
    */
-  CORRUPTION_AGREEMENT: "CORRUPTION_AGREEMENT",
+  CORRUPTION_STARTUP_CHECK: "CORRUPTION_STARTUP_CHECK",
   /**
    * This node has applied writes that its cluster does not have: members were restored from
    * older copies, and the others went on without them.

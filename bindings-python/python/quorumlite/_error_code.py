@@ -358,7 +358,7 @@ class ErrorCode:
     CORRUPTION_BACKUP: Final = "CORRUPTION_BACKUP"
     """An object in the backup store was modified, truncated or renamed; nothing was
     restored."""
-    CORRUPTION_AGREEMENT: Final = "CORRUPTION_AGREEMENT"
+    CORRUPTION_STARTUP_CHECK: Final = "CORRUPTION_STARTUP_CHECK"
     """The startup consistency check failed: the log, the database or the file ``node`` was
     copied or restored without the others."""
     CORRUPTION_HISTORY: Final = "CORRUPTION_HISTORY"

@@ -226,7 +226,7 @@ pub struct LoadChunk {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoadEnd {
     #[prost(uint64, tag = "1")]
-    pub pieces: u64,
+    pub chunks: u64,
 }
 /// Discards the received chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -202,7 +202,7 @@ impl DataDirectory {
             text.push_str(&format!("cluster_id {}\n", hex(id)));
         }
         if identity.is_bootstrap_node {
-            text.push_str("founder\n");
+            text.push_str("bootstrap\n");
         }
         if let Some(id) = &identity.directory_id {
             text.push_str(&format!("directory_id {}\n", hex(id)));
@@ -265,7 +265,7 @@ fn parse_identity(text: &str) -> Option<StoredIdentity> {
             ("node_id", id) => identity.node_id = id.to_owned(),
             ("cluster_id", id) => identity.cluster_id = Some(unhex(id)?),
             ("directory_id", id) => identity.directory_id = Some(unhex(id)?),
-            ("founder", "") => identity.is_bootstrap_node = true,
+            ("bootstrap", "") => identity.is_bootstrap_node = true,
             ("recovering", "") => identity.recovering = true,
             ("booting", "") => identity.booting = true,
             _ => return None,

@@ -150,10 +150,10 @@ async fn the_proposal_queue_is_bounded() {
     node.execute("ALTER TABLE t ADD COLUMN b", ()).await.unwrap();
     let consensus = &node.core_for_test().consensus;
     let large = 16 << 20;
-    let mut rooms = Vec::new();
-    while let Some(room) = consensus.proposer.queue_permit(large, 0).now_or_never() {
-        rooms.push(room);
-        assert!(rooms.len() * large <= 64 << 20, "there is no end");
+    let mut permits = Vec::new();
+    while let Some(permit) = consensus.proposer.queue_permit(large, 0).now_or_never() {
+        permits.push(permit);
+        assert!(permits.len() * large <= 64 << 20, "there is no end");
     }
     let write = |seconds| {
         let timeout = Some(Duration::from_secs_f64(seconds));
@@ -162,7 +162,7 @@ async fn the_proposal_queue_is_bounded() {
         node.execute_with(insert, WriteOptions { timeout, ..Default::default() })
     };
     assert_eq!(write(0.3).await.unwrap_err().kind(), ErrorKind::Timeout);
-    drop(rooms);
+    drop(permits);
     write(60.0).await.unwrap();
     assert_eq!(values(&node).await, [1]);
     node.close().await.unwrap();

@@ -1,16 +1,16 @@
 //! Strict serializability depends on comparing results at commit, and on validating the read set of
 //! long reads. The checker must find a violation if either is disabled.
 
-#[path = "../../tests/support/alone.rs"]
-#[allow(dead_code)]
-mod alone;
 #[path = "../../tests/support/serializable.rs"]
 #[allow(dead_code, clippy::disallowed_methods)]
 mod checker;
+#[path = "../../tests/support/subprocess.rs"]
+#[allow(dead_code)]
+mod subprocess;
 
-use alone::ran_in_subprocess;
 use checker::{Attempt, CommitOutcome, Step, check};
 use quorumlite_base::env::InjectedBug;
+use subprocess::ran_in_subprocess;
 
 use crate::{Config, ErrorKind, Node, TransactionOptions};
 

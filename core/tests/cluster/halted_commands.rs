@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite::{Config, Consistency, Error, Node, Statement, WriteOptions};
 
-use crate::support::alone::ran_with_faults;
+use crate::support::subprocess::ran_with_faults;
 use crate::support::{self, TEST_TIMEOUT, eventually_sync, free_address, member};
 
 const CHILD: &str = "QUORUMLITE_WAY_OUT_CHILD";

@@ -8,7 +8,7 @@ use quorumlite::{
     Config, Consistency, Error, EventKind, Node, ReadOptions, Statement, WriteOptions,
 };
 
-use crate::support::alone::ran_with_faults;
+use crate::support::subprocess::ran_with_faults;
 use crate::support::{self, Cluster, equal_content, eventually, integer, query};
 
 /// Slow only because of the injected fault.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use quorumlite::{Config, Consistency, Error, Node, Result, params};
 
-use crate::support::alone::run_in_subprocess;
+use crate::support::subprocess::run_in_subprocess;
 use crate::support::{SECRET, eventually_sync, free_address, integer, query};
 
 fn runtime() -> quorumlite::host::Runtime {

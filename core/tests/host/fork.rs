@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite::{Config, Node, Result};
 
-use crate::support::alone::run_in_subprocess;
+use crate::support::subprocess::run_in_subprocess;
 use crate::support::{SECRET, TEST_TIMEOUT, eventually_sync, free_address, member};
 
 /// A forked process, which is killed when this is dropped.

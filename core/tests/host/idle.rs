@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use quorumlite::{Config, Node};
 
 use crate::support::Cluster;
-use crate::support::alone::ran_in_subprocess;
+use crate::support::subprocess::ran_in_subprocess;
 
 /// How often each thread of this process has waited for something, by name.
 fn waits() -> HashMap<String, u64> {

@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use quorumlite::{Config, Node, TransactionMode, TransactionOptions, params};
 
-use crate::support::alone::ran_in_subprocess;
 use crate::support::eventually_sync;
+use crate::support::subprocess::ran_in_subprocess;
 
 #[derive(Debug, Clone, Copy)]
 struct Measured {

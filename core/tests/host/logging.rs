@@ -5,7 +5,7 @@ use std::sync::mpsc::channel;
 use quorumlite::host::{LogRecord, start_logging};
 use quorumlite::{Config, Node};
 
-use crate::support::alone::ran_in_subprocess;
+use crate::support::subprocess::ran_in_subprocess;
 use crate::support::{TEST_TIMEOUT, free_address, member};
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@
 
 use quorumlite::{Config, ErrorKind, Node, Result, params};
 
-use crate::support::alone::ran_in_subprocess;
+use crate::support::subprocess::ran_in_subprocess;
 use crate::support::{self, free_address, member};
 
 fn set_limit(files: u64) {

@@ -6,7 +6,7 @@ use std::fs;
 
 use quorumlite::{Config, ErrorKind, Node};
 
-use crate::support::alone::run_in_subprocess;
+use crate::support::subprocess::run_in_subprocess;
 use crate::support::{SECRET, eventually_sync, free_address};
 
 /// Name and blocked signals of each thread of this process.

@@ -36,7 +36,7 @@ async fn a_node_finds_the_members_that_have_its_secret() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_discovers_no_members_does_not_bootstrap() {
     let dir = tempfile::tempdir().expect("a directory");
-    let others = Node::open(config(dir.path(), "x1", "strangers")).await.expect("it opens");
+    let others = Node::open(config(dir.path(), "x1", "unrelated")).await.expect("it opens");
     let alone = config(dir.path(), "n1", "nobody else").join([LOCAL]);
     let alone = alone.timeout(Duration::from_secs(4));
     let error = Node::open(alone).await.expect_err("nobody is there");

@@ -10,7 +10,7 @@ use quorumlite::{
     WriteOptions, params,
 };
 
-use crate::support::alone::ran_in_subprocess;
+use crate::support::subprocess::ran_in_subprocess;
 use crate::support::{Cluster, TEST_TIMEOUT, eventually, integer};
 
 /// A query that never finishes.
@@ -315,7 +315,7 @@ async fn a_stream_is_shared_by_threads_closed_from_any_and_a_futures_stream() {
     let slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                 SELECT i FROM n WHERE i <= 1000 OR i < 0";
     // A slow batch is delivered early; the rest of this one would never arrive.
-    let stream = eventually("a whole batch, in two pieces", || async {
+    let stream = eventually("a whole batch, in two chunks", || async {
         let stream = node.query_stream(slow.into(), local(TEST_TIMEOUT * 2)).await.unwrap();
         let first = stream.next_rows(2).await.unwrap().unwrap();
         let rest = tokio::time::timeout(Duration::from_secs(1), stream.next_batch()).await.ok()?;
@@ -353,7 +353,7 @@ async fn the_errors_of_a_stream() {
     let late = begin(ENDLESS, local(Duration::from_millis(100))).await.unwrap_err();
     assert_eq!((late.kind(), late.code()), (ErrorKind::Timeout, "TIMEOUT"));
     // The timeout applies to each chunk, so a consumer may be slow.
-    let rows = eventually("a stream of which the machine holds up no piece", || async {
+    let rows = eventually("a stream of which the machine holds up no chunk", || async {
         let is_late = |e: &Error| assert_eq!(e.code(), "TIMEOUT", "{e}");
         let patient = local(Duration::from_millis(500));
         let stream = begin(&format!("{NUMBERS} LIMIT 5000"), patient).await;

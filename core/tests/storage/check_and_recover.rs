@@ -179,10 +179,13 @@ async fn a_database_that_the_log_does_not_follow_is_refused() {
         fs::write(file, bytes).unwrap();
     }
     let report = check(&path).unwrap();
-    assert_eq!(codes(&report), ["CORRUPTION_AGREEMENT"]);
+    assert_eq!(codes(&report), ["CORRUPTION_STARTUP_CHECK"]);
     let refused = Node::open(Config::new(&path)).await.unwrap_err();
-    assert_eq!((refused.kind(), refused.code()), (ErrorKind::Corruption, "CORRUPTION_AGREEMENT"));
-    assert_eq!(recover_lost_quorum(&path).unwrap_err().code(), "CORRUPTION_AGREEMENT");
+    assert_eq!(
+        (refused.kind(), refused.code()),
+        (ErrorKind::Corruption, "CORRUPTION_STARTUP_CHECK")
+    );
+    assert_eq!(recover_lost_quorum(&path).unwrap_err().code(), "CORRUPTION_STARTUP_CHECK");
 }
 
 #[tokio::test(flavor = "multi_thread")]

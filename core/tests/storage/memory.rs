@@ -9,7 +9,7 @@ use quorumlite::{
     SessionOptions, Statement, TransactionOptions, WriteOptions,
 };
 
-use crate::support::alone::{ran_in_subprocess, run_in_subprocess};
+use crate::support::subprocess::{ran_in_subprocess, run_in_subprocess};
 use crate::support::{TEST_TIMEOUT, free_address, integer, query};
 
 async fn open(name: &str) -> Node {

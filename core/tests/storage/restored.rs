@@ -55,8 +55,8 @@ async fn parts_of_different_directories_are_refused_at_every_open() {
         let mixed = dir.path().join(format!("with another {part}"));
         copy_directory(&one, &mixed);
         replace(part, &other, &mixed);
-        is_refused(Config::new(&mixed), "CORRUPTION_AGREEMENT").await;
-        assert_eq!(recover_lost_quorum(&mixed).unwrap_err().code(), "CORRUPTION_AGREEMENT");
+        is_refused(Config::new(&mixed), "CORRUPTION_STARTUP_CHECK").await;
+        assert_eq!(recover_lost_quorum(&mixed).unwrap_err().code(), "CORRUPTION_STARTUP_CHECK");
         // The failed opens left the directory unchanged.
         replace(part, &one, &mixed);
         written(Config::new(&mixed), 1).await;
@@ -74,7 +74,7 @@ async fn the_log_of_another_member_is_refused() {
     }
     // It would forget this member's votes.
     replace("log", &cluster.data_dir(1), &cluster.data_dir(2));
-    is_refused(cluster.config(2), "CORRUPTION_AGREEMENT").await;
+    is_refused(cluster.config(2), "CORRUPTION_STARTUP_CHECK").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,7 +85,7 @@ async fn an_older_copy_of_the_log_alone_is_refused() {
     copy_directory(&path, &copy);
     written(Config::new(&path), 3).await;
     replace("log", &copy, &path);
-    is_refused(Config::new(&path), "CORRUPTION_AGREEMENT").await;
+    is_refused(Config::new(&path), "CORRUPTION_STARTUP_CHECK").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,7 +97,7 @@ async fn an_older_copy_of_the_identity_alone_is_refused() {
     // As it was before the node had a cluster.
     let kept: Vec<_> = text.lines().filter(|l| !l.starts_with("cluster_id")).collect();
     fs::write(&file, kept.join("\n")).unwrap();
-    is_refused(Config::new(dir.path()), "CORRUPTION_AGREEMENT").await;
+    is_refused(Config::new(dir.path()), "CORRUPTION_STARTUP_CHECK").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use quorumlite::{
     Statement, StoredBackup, WriteOptions, params,
 };
 
-use crate::support::alone::ran_with_faults;
+use crate::support::subprocess::ran_with_faults;
 use crate::support::{
     TEST_TIMEOUT, copy_directory, equal_content, eventually, free_address, integer, member,
 };

@@ -2,7 +2,6 @@
 
 #![allow(dead_code, missing_docs)]
 
-pub mod alone;
 pub mod churn;
 #[cfg(unix)]
 #[cfg(target_os = "linux")]
@@ -12,6 +11,7 @@ pub mod proxy;
 pub mod serializable;
 #[cfg(target_os = "linux")]
 pub mod small_disk;
+pub mod subprocess;
 #[cfg(unix)]
 pub mod unauthenticated;
 

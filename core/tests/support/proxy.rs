@@ -28,13 +28,11 @@ impl Proxy {
     }
 
     /// A proxy limited to `rate` bytes per second in each direction of each connection.
-    #[allow(dead_code)]
     pub async fn slow(target: String, rate: u32) -> Proxy {
         Proxy::over(target, Link::Slow(rate)).await
     }
 
     /// A proxy that delays each direction by half of `round_trip`.
-    #[allow(dead_code)]
     pub async fn far(target: String, round_trip: Duration) -> Proxy {
         Proxy::over(target, Link::Far(round_trip / 2)).await
     }

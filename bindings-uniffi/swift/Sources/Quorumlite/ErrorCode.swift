@@ -346,7 +346,7 @@ public enum ErrorCode {
     public static let `corruptionBackup` = "CORRUPTION_BACKUP"
     /// The startup consistency check failed: the log, the database or the file `node` was
     /// copied or restored without the others.
-    public static let `corruptionAgreement` = "CORRUPTION_AGREEMENT"
+    public static let `corruptionStartupCheck` = "CORRUPTION_STARTUP_CHECK"
     /// This node has applied writes that its cluster does not have: members were restored from
     /// older copies, and the others went on without them.
     public static let `corruptionHistory` = "CORRUPTION_HISTORY"

@@ -84,7 +84,7 @@ pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<
             .map_err(error::internal)?;
         let objects = objects(&source, file, refused)?;
         // Validate first: a refused schema could stall or crash the later steps.
-        validate_schema(&dir.join("trial"), objects).map_err(|e| e.context(file.display()))?;
+        validate_schema(&dir.join("validation"), objects).map_err(|e| e.context(file.display()))?;
         rewrite(&source, file, main, refused)?;
         drop(source);
         check_can_open(main).map_err(refused)?;

@@ -123,9 +123,9 @@ fn the_view_depth_limit_is_independent_of_caching() {
         texts(&["CREATE TABLE log(a)", "CREATE TABLE t(a)", "CREATE VIEW v0 AS SELECT a FROM t"]);
     let view = |i: u32| format!("CREATE VIEW v{i} AS SELECT a FROM v{}", i - 1);
     // Longer SQL gets a higher compile limit.
-    let room = format!("/* {} */", "x".repeat(8000));
+    let padding = format!("/* {} */", "x".repeat(8000));
     setup.extend((1..=600).map(view));
-    setup.push(format!("SELECT a FROM v600 {room}"));
+    setup.push(format!("SELECT a FROM v600 {padding}"));
     setup.extend((601..=1100).map(view));
     let mut running = Replica::new();
     let mut restarted = Replica::new();
@@ -135,7 +135,7 @@ fn the_view_depth_limit_is_independent_of_caching() {
         }
     }
     let mut restarted = restarted.reopen();
-    let insert = format!("INSERT INTO log SELECT a FROM v1100 {room}");
+    let insert = format!("INSERT INTO log SELECT a FROM v1100 {padding}");
     let results =
         [&mut running, &mut restarted].map(|r| r.execute(&[&insert]).map_err(|e| e.to_string()));
     assert_eq!(format!("{:?}", results[0]), format!("{:?}", results[1]));

@@ -155,7 +155,7 @@ pub(crate) fn load_step_to_proto(step: &LoadStep) -> proto::LoadEntry {
         LoadAction::Store { number, crc, bytes } => {
             Act::Keep(proto::LoadChunk { number: *number, crc: *crc, bytes: bytes.clone() })
         }
-        LoadAction::Install { chunks: pieces } => Act::Install(proto::LoadEnd { pieces: *pieces }),
+        LoadAction::Install { chunks } => Act::Install(proto::LoadEnd { chunks: *chunks }),
         LoadAction::Abandon => Act::Abandon(proto::LoadAbandoned {}),
     };
     proto::LoadEntry { load: step.load, act: Some(act), timestamp_us: 0 }
@@ -173,8 +173,8 @@ pub(crate) fn load_step_from_proto(step: proto::LoadEntry) -> Result<LoadStep> {
             }
             LoadAction::Store { number: part.number, crc: part.crc, bytes: part.bytes }
         }
-        Act::Install(end) if (1..=MAX_CHUNKS).contains(&end.pieces) => {
-            LoadAction::Install { chunks: end.pieces }
+        Act::Install(end) if (1..=MAX_CHUNKS).contains(&end.chunks) => {
+            LoadAction::Install { chunks: end.chunks }
         }
         Act::Install(_) => return Err(wrong()),
         Act::Abandon(_) => LoadAction::Abandon,

@@ -19,7 +19,7 @@ use crate::random::random_id;
 /// an older version stored none. Blocks.
 ///
 /// # Errors
-/// `Corruption` (`CORRUPTION_AGREEMENT`) on a mismatch, `Unavailable` if the disk fails.
+/// `Corruption` (`CORRUPTION_STARTUP_CHECK`) on a mismatch, `Unavailable` if the disk fails.
 pub(crate) fn establish(
     directory: Option<DirectoryId>,
     log: &Log,
@@ -155,7 +155,7 @@ pub(crate) fn older_identity() -> Error {
 pub(crate) fn mismatch(what: impl std::fmt::Display) -> Error {
     Error::new(
         ErrorKind::Corruption,
-        "CORRUPTION_AGREEMENT",
+        "CORRUPTION_STARTUP_CHECK",
         format!(
             "the log and the database of this node do not belong together: {what}. Was a part of the \
              directory copied or restored alone? Restore this node: remove its directory and let it \
@@ -254,7 +254,7 @@ mod tests {
         let mut node = node.reopen(Some(id));
         assert_eq!((node.log.owner(), node.writer.owner()), (Some(id), Some(id)));
         assert_eq!(node.establish(Some(id)).unwrap(), id);
-        assert_eq!(node.establish(Some([7; 16])).unwrap_err().code(), "CORRUPTION_AGREEMENT");
+        assert_eq!(node.establish(Some([7; 16])).unwrap_err().code(), "CORRUPTION_STARTUP_CHECK");
     }
 
     #[test]
@@ -271,6 +271,6 @@ mod tests {
         assert_eq!(node.log.state().last, Some(LogPosition { term: 1, index: 2 }));
         node.apply(3);
         let mut node = node.reopen(id);
-        assert_eq!(node.establish(id).unwrap_err().code(), "CORRUPTION_AGREEMENT");
+        assert_eq!(node.establish(id).unwrap_err().code(), "CORRUPTION_STARTUP_CHECK");
     }
 }

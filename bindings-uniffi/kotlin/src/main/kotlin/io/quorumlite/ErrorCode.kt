@@ -445,7 +445,7 @@ public object ErrorCode {
      * The startup consistency check failed: the log, the database or the file `node` was copied
      * or restored without the others.
      */
-    public const val CORRUPTION_AGREEMENT: String = "CORRUPTION_AGREEMENT"
+    public const val CORRUPTION_STARTUP_CHECK: String = "CORRUPTION_STARTUP_CHECK"
     /**
      * This node has applied writes that its cluster does not have: members were restored from
      * older copies, and the others went on without them.
