@@ -185,7 +185,7 @@ async fn a_referenced_table_is_not_dropped_if_disabling_foreign_keys_had_no_effe
     let drops = "BEGIN;\nPRAGMA foreign_keys=OFF;\nDROP TABLE lonely;\nDROP TABLE parent;\nCOMMIT;";
     let error = load(&node, drops).await.unwrap_err();
     assert_eq!(error.code(), "FORBIDDEN_DROP");
-    assert!(error.message().starts_with("line 4: to drop parent"), "{error}");
+    assert!(error.message().starts_with("line 4: dropping parent"), "{error}");
     assert_eq!(count(&node, "SELECT count(*) FROM child").await, 1);
     // The referencing table may be dropped first.
     let both = "BEGIN; PRAGMA foreign_keys=OFF; DROP TABLE child; DROP TABLE parent; CREATE TABLE parent(id); COMMIT;";
