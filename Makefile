@@ -38,6 +38,8 @@ with = $(if $(HAVE_$(1)),$(2),missing-$(1))
 export PATH := $(TARGET)/tools/bin:$(PATH)
 export PYO3_PYTHON := $(BIN)/python
 export PYO3_BUILD_EXTENSION_MODULE := 1
+# The test tools are installed without bytecode, so each process would compile them again.
+unexport PYTHONDONTWRITEBYTECODE
 # Maven's runs are too short to gain from the optimizing JIT compiler.
 export MAVEN_OPTS += -XX:TieredStopAtLevel=1
 # ARM must round as x86 does (COMPAT.md, "rounding").
