@@ -115,24 +115,35 @@ impl Rows {
         Rows { rows, columns }
     }
 
-    fn row(&self, py: Python<'_>, i: usize) -> PyResult<Option<Row>> {
+    fn row<'py>(&self, py: Python<'py>, i: usize) -> PyResult<Option<Bound<'py, Row>>> {
         row(py, &self.rows, &self.columns, i)
     }
 
-    fn all(&self, py: Python<'_>) -> PyResult<Vec<Row>> {
+    fn all<'py>(&self, py: Python<'py>) -> PyResult<Vec<Bound<'py, Row>>> {
         (0..self.rows.len()).map_while(|i| self.row(py, i).transpose()).collect()
     }
 }
 
-fn row(
-    py: Python<'_>,
+/// Converts row `i`. It holds only scalars, so the garbage collector need not track it. PyO3 tracks
+/// every object by default, which makes a list of many rows a third slower to build.
+fn row<'py>(
+    py: Python<'py>,
     rows: &quorumlite::Rows,
     columns: &Arc<Columns>,
     i: usize,
-) -> PyResult<Option<Row>> {
+) -> PyResult<Option<Bound<'py, Row>>> {
     let Some(values) = rows.values().get(i) else { return Ok(None) };
-    let values = tuple_of(py, values)?;
-    Ok(Some(Row { values: values.unbind(), columns: columns.clone() }))
+    let values = tuple_of(py, values)?.unbind();
+    let row = converting(py, || Bound::new(py, Row { values, columns: columns.clone() }))?;
+    for object in [row.as_ptr(), row.get().values.as_ptr()] {
+        // SAFETY: the thread is attached and the object is alive. A tracked object has a GC header.
+        unsafe {
+            if pyo3::ffi::PyObject_GC_IsTracked(object) != 0 {
+                pyo3::ffi::PyObject_GC_UnTrack(object.cast());
+            }
+        }
+    }
+    Ok(Some(row))
 }
 
 #[pymethods]
@@ -192,7 +203,7 @@ impl Rows {
         let _call = comparing(py)?;
         let mut n = 0;
         for row in self.all(py)? {
-            n += usize::from(value.eq(Py::new(py, row)?)?);
+            n += usize::from(value.eq(row)?);
         }
         Ok(n)
     }
@@ -226,7 +237,8 @@ impl Rows {
     }
 
     fn __reduce__<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
-        let rows: Vec<_> = self.all(py)?.into_iter().map(|row| row.values).collect();
+        let rows: Vec<_> =
+            self.all(py)?.into_iter().map(|row| row.get().values.clone_ref(py)).collect();
         reduced(py, "_rows", (self.columns(py)?, rows))
     }
 
@@ -248,7 +260,7 @@ impl Rows {
         let mut shown = Vec::new();
         for i in 0..n.min(SHOWN_ROWS) {
             if let Some(row) = self.row(py, i)? {
-                let row = row.__repr__(py)?;
+                let row = row.get().__repr__(py)?;
                 let cut = row.char_indices().nth(SHOWN_CHARACTERS).map(|(at, _)| at);
                 shown.push(cut.map_or(row.clone(), |at| format!("{}…", &row[..at])));
             }
@@ -271,7 +283,7 @@ impl Rows {
             let mut i = at.start;
             for _ in 0..at.slicelength {
                 if let Some(row) = usize::try_from(i).ok().map(|i| self.row(py, i)).transpose()? {
-                    list.append(row.map(|r| Py::new(py, r)).transpose()?)?;
+                    list.append(row)?;
                 }
                 // Past the last row the sum is not used, and may be anything.
                 i = i.wrapping_add(at.step);
@@ -286,7 +298,7 @@ impl Rows {
             )));
         };
         match at.map(|i| self.row(py, i)).transpose()?.flatten() {
-            Some(row) => Ok(Bound::new(py, row)?.into_any()),
+            Some(row) => Ok(row.into_any()),
             None => Err(PyIndexError::new_err(format!(
                 "row {} does not exist; the result has {len} row(s)",
                 index.repr()?.to_string_lossy()
@@ -298,7 +310,7 @@ impl Rows {
         let _call = comparing(py)?;
         for i in 0..self.rows.len() {
             if let Some(row) = self.row(py, i)?
-                && item.eq(Py::new(py, row)?)?
+                && item.eq(row)?
             {
                 return Ok(Some(i));
             }
@@ -321,7 +333,7 @@ impl RowsIterator {
         slf
     }
 
-    fn __next__(&self, py: Python<'_>) -> PyResult<Option<Row>> {
+    fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Row>>> {
         let i = self.next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         row(py, &self.rows, &self.columns, i)
     }

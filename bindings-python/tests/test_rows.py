@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import copy
+import gc
 import pickle
 import sys
 from collections.abc import Sequence
@@ -217,3 +218,8 @@ def test_rows_outlive_their_node(tmp_path: Any) -> None:
         iterator = iter(rows)
     assert rows == [(1,)]
     assert next(iterator)["a"] == 1
+
+
+def test_the_garbage_collector_does_not_track_rows(rows: quorumlite.Rows) -> None:
+    """Since 0.30, PyO3 gives every class Py_TPFLAGS_HAVE_GC (src/pyclass/create_type_object.rs)."""
+    assert not any(map(gc.is_tracked, [rows[0], *rows, *rows[:], *reversed(rows)]))
