@@ -233,8 +233,7 @@ def test_two_handles_share_one_node(tmp_path: Path) -> None:
         one.execute("CREATE TABLE t(a)")
         with quorumlite.open(tmp_path / "n") as other:
             other.execute("INSERT INTO t VALUES (1)")
-            # Another handle's write is another session's: ask for more than "session".
-            assert one.query("SELECT a FROM t", consistency="linearizable") == [(1,)]
+            assert one.query("SELECT a FROM t") == [(1,)]
             assert one.status().node_id == other.status().node_id
         assert other.closed
         assert not one.closed

@@ -27,6 +27,9 @@ pub struct Replica {
     /// The committed index that was not yet applied when `open` returned, or 0. All reads except
     /// those at `none` wait for it.
     pub replay_target: AtomicU64,
+    /// The index that `session` reads wait for: the highest that any handle has written or read.
+    /// Handles share it because connections to one SQLite file see each other's commits.
+    pub session_index: Arc<AtomicU64>,
     /// The term and index of a committed membership that excludes this node.
     removal: Mutex<Option<(u64, u64)>>,
     closed: AtomicBool,
@@ -49,6 +52,7 @@ impl Replica {
             address,
             runtime: env::Spawner::current(),
             replay_target: AtomicU64::new(0),
+            session_index: Arc::default(),
             removal: Mutex::default(),
             closed: AtomicBool::new(false),
             identity,
@@ -194,6 +198,7 @@ impl Replica {
         }
         tracing::error!(after = before, "opened while a long transaction is being applied");
         self.replay_target.store(index, Ordering::Release);
+        self.session_index.fetch_max(index, Ordering::AcqRel);
         Ok(())
     }
 

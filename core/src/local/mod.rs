@@ -31,7 +31,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::write_queue::{PendingAdmission, WriteQueue};
 
-/// A handle to a node in this process. Clones share the session position and close together.
+/// A handle to a node in this process. Clones close together.
 #[derive(Clone)]
 pub(crate) struct LocalNode {
     handle: Arc<Handle>,
@@ -44,8 +44,6 @@ struct Handle {
     is_weak: bool,
     /// Holds the name of an in-memory node until `close` is called.
     memory: Mutex<Option<Arc<Claim>>>,
-    /// The highest index that this handle has written or read.
-    session: Arc<AtomicU64>,
     /// The highest index that reads may have seen. Only other nodes can be behind it.
     read_upper_bound: AtomicU64,
     queue: Arc<WriteQueue>,
@@ -72,14 +70,12 @@ impl LocalNode {
         config: &Config,
         is_weak: bool,
     ) -> LocalNode {
-        let session = core.replica.replay_target.load(Ordering::Acquire);
         LocalNode {
             handle: Arc::new(Handle {
                 core,
                 slot,
                 is_weak,
                 memory: Mutex::new(memory),
-                session: Arc::new(AtomicU64::new(session)),
                 read_upper_bound: AtomicU64::new(0),
                 queue: Arc::default(),
                 lazy_timers: LazyTimers::default(),
@@ -130,8 +126,8 @@ impl LocalNode {
         let core = self.core()?;
         let key =
             key.map(|key| Key::of_write(key, std::slice::from_ref(&statement))).transpose()?;
-        let Handle { queue, session, runtime, .. } = &*self.handle;
-        queue.enter(GroupedWrite { statement, key }, core, session, runtime)
+        let Handle { queue, runtime, .. } = &*self.handle;
+        queue.enter(GroupedWrite { statement, key }, core, &core.replica.session_index, runtime)
     }
 
     pub(crate) fn lazy_timers(&self) -> &LazyTimers {
@@ -161,15 +157,15 @@ impl LocalNode {
         self.handle.consistency
     }
 
-    /// The highest index that this handle has written or read.
+    /// The highest index that any handle of this node has written or read.
     pub(crate) fn position(&self) -> u64 {
-        self.handle.session.load(Ordering::Acquire)
+        self.handle.core.replica.session_index.load(Ordering::Acquire)
     }
 
     pub(crate) fn advance_to(&self, index: u64) {
         // A needless store would invalidate the cache line on other cores.
         if index > self.position() {
-            self.handle.session.fetch_max(index, Ordering::AcqRel);
+            self.handle.core.replica.session_index.fetch_max(index, Ordering::AcqRel);
         }
     }
 

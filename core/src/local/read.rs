@@ -149,7 +149,7 @@ impl LocalNode {
         let index = match read.consistency {
             Consistency::Linearizable => core.reads.shared_read_index(deadline).await?,
             Consistency::Strong => core.reads.log_barrier(deadline).await?,
-            Consistency::Session => self.handle.session.load(Ordering::Acquire),
+            Consistency::Session => self.position(),
             // The applied index of the presumed leader.
             Consistency::Weak => {
                 let probe = Arc::new(Statement::from("SELECT 1"));

@@ -255,3 +255,22 @@ async fn a_forwarded_read_returns_an_index_that_covers_it() {
     }
     close(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_read_includes_writes_through_other_handles_of_its_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let (first, second) = (free_address(), free_address());
+    let leader = member(dir.path(), "n1", &first, &[]).await;
+    let open = async || member(dir.path(), "n2", &second, &[&first]).await;
+    let (writer, reader) = (open().await, open().await);
+    reader.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    reader.query("SELECT a FROM t", ()).await.unwrap();
+    let held = reader.core_for_test().consensus.database().pause_apply();
+    writer.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+    let read = |ms| reader.query_with("SELECT a FROM t".into(), at(Consistency::Session, ms));
+    let early = read(100).await;
+    drop(held);
+    assert_eq!(early.unwrap_err().kind(), crate::ErrorKind::Timeout);
+    assert_eq!(read(30_000).await.unwrap().len(), 1);
+    close([writer, reader, leader]).await;
+}

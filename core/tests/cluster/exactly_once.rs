@@ -84,7 +84,7 @@ async fn retries_never_apply_twice_and_sessions_hold_while_leadership_moves() {
     let mut writers = Vec::new();
     for (i, config) in configs.iter().enumerate() {
         for w in 0..WRITERS {
-            // Each writer has its own handle, and thus its own session consistency.
+            // Each writer has its own handle.
             let handle = Node::open(config.clone()).await.unwrap();
             let id = (i * WRITERS + w) as i64;
             writers.push(tokio::spawn(write(handle, id, stopped.clone())));
