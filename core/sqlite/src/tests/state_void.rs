@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use quorumlite_base::env::threads::processor_time;
 use quorumlite_base::error::ErrorKind;
 
 use super::state_support::*;
@@ -125,10 +126,12 @@ fn preflight_refuses_slow_compilations() {
         replica.execute(&[&sql]).unwrap();
     }
     preflight(&replica, &["INSERT INTO t SELECT a FROM v3"]).unwrap();
-    let begun = Instant::now();
+    // The limit is on CPU time. Elapsed time also depends on the load of the machine.
+    let begun = processor_time();
     let error = preflight(&replica, &["INSERT INTO t SELECT a FROM v14"]).unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Sql, "SQL_TOO_COMPLEX"));
-    assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
+    let took = processor_time() - begun;
+    assert!(took < Duration::from_secs(10), "{took:?}");
 }
 
 /// Each schema change forces later statements to be recompiled.
