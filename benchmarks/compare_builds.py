@@ -1,6 +1,6 @@
 """Compares the speed of two builds of the Python package.
 
-    python3 benchmarks/compare_builds.py OLD_PYTHON NEW_PYTHON [PAIRS]
+    python3 benchmarks/compare_builds.py OLD_PYTHON NEW_PYTHON [LAUNCHES]
 
 Each interpreter has one build installed. Short rounds alternate between the two, so that a change
 in the machine's speed affects both. Prints the median ratio of new to old time, with its quartiles.
@@ -13,9 +13,10 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from statistics import median, quantiles
+from statistics import quantiles
 
 ROWS = 20_000
+PAIRS = 10
 SELECT = "SELECT v FROM t WHERE id = ?"
 UPDATE = "UPDATE t SET v = ? WHERE id = ?"
 
@@ -83,21 +84,31 @@ def serve():
             print(time.perf_counter() - started, flush=True)
 
 
-def compare(old_python, new_python, pairs=60):
+def measure(old_python, new_python):
+    """Yields a workload's name and its ratio for each pair of rounds, from two new processes."""
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     with (
         subprocess.Popen([old_python, __file__, "--serve"], **pipes) as old,
         subprocess.Popen([new_python, __file__, "--serve"], **pipes) as new,
     ):
         for name in WORKLOADS:
-            times = {old: [], new: []}
-            for _ in range(int(pairs)):
+            for _ in range(PAIRS):
+                seconds = {}
                 for build in random.sample([old, new], 2):
                     print(name, file=build.stdin, flush=True)
-                    times[build].append(float(build.stdout.readline()))
-            low, ratio, high = quantiles(b / a for a, b in zip(*times.values(), strict=True))
-            round_ms = median(times[old]) * 1e3
-            print(f"{name:30}{ratio:6.3f}  ({low:.2f} to {high:.2f}; old: {round_ms:.0f} ms)")
+                    seconds[build] = float(build.stdout.readline())
+                yield name, seconds[new] / seconds[old]
+
+
+def compare(old_python, new_python, launches=8):
+    # Two processes of one build can differ by 5 % for their whole lives, so launch several.
+    ratios = {name: [] for name in WORKLOADS}
+    for _ in range(int(launches)):
+        for name, ratio in measure(old_python, new_python):
+            ratios[name].append(ratio)
+    for name, measured in ratios.items():
+        low, median, high = quantiles(measured)
+        print(f"{name:30}{median:6.3f}  ({low:.2f} to {high:.2f})")
 
 
 if __name__ == "__main__":
