@@ -1,5 +1,5 @@
 //! [`LocalNode`]: the state of one handle to a node in this process: its lifetime, default options
-//! and session position. Transactions, sessions, locks and backups are built on it.
+//! and write queue. Transactions, sessions, locks and backups are built on it.
 
 mod lazy_timers;
 mod open;
