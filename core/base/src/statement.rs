@@ -17,6 +17,15 @@ pub enum Params {
 }
 
 impl Params {
+    /// See [`Statement::size`].
+    #[doc(hidden)]
+    pub fn size(&self) -> usize {
+        match self {
+            Params::Positional(v) => v.iter().map(Value::size).sum(),
+            Params::Named(v) => v.iter().map(|(n, v)| n.len() + 6 + v.size()).sum(),
+        }
+    }
+
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         match self {
@@ -90,11 +99,7 @@ impl Statement {
     /// The size in bytes that counts towards limits: an upper bound on the encoded size.
     #[doc(hidden)]
     pub fn size(&self) -> usize {
-        let params: usize = match &self.params {
-            Params::Positional(v) => v.iter().map(Value::size).sum(),
-            Params::Named(v) => v.iter().map(|(n, v)| n.len() + 6 + v.size()).sum(),
-        };
-        self.sql.len() + params + 16
+        self.sql.len() + self.params.size() + 16
     }
 }
 

@@ -90,6 +90,11 @@ pub struct Status {
     pub voters: Option<u32>,
     /// All members, as of the last poll a few seconds ago. `Node::members` polls them now.
     pub members: Vec<Member>,
+    /// The node whose transaction holds the write lock, or `None` if it is free. Nodes other than
+    /// the holder and the leader learn of it after about 250 ms.
+    pub write_lock_holder: Option<String>,
+    /// How long that transaction has held the write lock, in microseconds.
+    pub write_lock_held_us: Option<u64>,
 }
 
 /// A command that ended the process or stopped the node at every attempt. The node applies neither

@@ -39,6 +39,7 @@ pub use apply::command::Command;
 pub use apply::entry::{Entry, EntryKind};
 pub use apply::import::content;
 pub use apply::load_step::{CHUNK as LOAD_CHUNK, LoadAction, LoadStep};
+pub use apply::locked::{Chunk, Locked};
 pub use apply::step::{Observed, Step, StepKind, digest, digest_error};
 pub use apply::writer::Writer;
 pub use build::{fingerprint, version};
@@ -50,10 +51,11 @@ pub use exec::directives::{
 };
 pub use exec::foreign_keys::ASSERT_FOREIGN_KEYS;
 pub use exec::leases;
+pub use exec::packed::Repeats;
 pub use exec::precheck::precheck_statements;
 pub use exec::recorded_calls::RecordedCalls;
 pub use exec::with_callbacks::CallbackEffect;
-pub use feature_versions::{FIRST_FEATURE_VERSION, FeatureVersions};
+pub use feature_versions::{FIRST_FEATURE_VERSION, FeatureVersions, WRITE_LOCK_FEATURE_VERSION};
 pub use policy::catalog::journal_mode;
 pub use read::admission::ReadKind;
 pub use read::permits::Permit;
@@ -68,8 +70,9 @@ pub use runtime::callbacks;
 pub use runtime::context::ChangeCounters;
 pub use runtime::limits::limit;
 pub use runtime::stack::DEEP_STACK;
-pub use speculative::executor::SpeculativeOutcome;
+pub use speculative::executor::{RunOptions, SpeculativeOutcome};
 pub use speculative::read_set::ReadSet;
+pub use speculative::spool::Spool;
 pub use sql::{
     Verb, after_blanks, complete_statements, dropped_table, first_keyword, first_row_only,
     first_statement, identifier, is_independent_of_transaction, mentions, multiple_statements,

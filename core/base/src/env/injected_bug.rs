@@ -76,6 +76,18 @@ bugs! {
     SkipDigest,
     /// Long reads of a transaction are left out of its commit, though their tables were written.
     SkipReadSetCheck,
+    /// A lock holder's transaction commits although its predecessor failed or another write came between.
+    IgnoreBaseVersion,
+    /// A lock holder that wrote nothing commits without waiting for its predecessors.
+    AcknowledgeDirtyRead,
+    /// A transaction takes the write lock without checking its earlier reads.
+    SkipUpgradeCheck,
+    /// The leader admits single writes while the write lock is leased.
+    WriteThroughLock,
+    /// The write lock's lease is kept until its node releases it.
+    LeaseNeverExpires,
+    /// Apply omits the first chunk of a large transaction.
+    SkipFirstChunk,
     /// Each node applies with its own clock.
     OwnClock,
     /// Each node applies with its own random numbers.

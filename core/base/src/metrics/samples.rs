@@ -127,6 +127,15 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         "How long the disk took to make the log durable.",
         Value::Histogram(totals.log_syncs.clone()),
     );
+    all.push(Sample {
+        name: "quorumlite_write_lock_held_seconds",
+        help: "How long a transaction on the node `holder` has held the write lock; 0 if it is free.",
+        labels: vec![
+            ("node", status.node_id.clone()),
+            ("holder", status.write_lock_holder.clone().unwrap_or_default()),
+        ],
+        value: Value::Gauge(status.write_lock_held_us.unwrap_or(0) as f64 / 1e6),
+    });
     peers(status, &mut all);
     all.push(Sample {
         name: "quorumlite_info",

@@ -1,24 +1,33 @@
 //! [`Command`]: the atomic unit of a write, and its execution inside the writer's transaction.
 
+use crate::apply::locked::Locked;
 use std::cell::Cell;
 use std::sync::Arc;
 
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::statement::{ExecuteResult, Statement};
-use rusqlite::{Connection, ffi};
+use quorumlite_base::error::Error;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::ExecuteResult;
+use quorumlite_base::statement::Statement;
+use rusqlite::Connection;
 
 use crate::apply::repair::Repairs;
 use crate::apply::step::Step;
+use crate::exec::compile;
+use crate::exec::directives;
+use crate::exec::execute;
 use crate::exec::execute::reset_connection_state;
+use crate::exec::foreign_keys;
+use crate::exec::leases;
 use crate::exec::plain_dml::is_plain_dml;
-use crate::exec::{compile, directives, execute, leases};
 use crate::policy::analyze;
 use crate::runtime::budget::Budget;
+use crate::runtime::command_context;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;
+use crate::runtime::internal;
 use crate::runtime::internal::transaction_lost;
-use crate::runtime::{command_context, internal, limits};
+use crate::runtime::limits;
 use crate::sql;
 use crate::sql::distinct_texts;
 use crate::state::keys::Key;
@@ -41,12 +50,20 @@ pub struct Command {
     pub steps: Vec<Step>,
     /// The idempotency key, if any.
     pub key: Option<Key>,
+    /// Present if the transaction holds the write lock.
+    pub locked: Option<Box<Locked>>,
 }
 
 impl Command {
-    /// Whether a statement contains `word`, ignoring case. `word` must be lower case.
+    /// Whether chunks hold further statements, which precede [`Command::statements`].
+    pub(crate) fn is_chunked(&self) -> bool {
+        self.locked.as_ref().is_some_and(|locked| locked.chunks > 0)
+    }
+
+    /// Whether a statement may contain `word`, ignoring case. `word` must be lower case.
     pub(crate) fn mentions(&self, word: &str) -> bool {
-        sql::distinct_texts(&self.statements).any(|s| sql::mentions(&s.sql, word))
+        self.is_chunked()
+            || sql::distinct_texts(&self.statements).any(|s| sql::mentions(&s.sql, word))
     }
 }
 
@@ -161,8 +178,9 @@ impl CommandRun<'_> {
             // the transaction ends, which differs between nodes.
             let releases =
                 self.virtual_tables && distinct_texts(&command.statements).any(analyze::changes);
-            *stale_statistics =
-                analyze::may_have_changed(conn, &command.statements, undone)? || releases;
+            *stale_statistics = analyze::may_have_changed(conn, &command.statements, undone)?
+                || releases
+                || command.is_chunked();
             if !again {
                 break result;
             }
@@ -171,7 +189,7 @@ impl CommandRun<'_> {
         Ok(Outcome::Done(result))
     }
 
-    /// Runs a single-statement command without a savepoint.
+    /// Runs a command without a savepoint.
     pub(crate) fn unprotected(&self) -> Result<Outcome> {
         let (result, near_limit) = self.run(false)?;
         match (self.conn.is_autocommit(), result) {
@@ -197,7 +215,8 @@ impl CommandRun<'_> {
     fn run_statements(&self) -> Result<CommandResult> {
         let conn = self.conn;
         reset_connection_state(conn, self.uses_changes)?;
-        let results = if self.command.steps.is_empty() { self.run_each()? } else { self.replay()? };
+        let is_transaction = !self.command.steps.is_empty() || self.command.locked.is_some();
+        let results = if is_transaction { self.replay()? } else { self.run_each()? };
         if results.is_err() {
             return Ok(results);
         }
@@ -208,25 +227,20 @@ impl CommandRun<'_> {
                 Err(Failure::Statement(error)) => return Ok(Err(error)),
             }
         }
-        if deferred_foreign_keys(conn)? {
-            return Ok(Err(Error::new(
-                ErrorKind::Constraint,
-                "SQLITE_CONSTRAINT_FOREIGNKEY",
-                "FOREIGN KEY constraint failed",
-            )
-            .with_sqlite_code(ffi::SQLITE_CONSTRAINT_FOREIGNKEY)));
+        if let Some(error) = foreign_keys::deferred_violation(conn)? {
+            return Ok(Err(error));
         }
         if self.references {
-            reset_deferred_violations(conn)?;
+            foreign_keys::reset_deferred_violations(conn)?;
         }
         Ok(results)
     }
 
     /// Call this before each statement.
-    pub(crate) fn before_statement(&self, position: usize) -> Result<()> {
+    pub(crate) fn before_statement(&self, statements: &[Statement], position: usize) -> Result<()> {
         self.position.set(position);
         match self.repairs {
-            Some(repairs) => repairs.before(self.conn, &self.command.statements, position),
+            Some(repairs) => repairs.before(self.conn, statements, position),
             None => Ok(()),
         }
     }
@@ -244,7 +258,7 @@ impl CommandRun<'_> {
             if repeated.is_none() || self.repairs.is_some() {
                 held = None;
             }
-            self.before_statement(i)?;
+            self.before_statement(&command.statements, i)?;
             let outlives = match repeated {
                 Some((_, known)) => known,
                 None => !is_plain_dml(&statement.sql) && analyze::leaves_cached_state(statement),
@@ -286,17 +300,4 @@ impl CommandRun<'_> {
         }
         Ok(Ok(results))
     }
-}
-
-/// Whether a foreign key is violated that would only be checked at COMMIT.
-fn deferred_foreign_keys(conn: &Connection) -> Result<bool> {
-    Ok(internal::status(conn, ffi::SQLITE_DBSTATUS_DEFERRED_FKS)? != 0)
-}
-
-/// Resets SQLite's count of deferred violations. The count can go negative (`REPLACE` into a
-/// self-referencing table with `SET NULL`, or rows written with foreign keys off). That would fail
-/// a valid command's COMMIT or hide the next command's violation.
-fn reset_deferred_violations(conn: &Connection) -> Result<()> {
-    // Parsing resets the counters. Running the pragma would invalidate all compiled statements.
-    internal::parse(conn, "PRAGMA defer_foreign_keys = OFF")
 }

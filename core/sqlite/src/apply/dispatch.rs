@@ -1,6 +1,15 @@
 //! The [`Writer`]'s decisions for one command: deduplication, savepoints and cache invalidation.
 
+use crate::apply::locked;
+use crate::apply::locked::Locked;
+use crate::apply::step::StepKind;
+use crate::exec::leases;
+use crate::sql::mentions;
+use crate::state::meta::Applied;
+use crate::state::record::CommandResult;
+use quorumlite_base::statement::ExecuteResult;
 use std::cell::Cell;
+use std::sync::atomic::Ordering;
 
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -31,6 +40,7 @@ impl Writer {
         timestamp_us: i64,
         command: &Command,
         verdict: Option<&Verdict>,
+        applied: &mut Applied,
     ) -> Result<Outcome> {
         // Load the settings first, as that may make a savepoint necessary.
         if self.stale_settings {
@@ -38,13 +48,10 @@ impl Writer {
         }
         let is_plain_dml = matches!(&command.statements[..], [s] if is_plain_dml(&s.sql));
         let needs_savepoint = self.needs_savepoint(command, is_plain_dml);
-        if !is_plain_dml {
-            self.uses_changes = self.uses_changes || command.mentions("changes");
-            self.stale_settings |= distinct_texts(&command.statements).any(settings::names_setting);
-        }
-        let uses_changes = self.uses_changes;
         let conn = connection(&self.conn)?;
-        self.mark.allow(self.budget);
+        let budget =
+            command.locked.as_ref().map_or(self.budget, |locked| locked.budget(self.budget));
+        self.mark.allow(budget);
         let request_id = RequestId {
             client: command.client,
             sequence: command.sequence,
@@ -74,13 +81,21 @@ impl Writer {
             }
             return Ok(Outcome::Done(answer));
         }
+        if let Some(locked) = &command.locked
+            && !matches!(verdict, Some(Verdict::Fails(_)))
+            && let Some(result) = self.prepare_locked(index, locked, applied)?
+        {
+            self.dedup.record(index, &request_id, &result, false);
+            return Ok(Outcome::Done(result));
+        }
+        let conn = connection(&self.conn)?;
         let running = CommandRun {
             conn,
             index,
             slot,
             timestamp_us,
             command,
-            uses_changes,
+            uses_changes: self.uses_changes,
             virtual_tables: self.virtual_tables,
             references: self.references,
             foreign_keys: self.switches.foreign_keys(),
@@ -89,7 +104,7 @@ impl Writer {
                 _ => None,
             },
             position: Cell::new(0),
-            budget: self.budget,
+            budget,
         };
         let outcome = match verdict {
             Some(Verdict::Fails(error)) => Ok(Outcome::Done(Err(error.clone()))),
@@ -144,40 +159,104 @@ impl Writer {
             {
                 key.store(conn, key_limits, (index, timestamp_us), result)?;
             }
+            if result.is_ok() {
+                self.advance_data_version((index, slot), command, applied)?;
+            }
         }
         Ok(outcome)
     }
 
-    /// A single INSERT, UPDATE, DELETE or SELECT that succeeds needs no savepoint. If it fails, the
+    /// Returns the result of a lock holder's command if it is refused or only stores a chunk.
+    fn prepare_locked(
+        &mut self,
+        index: u64,
+        locked: &Locked,
+        applied: &Applied,
+    ) -> Result<Option<CommandResult>> {
+        let conn = connection(&self.conn)?;
+        if let Some(error) = locked.refusal(conn, applied)? {
+            return Ok(Some(Err(error)));
+        }
+        self.stale_settings |= locked.chunk.is_some() || locked.chunks > 0;
+        if let Some(chunk) = &locked.chunk {
+            self.stale_statistics |= locked.chunks == 0;
+            locked.store(conn, chunk)?;
+            return Ok(Some(Ok(vec![ExecuteResult { index, ..ExecuteResult::default() }])));
+        }
+        for number in 0..locked.chunks {
+            match locked.load(connection(&self.conn)?, number)? {
+                Ok((statements, _)) => {
+                    self.note_side_effects(&statements);
+                    self.shared.written.lock().note(index, statements.iter());
+                }
+                Err(error) => return Ok(Some(Err(error))),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Call this after `command` has succeeded.
+    fn advance_data_version(
+        &mut self,
+        (index, slot): (u64, usize),
+        command: &Command,
+        applied: &mut Applied,
+    ) -> Result<()> {
+        match &command.locked {
+            Some(locked) => applied.data_version = locked.version,
+            None if leases::is_claim(&command.statements) => {
+                self.shared.last_claim_index.store(index, Ordering::Release);
+                return Ok(());
+            }
+            None => applied.note_write(index, slot),
+        }
+        // No commit can use the chunks any more, because their base version has passed.
+        if self.has_chunks {
+            (self.stale_settings, self.stale_statistics) = (true, true);
+            locked::discard_chunks(connection(&self.conn)?)?;
+        }
+        Ok(())
+    }
+
+    /// A command that only changes rows and succeeds needs no savepoint. If it fails, the
     /// transaction is retried with savepoints, so no result depends on this choice.
     fn needs_savepoint(&mut self, command: &Command, is_plain_dml: bool) -> bool {
-        let is_single = is_plain_dml || self.note_side_effects(command);
-        // Interactive transactions often conflict.
-        !is_single
-            || !command.steps.is_empty()
+        let is_simple = is_plain_dml || self.note_side_effects(&command.statements);
+        let is_plain = |step: &Step| step.act == StepKind::Run && !step.is_undone();
+        let rarely_fails = match &command.locked {
+            Some(locked) => locked.chunks == 0 && command.steps.iter().all(is_plain),
+            // Optimistic transactions often conflict.
+            None => command.steps.is_empty() && command.statements.len() == 1,
+        };
+        !is_simple
+            || !rarely_fails
             || self.virtual_tables
             || self.stale_statistics
             || self.savepoint_countdown > 0
     }
 
-    /// Records what the command may change besides rows. Returns whether it is a single DML
-    /// statement.
-    fn note_side_effects(&mut self, command: &Command) -> bool {
-        let creates_virtual = |s: &Statement| creates_virtual_table(&s.sql);
-        self.virtual_tables |= distinct_texts(&command.statements).any(creates_virtual);
-
+    /// Records what `statements` may change besides rows. Returns true if there is nothing.
+    fn note_side_effects(&mut self, statements: &[Statement]) -> bool {
+        let texts = || distinct_texts(statements);
+        self.uses_changes = self.uses_changes || texts().any(|s| mentions(&s.sql, "changes"));
         // Savepoints have no text.
         let is_simple = |s: &Statement| {
             s.sql.is_empty()
                 || is_dml(&s.sql)
-                || matches!(directive(s), Some(Directive::LastInsertRowid(_)))
+                || matches!(
+                    directive(s),
+                    Some(Directive::LastInsertRowid(_) | Directive::ForeignKeys(_))
+                )
         };
-        if !distinct_texts(&command.statements).all(is_simple) {
-            self.shared.preflight.forget();
-            self.references |= command.mentions("references");
-            self.new_statistics |= command.statements.iter().any(analyze::touches_statistics);
+        if texts().all(is_simple) {
+            return true;
         }
-        matches!(&command.statements[..], [s] if is_dml(&s.sql))
+        self.shared.preflight.forget();
+        self.virtual_tables |= texts().any(|s| creates_virtual_table(&s.sql));
+        self.stale_settings |= texts().any(settings::names_setting);
+        self.references |= texts().any(|s| mentions(&s.sql, "references"));
+        self.new_statistics |= texts().any(analyze::touches_statistics);
+        false
     }
 }
 

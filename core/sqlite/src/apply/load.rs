@@ -134,7 +134,8 @@ impl Writer {
             verify_assembled(conn, image, chunks)?;
             return Ok(Err(damaged(&problem)));
         }
-        let applied = Applied { position: Some(at), ..self.applied.clone() };
+        let mut applied = Applied { position: Some(at), ..self.applied.clone() };
+        applied.note_write(at.index, 0);
         with_copy(image, cancel, prepare_to_check, |copy| {
             copy_internal_tables(conn, copy, &applied, load)
         })?;

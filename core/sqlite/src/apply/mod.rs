@@ -8,6 +8,7 @@ pub(crate) mod import;
 pub(crate) mod install;
 pub(crate) mod load;
 pub(crate) mod load_step;
+pub(crate) mod locked;
 pub(crate) mod open;
 pub(crate) mod repair;
 pub(crate) mod replay;

@@ -65,6 +65,7 @@ impl Database {
             budget: budget::DEFAULT_STEPS,
             stale_settings: true,
             switches: Switches::default(),
+            has_chunks: false,
             mark,
             voids: BTreeSet::new(),
             owner,

@@ -1,19 +1,20 @@
-//! Commits an interactive transaction with optimistic concurrency control.
+//! Commits an interactive transaction by running its statements again.
 //!
 //! Every statement runs again at the commit's log position and must return what its caller
 //! observed; otherwise nothing is applied. Reads known to be unchanged are skipped
-//! ([`Step::holds_after`]). Transactions are therefore strictly serializable in log order.
+//! ([`Step::holds_after`]). Holders of the write lock send none ([`super::locked`]). Transactions
+//! are therefore strictly serializable in log order.
 
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::statement::ExecuteResult;
+use quorumlite_base::statement::{ExecuteResult, Statement};
 
 use crate::apply::command::CommandRun;
 use crate::apply::step::{Step, StepKind};
 use crate::exec::compile;
 use crate::exec::directives::directive;
 use crate::exec::execute::{
-    RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction,
+    RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction, run_repeated,
 };
 use crate::exec::stale_caches::StaleCaches;
 use crate::runtime::command_context::CommandContext;
@@ -22,20 +23,54 @@ use crate::runtime::internal::transaction_lost;
 use crate::runtime::{command_context, internal};
 use crate::state::record::CommandResult;
 
+/// The state of a replay that lasts across chunks.
+#[derive(Default)]
+struct Replay {
+    stale_caches: StaleCaches,
+    /// The number of the current statement, for messages.
+    number: usize,
+}
+
 impl CommandRun<'_> {
     /// Runs a transaction's steps up to the first conflict. The results omit the rows, which the
-    /// caller already has.
+    /// caller already has. A lock holder has its counters too, and gets only the index.
     pub(crate) fn replay(&self) -> Result<CommandResult> {
         let CommandRun { conn, command, index, .. } = *self;
-        let nothing = ExecuteResult { index, ..ExecuteResult::default() };
-        let mut results = Vec::with_capacity(command.statements.len());
-        let mut stale_caches = StaleCaches::default();
-        let mut number = 0;
-        for (i, (statement, step)) in command.statements.iter().zip(&command.steps).enumerate() {
-            self.before_statement(i)?;
+        let mut replay = Replay::default();
+        let Some(locked) = &command.locked else {
+            return self.run_steps(&command.statements, &command.steps, &mut replay);
+        };
+        for number in u32::from(InjectedBug::SkipFirstChunk.is_active())..locked.chunks {
+            let result = match locked.load(conn, number)? {
+                Ok((statements, steps)) => self.run_steps(&statements, &steps, &mut replay)?,
+                Err(error) => Err(error),
+            };
+            if result.is_err() {
+                return Ok(result);
+            }
+        }
+        let result = self.run_steps(&command.statements, &command.steps, &mut replay)?;
+        Ok(result.map(|_| vec![ExecuteResult { index, ..ExecuteResult::default() }]))
+    }
+
+    fn run_steps(
+        &self,
+        statements: &[Statement],
+        steps: &[Step],
+        replay: &mut Replay,
+    ) -> Result<CommandResult> {
+        let (CommandRun { conn, index, .. }, Replay { stale_caches, number }) = (self, replay);
+        let nothing = ExecuteResult { index: *index, ..ExecuteResult::default() };
+        let mut results = Vec::with_capacity(statements.len());
+        for (i, (statement, step)) in statements.iter().zip(steps).enumerate() {
+            self.before_statement(statements, i)?;
             results.push(nothing.clone());
             match step.act {
                 StepKind::Run => {}
+                // SQLite's error would count as a local failure.
+                StepKind::Release | StepKind::RollBack if stale_caches.depth() == 0 => {
+                    return Ok(Err(conflict(*number, step, "be followed by a missing savepoint")));
+                }
                 StepKind::Savepoint => {
                     internal::run(conn, SAVEPOINT)?;
                     stale_caches.savepoint();
@@ -58,7 +93,7 @@ impl CommandRun<'_> {
             {
                 return Ok(Err(error));
             }
-            number += usize::from(directive(statement).is_none());
+            *number += usize::from(directive(statement).is_none());
             if self.slot == 0 && step.holds_after.is_some_and(|last| last == index - 1) {
                 continue;
             }
@@ -71,12 +106,15 @@ impl CommandRun<'_> {
             let context = command_context::enter(context);
             let now = split_failure(match &step.answers {
                 Some(answers) => answers.replay(conn, statement, self.virtual_tables),
+                None if !step.repeats.is_empty() => {
+                    run_repeated(conn, statement, &step.repeats, self.virtual_tables)
+                }
                 None => run_in_transaction(conn, statement, self.virtual_tables),
             })?;
             drop(context);
             if conn.is_autocommit() {
                 return match now {
-                    Err(_) => Ok(Err(conflict(number, step, "end the transaction"))),
+                    Err(_) => Ok(Err(conflict(*number, step, "end the transaction"))),
                     Ok(_) => Err(transaction_lost()),
                 };
             }
@@ -89,7 +127,7 @@ impl CommandRun<'_> {
             }
             let difference = step.seen.difference(statement, &now);
             if let Some(difference) = difference.filter(|_| !InjectedBug::SkipDigest.is_active()) {
-                return Ok(Err(conflict(number, step, difference)));
+                return Ok(Err(conflict(*number, step, difference)));
             }
             if let (Ok(now), Some(result)) = (now, results.last_mut()) {
                 result.rows_affected = now.rows_affected;

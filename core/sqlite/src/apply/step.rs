@@ -1,6 +1,7 @@
 //! [`Step`]: a speculatively executed statement and what its caller observed. The digests are part
 //! of the replicated format.
 
+use crate::exec::packed::Repeats;
 use std::sync::Arc;
 
 use quorumlite_base::error::{Error, Result};
@@ -44,13 +45,17 @@ pub struct Step {
     pub holds_after: Option<u64>,
     /// The results of the user-defined functions that a write called.
     pub answers: Option<Arc<RecordedCalls>>,
+    /// Further parameter sets, with each of which the statement runs again.
+    pub repeats: Repeats,
 }
 
 impl Step {
     /// The size that counts toward limits, in bytes. At least the encoded size.
     pub fn size(&self) -> usize {
         let answers = self.answers.as_ref().map_or(0, |answers| answers.size());
-        108 + answers + self.tables.iter().map(|table| table.len() + 6).sum::<usize>()
+        108 + answers
+            + self.repeats.0.len()
+            + self.tables.iter().map(|table| table.len() + 6).sum::<usize>()
     }
 
     /// Whether the step rolls something back.
@@ -72,7 +77,7 @@ pub struct Observed {
 
 impl Observed {
     /// Describes how `now`, the new result of `statement`, differs from the observed one.
-    pub(crate) fn difference(
+    pub fn difference(
         &self,
         statement: &Statement,
         now: &Result<StatementOutcome, Error>,

@@ -1,5 +1,6 @@
 //! [`Writer`]: applies log entries to the database, exactly once and the same on every node.
 
+use crate::apply::locked;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -56,6 +57,8 @@ pub struct Writer {
     pub(crate) budget: u64,
     pub(crate) stale_settings: bool,
     pub(crate) switches: Switches,
+    /// Chunks of a large transaction are stored. Loaded with the settings.
+    pub(crate) has_chunks: bool,
     pub mark: CrashMarker,
     /// Unapplied entries that a later committed entry voids.
     pub voids: BTreeSet<u64>,
@@ -237,6 +240,7 @@ impl Writer {
     pub(crate) fn load_settings(&mut self) -> Result<()> {
         let conn = connection(&self.conn)?;
         self.budget = settings::write_steps(conn)?;
+        self.has_chunks = locked::has_chunks(conn)?;
         let switches = settings::switches(conn)?;
         switches.apply_to(conn)?;
         // SQLite caches view columns, which it resolved under the old switches.
@@ -335,6 +339,8 @@ impl Writer {
     fn check_statistics(&mut self, entries: &[Entry]) -> Result<()> {
         // See `Writer::command`.
         self.stale_statistics |= self.virtual_tables;
+        // Storing, replaying or dropping chunks may have changed the schema.
+        self.stale_statistics |= self.stale_settings;
         let conn = connection(&self.conn)?;
         for command in entries.iter().flat_map(Entry::commands) {
             self.stale_statistics |= analyze::may_have_changed(conn, &command.statements, true)?;
@@ -395,7 +401,8 @@ impl Writer {
                         if let Some(simulator) = simulator() {
                             simulator.apply();
                         }
-                        let outcome = self.command((at.index, slot), now, command, verdict)?;
+                        let outcome =
+                            self.command((at.index, slot), now, command, verdict, &mut applied)?;
                         self.mark.command(None);
                         match outcome {
                             // The cause of the error is visible once this entry is applied. A

@@ -25,10 +25,10 @@ use crate::vfs::paths::absolute;
 /// The capacity of each connection's statement cache.
 const STATEMENT_CACHE: usize = 256;
 
-/// The maximum number of dirty pages in a speculative transaction. They stay in memory.
-pub(crate) const SPECULATIVE_PAGES: u32 = 16 << 10;
+/// Beyond this many dirty pages, a speculative transaction spills them to a temporary file.
+const SPECULATIVE_PAGES: u32 = 2 << 10;
 /// A speculative connection's cache of clean pages, in KiB.
-pub(crate) const SPECULATIVE_CACHE: usize = 4096;
+const SPECULATIVE_CACHE: usize = 4096;
 
 /// Readers also open the file read-write, since a read-only file would use system locks instead of
 /// in-process ones. `query_only` and the authorizer prevent writes.

@@ -68,12 +68,24 @@ impl Directive {
         self == Directive::ForeignKeys(true)
     }
 
+    /// Whether compiled statements stay valid when the directive is applied to `conn`.
+    pub(crate) fn keeps_programs(self, conn: &Connection) -> bool {
+        match self {
+            Directive::ForeignKeys(on) => {
+                conn.db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY).is_ok_and(|is_on| is_on == on)
+            }
+            Directive::DeferForeignKeys => false,
+            Directive::LastInsertRowid(_) => true,
+        }
+    }
+
     /// Applies the directive until the command ends.
     ///
     /// # Errors
     /// A local failure.
     pub(crate) fn apply(self, conn: &Connection) -> Result<()> {
         match self {
+            Directive::ForeignKeys(_) if self.keeps_programs(conn) => Ok(()),
             Directive::ForeignKeys(on) => {
                 context::with(|c| c.foreign_keys_overridden.set(true));
                 switch(conn, on)

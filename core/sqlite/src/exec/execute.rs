@@ -1,6 +1,7 @@
 //! Entry points for running one user statement as a read or a write.
 
-use quorumlite_base::error::Result;
+use crate::exec::packed::{Repeats, unpack_into};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use rusqlite::{Connection, ffi};
 
@@ -169,8 +170,45 @@ pub(crate) fn run_in_transaction(
     statement: &Statement,
     virtual_tables: bool,
 ) -> Result<StatementOutcome, Failure> {
+    in_transaction(conn, virtual_tables, || run(conn, statement, COMMAND_RESULT_LIMIT))
+}
+
+/// As [`run_in_transaction`], and again with each of `repeats`. The outcome has the total number of
+/// changes, the last rowid, and no rows.
+pub(crate) fn run_repeated(
+    conn: &Connection,
+    statement: &Statement,
+    repeats: &Repeats,
+    virtual_tables: bool,
+) -> Result<StatementOutcome, Failure> {
+    let (mut statement, mut rest) = (statement.clone(), &repeats.0[..]);
+    in_transaction(conn, virtual_tables, || {
+        let (mut total, mut held) = (StatementOutcome::default(), None);
+        loop {
+            let outcome = run_reusing(conn, &statement, COMMAND_RESULT_LIMIT, &mut held)?;
+            total.rows_affected += outcome.rows_affected;
+            if outcome.last_insert_rowid != 0 {
+                total.last_insert_rowid = outcome.last_insert_rowid;
+            }
+            if rest.is_empty() {
+                return Ok(total);
+            }
+            unpack_into(&mut statement.params, &mut rest).ok_or_else(|| {
+                let message = "the parameters of a repeated statement are malformed";
+                Failure::Statement(Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", message))
+            })?;
+        }
+    })
+}
+
+/// Calls `run` as a statement of a transaction: see [`run_in_transaction`].
+pub(crate) fn in_transaction<T>(
+    conn: &Connection,
+    virtual_tables: bool,
+    run: impl FnOnce() -> Result<T, Failure>,
+) -> Result<T, Failure> {
     let in_transaction = context::scoped(|c| &c.in_transaction, true);
-    let outcome = run(conn, statement, COMMAND_RESULT_LIMIT)?;
+    let outcome = run()?;
     drop(in_transaction);
     if virtual_tables && !conn.is_autocommit() {
         compile::flush_virtual_tables(conn)?;

@@ -1,16 +1,21 @@
 //! A deterministic `PRAGMA foreign_key_check` for writes. SQLite's visits tables in hash order,
 //! which differs between nodes.
 
-use quorumlite_base::error::{Error, ErrorKind};
-use quorumlite_base::statement::{Rows, Statement};
-use rusqlite::{Connection, ffi};
+use crate::runtime::internal;
+use quorumlite_base::error::Error;
+use quorumlite_base::error::ErrorKind;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::Rows;
+use quorumlite_base::statement::Statement;
+use rusqlite::Connection;
+use rusqlite::ffi;
 
 use crate::exec::cursor;
 use crate::exec::cursor::StatementOutcome;
 use crate::policy::request::Role;
 use crate::runtime::error::Failure;
-use crate::runtime::internal;
-use crate::sql::{quote, tokens};
+use crate::sql::quote;
+use crate::sql::tokens;
 
 pub(crate) const COLUMNS: [&str; 4] = ["table", "rowid", "parent", "fkid"];
 
@@ -76,4 +81,25 @@ pub(crate) fn require_all(
     );
     let error = Error::new(ErrorKind::Constraint, "SQLITE_CONSTRAINT_FOREIGNKEY", message);
     Err(Failure::Statement(error.with_sqlite_code(ffi::SQLITE_CONSTRAINT_FOREIGNKEY)))
+}
+
+/// The error for COMMIT if a deferred foreign key is violated.
+pub(crate) fn deferred_violation(conn: &Connection) -> Result<Option<Error>> {
+    let is_violated = internal::status(conn, ffi::SQLITE_DBSTATUS_DEFERRED_FKS)? != 0;
+    Ok(is_violated.then(|| {
+        Error::new(
+            ErrorKind::Constraint,
+            "SQLITE_CONSTRAINT_FOREIGNKEY",
+            "FOREIGN KEY constraint failed",
+        )
+        .with_sqlite_code(ffi::SQLITE_CONSTRAINT_FOREIGNKEY)
+    }))
+}
+
+/// Resets SQLite's count of deferred violations. The count can go negative (`REPLACE` into a
+/// self-referencing table with `SET NULL`, or rows written with foreign keys off). That would fail
+/// a valid command's COMMIT or hide the next command's violation.
+pub(crate) fn reset_deferred_violations(conn: &Connection) -> Result<()> {
+    // Parsing resets the counters. Running the pragma would invalidate all compiled statements.
+    internal::parse(conn, "PRAGMA defer_foreign_keys = OFF")
 }

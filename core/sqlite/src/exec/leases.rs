@@ -159,6 +159,11 @@ pub fn guard(name: &str, token: u64) -> String {
     format!("{GUARD}'{token} {}'", name.replace('\'', "''"))
 }
 
+/// Whether `statements` is one statement of a [`Claim`], and so writes no user data.
+pub fn is_claim(statements: &[Statement]) -> bool {
+    matches!(statements, [only] if [TAKE, RENEW, RELEASE].contains(&&*only.sql))
+}
+
 /// Whether `statement` is a lock pseudo-pragma.
 pub(crate) fn is_lock_statement(statement: &Statement) -> bool {
     [TAKE, RENEW, RELEASE].contains(&&*statement.sql) || guarded(statement).is_some()

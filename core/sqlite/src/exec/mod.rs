@@ -11,6 +11,7 @@ pub(crate) mod directives;
 pub(crate) mod execute;
 pub(crate) mod foreign_keys;
 pub mod leases;
+pub(crate) mod packed;
 pub(crate) mod plain_dml;
 pub(crate) mod precheck;
 pub(crate) mod preflight;

@@ -11,15 +11,16 @@ use rusqlite::Connection;
 use crate::runtime::budget::Budget;
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::stack::with_deep_stack;
-use crate::sql::{begins_with, only_statement, trim};
+use crate::sql::{begins_with, has_keyword, only_statement, trim};
 
 /// Other statements change more than rows, or have side effects during compilation.
 const DML_KEYWORDS: [&str; 7] =
     ["SELECT", "VALUES", "WITH", "INSERT", "REPLACE", "UPDATE", "DELETE"];
 
-/// Every loop has one of the first six opcodes. Each of the others can take unbounded time.
-const UNBOUNDED: &str = "Rewind Next Prev SorterNext RowSetRead Yield \
-                         Count Clear Program Function PureFunc AggStep Concat VOpen VUpdate";
+/// Every loop has one of these opcodes.
+const LOOPS: &str = "Rewind Next Prev SorterNext RowSetRead Yield";
+/// Each of these can take unbounded time.
+const UNBOUNDED: &str = "Count Clear Program Function PureFunc AggStep Concat VOpen VUpdate";
 /// The maximum length of a brief program.
 const MAX_BRIEF_LENGTH: usize = 400;
 
@@ -57,12 +58,18 @@ impl Program {
         let mut instructions = explained.raw_query();
         let mut program = Program { is_brief: true, ..Program::default() };
         let mut count = 0;
+        // The loops of INSERT … VALUES serve AUTOINCREMENT, RETURNING and pending foreign key
+        // violations, so their length does not normally depend on any table's size.
+        let has_short_loops = begins_with(sql, &["INSERT"])
+            && !["SELECT", "REPLACE", "UPDATE", "IN"].iter().any(|word| has_keyword(sql, word));
         while let Some(row) = instructions.next()? {
             count += 1;
             let p4 = row.get_ref(5)?.as_bytes().unwrap_or_default();
             program.reads_counters |=
                 p4.starts_with(b"changes(") || p4.starts_with(b"last_insert_rowid(");
-            program.note(row.get_ref(1)?.as_str()?, row.get(2)?, row.get(3)?);
+            let opcode = row.get_ref(1)?.as_str()?;
+            program.is_brief &= has_short_loops || !LOOPS.split(' ').any(|other| other == opcode);
+            program.note(opcode, row.get(2)?, row.get(3)?);
         }
         program.is_brief &= count <= MAX_BRIEF_LENGTH;
         program.opened.extend(&program.written);
@@ -99,6 +106,8 @@ mod tests {
             ("SELECT n FROM t WHERE name = ?", true),
             ("UPDATE t SET n = n + 1 WHERE id = ?", true),
             ("INSERT INTO t(name) VALUES (?)", true),
+            ("INSERT INTO t(name) VALUES (?), (?) RETURNING id", true),
+            ("INSERT INTO t(name) VALUES ((SELECT name FROM t WHERE n > 0))", false),
             ("DELETE FROM t WHERE id = ?", true),
             ("SELECT name FROM t WHERE n = ?", false),
             ("SELECT name FROM t WHERE id < ? ORDER BY id DESC", false),

@@ -24,6 +24,11 @@ impl StaleCaches {
         self.savepoints.push(false);
     }
 
+    /// The number of open savepoints.
+    pub(crate) fn depth(&self) -> usize {
+        self.savepoints.len()
+    }
+
     /// Releases the last savepoint, keeping its changes.
     pub(crate) fn release(&mut self) {
         let leaves_state = self.savepoints.pop().unwrap_or(false);

@@ -21,15 +21,17 @@ pub enum ReadKind {
     Snapshot,
     /// One at a time, as a second hash would only slow the first down.
     ContentHash,
+    /// The snapshot of the write lock's holder, which must not wait for those who wait for it.
+    LockHolder,
 }
 
 /// The permits of each [`ReadKind`], in the order of its variants.
-pub(crate) struct Admission([PermitQueue; 5]);
+pub(crate) struct Admission([PermitQueue; 6]);
 
 impl Admission {
     /// Derives all limits from the number of concurrent `queries`.
     pub(crate) fn new(queries: usize) -> Admission {
-        Admission([queries, queries.div_ceil(2), queries, 4 * queries, 1].map(PermitQueue::new))
+        Admission([queries, queries.div_ceil(2), queries, 4 * queries, 1, 4].map(PermitQueue::new))
     }
 
     pub(crate) fn queue(&self, kind: ReadKind) -> &PermitQueue {
@@ -47,7 +49,7 @@ impl Admission {
                 "streams",
                 "read them to the end or close them, or use query() for small results",
             ),
-            ReadKind::Snapshot => (
+            ReadKind::Snapshot | ReadKind::LockHolder => (
                 "BUSY_TRANSACTIONS",
                 "transactions",
                 "keep them short, and commit or roll back unused ones",

@@ -24,7 +24,6 @@ use crate::read::temporary::tables::TemporaryRegistry;
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::error;
 use crate::runtime::limits::PROGRESS_INSTRUCTIONS;
-use crate::speculative::dirty_pages::TotalDirtyPages;
 use crate::state::settings::Switches;
 use crate::vfs::file_names::FileNames;
 
@@ -66,7 +65,6 @@ pub(crate) struct Shared {
     /// The connections that may have a large page cache.
     pub(crate) large_caches: PermitQueue,
     pub(crate) admission: Admission,
-    pub(crate) dirty_pages: TotalDirtyPages,
     /// The connections that sessions have for their temporary tables.
     pub(crate) temporary: TemporaryRegistry,
 }

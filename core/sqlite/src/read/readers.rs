@@ -27,7 +27,6 @@ use crate::read::pool::{Pool, Shared};
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::context::{CallbackScope, ChangeCounters, Purpose};
 use crate::runtime::error::Failure;
-use crate::speculative::dirty_pages::TotalDirtyPages;
 use crate::state::settings::Switches;
 use crate::vfs::file_names::FileNames;
 
@@ -68,7 +67,6 @@ impl Readers {
             inline_cache: InlineCache::new(),
             large_caches: PermitQueue::new(LARGE_CACHES),
             admission: Admission::new(permits),
-            dirty_pages: TotalDirtyPages::default(),
             temporary: Default::default(),
         }))
     }

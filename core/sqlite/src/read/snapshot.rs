@@ -16,7 +16,7 @@ use rusqlite::Connection;
 
 use crate::exec::connection::open_snapshot_reader;
 use crate::exec::describe::{StatementInfo, describe};
-use crate::exec::execute;
+use crate::exec::{execute, foreign_keys};
 use crate::policy::analyze;
 use crate::policy::request::Role;
 use crate::read::admission::ReadKind;
@@ -31,7 +31,7 @@ use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
-use crate::speculative::executor::{SpeculativeExecutor, SpeculativeOutcome};
+use crate::speculative::executor::{RunOptions, SpeculativeExecutor, SpeculativeOutcome};
 use crate::state::keys::Key;
 use crate::vfs::overlay;
 use crate::vfs::wal_index::WalState;
@@ -82,14 +82,6 @@ struct PinnedConnection {
 }
 
 impl Readers {
-    /// Call this before a transaction writes.
-    ///
-    /// # Errors
-    /// `Busy` (`BUSY_TRANSACTIONS_MEMORY`) if this node's transactions have too many dirty pages.
-    pub fn check_dirty_pages(&self) -> Result<()> {
-        self.0.dirty_pages.check()
-    }
-
     /// Takes a snapshot, on which statements may write if it is `speculative`. `cancel` releases
     /// it.
     ///
@@ -107,17 +99,18 @@ impl Readers {
         self.hold(held, pooled, speculative, permit)
     }
 
-    /// Takes a speculative snapshot without blocking. `None` unless an idle connection knows
-    /// `first` to be brief.
+    /// Takes a speculative snapshot without blocking. `None` unless a permit of `kind` and a
+    /// speculative connection are free.
     pub fn try_snapshot(
         &self,
-        first: &Statement,
+        kind: ReadKind,
         deadline: Instant,
         cancel: &Cancel,
     ) -> Option<Snapshot> {
-        let permit = self.0.admission.queue(ReadKind::Snapshot).try_permit()?;
+        let permit = self.0.admission.queue(kind).try_permit()?;
         let held = self.register(cancel);
-        let pooled = self.try_checkout(|reader| reader.is_brief(first), deadline, &held.cancel)?;
+        let pooled =
+            self.try_checkout(|reader| reader.speculative.is_some(), deadline, &held.cancel)?;
         self.hold(held, pooled, true, permit).ok()
     }
 
@@ -198,15 +191,8 @@ impl Readers {
             let interrupt = self.0.interrupt.clone();
             let should_stop =
                 move || interrupt.load(Ordering::Relaxed) || ActiveRead::should_stop();
-            reader.speculative = Some(
-                SpeculativeExecutor::open(
-                    &self.0.path,
-                    &reader.conn,
-                    self.0.dirty_pages.new_share(),
-                    should_stop,
-                )?
-                .into(),
-            );
+            reader.speculative =
+                Some(SpeculativeExecutor::open(&self.0.path, &reader.conn, should_stop)?.into());
             self.0.check_names()?;
         }
         reader
@@ -249,7 +235,7 @@ impl Snapshot {
             .with(deadline, cancel, |reader| key.settled(&reader.conn, now).map_err(Failure::Node))
     }
 
-    /// Executes a statement speculatively. It may write unless `only_reads`.
+    /// Executes a statement speculatively.
     ///
     /// # Errors
     /// Only those that end the transaction: a rollback by the statement, the deadline, cancellation
@@ -257,16 +243,13 @@ impl Snapshot {
     pub fn run(
         &self,
         statement: &Statement,
-        only_reads: bool,
-        callbacks: &Callbacks,
+        options: &RunOptions,
         (timestamp_us, seed): (i64, u64),
         deadline: Instant,
         cancel: &Cancel,
     ) -> Result<SpeculativeOutcome> {
         let context = CommandContext { timestamp_us, seed };
-        self.speculate(deadline, cancel, |speculative| {
-            speculative.run(statement, only_reads, callbacks, context)
-        })
+        self.speculate(deadline, cancel, |speculative| speculative.run(statement, options, context))
     }
 
     /// Whether [`Snapshot::run`] is known to finish immediately, and so may run inline.
@@ -297,6 +280,27 @@ impl Snapshot {
                 Ok(info) => Ok(Ok(info)),
             }
         })?
+    }
+
+    /// The error for COMMIT if a deferred foreign key is violated. `None` if the snapshot has ended.
+    pub fn deferred_violation(&self) -> Option<Error> {
+        self.briefly(|speculative| foreign_keys::deferred_violation(speculative.connection()))?
+    }
+
+    /// Prepares the snapshot for another transaction, which sees this one's changes. Returns false
+    /// if that is not possible.
+    pub fn begin_next(&self) -> bool {
+        self.briefly(SpeculativeExecutor::begin_next) == Some(true)
+    }
+
+    /// Whether the snapshot has not ended.
+    pub fn is_active(&self) -> bool {
+        self.briefly(|_| Ok(())).is_some()
+    }
+
+    fn briefly<T>(&self, work: impl FnOnce(&mut SpeculativeExecutor) -> Result<T>) -> Option<T> {
+        let work = |speculative: &mut _| work(speculative).map_err(Failure::Node);
+        self.speculate(env::now() + env::FOREVER, &self.0.cancel, work).ok()
     }
 
     /// Opens a savepoint.
@@ -523,6 +527,7 @@ impl SnapshotInner {
         let PinnedConnection { reader, is_reusable, permit } = pinned;
         let mut reader = is_reusable.then_some(reader);
         if let Some(Reader { speculative, conn, .. }) = &mut reader {
+            speculative.take_if(|speculative| speculative.spilled_pages() > 0);
             let speculative =
                 speculative.as_deref_mut().map_or(Ok(()), SpeculativeExecutor::roll_back);
             if let Err(error) = speculative.and_then(|()| internal::run(conn, "ROLLBACK")) {

@@ -26,6 +26,10 @@ pub(crate) const DEFAULT_STEPS: u64 = 250_000_000;
 /// Roughly the bytes scanned in the time of one instruction.
 pub(crate) const BYTES_PER_STEP: u64 = 16;
 
+/// What a long-running statement may spend on each page of the database: about 50 steps for each
+/// of the smallest rows, and 500 for typical ones.
+pub(crate) const STEPS_PER_PAGE: u64 = 20_000;
+
 /// Sets this thread's budget until dropped.
 pub(crate) struct Budget {
     _scope: Scoped<Option<BudgetState>>,
@@ -62,6 +66,15 @@ pub(crate) fn charge_bytes(bytes: i32) -> bool {
     charge(u64::try_from(bytes).unwrap_or(0) / BYTES_PER_STEP)
 }
 
+/// Extends the budget from its reserve, because the statement has written a page.
+pub(crate) fn credit_page() {
+    if let Some(state) = context::with(|c| c.budget.get()) {
+        let steps = state.reserve.min(STEPS_PER_PAGE);
+        let (left, reserve) = (state.left + steps, state.reserve - steps);
+        context::with(|c| c.budget.set(Some(BudgetState { left, reserve, ..state })));
+    }
+}
+
 /// Records that the command might exceed a limit on another node.
 pub(crate) fn mark_near_limit() {
     if let Some(state) = context::with(|c| c.budget.get()) {
@@ -74,9 +87,17 @@ impl Budget {
     pub(crate) fn begin(steps: u64, decisive: bool) -> Self {
         #[cfg(test)]
         let steps = context::with(|c| c.injected_budget.get()).unwrap_or(steps);
-        let state = BudgetState { left: steps, spent: false, near_limit: false, decisive };
+        let state =
+            BudgetState { left: steps, reserve: 0, spent: false, near_limit: false, decisive };
         context::with(|c| c.accounts.borrow_mut().begin_command());
         Budget { _scope: context::scoped(|c| &c.budget, Some(state)) }
+    }
+
+    /// Sets the reserve for [`credit_page`]. Only for speculative execution, as the number of
+    /// written pages differs between nodes.
+    pub(crate) fn with_reserve(self, reserve: u64) -> Self {
+        context::with(|c| c.budget.update(|state| Some(BudgetState { reserve, ..state? })));
+        self
     }
 
     /// Resets the instruction count of `statement`, which would otherwise depend on the statement
@@ -95,9 +116,9 @@ impl Budget {
         context::with(|c| c.budget.get()).is_some_and(|state| state.near_limit || state.spent)
     }
 
-    /// The remaining steps.
+    /// The remaining steps, including the reserve.
     pub(crate) fn left() -> u64 {
-        context::with(|c| c.budget.get()).map_or(0, |state| state.left)
+        context::with(|c| c.budget.get()).map_or(0, |state| state.left + state.reserve)
     }
 
     /// Whether this run's result counts even near a limit.

@@ -107,7 +107,6 @@ statement_context! {
     out_of_memory: Cell<bool> = Cell::new(false),
     disk_full: Cell<bool> = Cell::new(false),
     too_many_files: Cell<bool> = Cell::new(false),
-    overlay_write_refused: Cell<bool> = Cell::new(false),
 
     #[cfg(test)]
     injected_disk_full: Cell<bool> = Cell::new(false),
@@ -188,6 +187,8 @@ pub(crate) enum StatementKind {
 #[derive(Clone, Copy)]
 pub(crate) struct BudgetState {
     pub(crate) left: u64,
+    /// Steps that the statement gets only by writing pages.
+    pub(crate) reserve: u64,
     /// The budget was overdrawn, not only used up.
     pub(crate) spent: bool,
     /// The command came near another limit, whose usage may differ between nodes.

@@ -1,39 +1,70 @@
 //! [`SpeculativeExecutor`]: a connection that runs one speculative transaction at a time.
 
+use crate::exec::foreign_keys;
+use crate::exec::packed::Repeats;
+use crate::runtime::budget::STEPS_PER_PAGE;
+use crate::runtime::limits::COMMAND_RESULT_LIMIT;
+use crate::runtime::limits::RESULT_LIMIT;
+use crate::speculative::spool;
+use crate::speculative::spool::Spool;
+use crate::sql::is_dml;
+use crate::vfs::memory::vfs::vfs_of;
+use rusqlite::CachedStatement;
+use std::ffi::CStr;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::Error;
+use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
-use rusqlite::{Connection, ffi};
+use rusqlite::Connection;
+use rusqlite::ffi;
 
-use crate::exec::connection::{SPECULATIVE_CACHE, SPECULATIVE_PAGES};
+use crate::exec::compile;
+use crate::exec::connection;
 use crate::exec::cursor::StatementOutcome;
-use crate::exec::directives::{Directive, directive};
-use crate::exec::execute::{
-    RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction,
-};
+use crate::exec::directives::Directive;
+use crate::exec::directives::directive;
+use crate::exec::execute;
+use crate::exec::execute::RELEASE_SAVEPOINT;
+use crate::exec::execute::ROLLBACK_TO_SAVEPOINT;
+use crate::exec::execute::SAVEPOINT;
+use crate::exec::execute::run_in_transaction;
 use crate::exec::program::Program;
 use crate::exec::recorded_calls::RecordedCalls;
 use crate::exec::stale_caches::StaleCaches;
 use crate::exec::with_callbacks::CallbackEffect;
-use crate::exec::{compile, connection, execute};
+use crate::policy::analyze;
 use crate::policy::authorizer::UserStatement;
+use crate::policy::catalog;
+use crate::policy::fts_state;
+use crate::policy::refusals;
 use crate::policy::request::Role;
+use crate::policy::schema;
 use crate::policy::table_access::TableRecorder;
-use crate::policy::{analyze, catalog, fts_state, refusals, schema};
 use crate::runtime::budget::Budget;
 use crate::runtime::callbacks::Callbacks;
+use crate::runtime::command_context;
 use crate::runtime::command_context::CommandContext;
-use crate::runtime::context::{CallbackScope, Purpose, Tables};
-use crate::runtime::error::{Failure, is_corruption};
-use crate::runtime::limits::{CACHED_SQL, MAX_INLINE_BYTES};
-use crate::runtime::{command_context, error, internal, stack};
-use crate::speculative::dirty_pages::DirtyPages;
+use crate::runtime::context::CallbackScope;
+use crate::runtime::context::Purpose;
+use crate::runtime::context::Tables;
+use crate::runtime::error;
+use crate::runtime::error::Failure;
+use crate::runtime::error::is_corruption;
+use crate::runtime::internal;
+use crate::runtime::limits::CACHED_SQL;
+use crate::runtime::limits::MAX_INLINE_BYTES;
+use crate::runtime::stack;
 use crate::speculative::recording;
-use crate::sql::{begins_with, first_keyword, is_query, only_statement, trim};
+use crate::sql::begins_with;
+use crate::sql::first_keyword;
+use crate::sql::is_query;
+use crate::sql::only_statement;
+use crate::sql::trim;
 use crate::state::settings;
-use crate::state::settings::{Request, Switches};
+use crate::state::settings::Request;
+use crate::state::settings::Switches;
 use crate::vfs::overlay;
 use crate::vfs::wal_index::WalState;
 
@@ -44,6 +75,23 @@ const MAX_BRIEF_ROWS: u64 = 100;
 /// Rolls back the current statement.
 const UNDO: &str = "ROLLBACK TO quorumlite_statement";
 
+/// A long-running statement that keeps writing pages gets up to this many more command budgets.
+const RESERVE_BUDGETS: u64 = 4;
+
+/// How to run a statement.
+#[derive(Default, Clone)]
+pub struct RunOptions {
+    /// A statement that writes is refused.
+    pub only_reads: bool,
+    /// A query's result has no size limit, and may continue in [`SpeculativeOutcome::rest`].
+    pub spools: bool,
+    /// The step budget grows with the database.
+    pub long_running: bool,
+    /// Further parameter sets. They cannot be combined with callbacks.
+    pub repeats: Repeats,
+    pub callbacks: Callbacks,
+}
+
 /// The result of a statement.
 #[derive(Debug)]
 pub struct SpeculativeOutcome {
@@ -53,8 +101,14 @@ pub struct SpeculativeOutcome {
     pub writes: bool,
     /// The tables that it reads and writes.
     pub tables: Arc<Tables>,
-    /// For a query: the steps that it used.
-    pub query_steps: Option<u64>,
+    /// It is a SELECT or VALUES statement, and so has no effect on later ones.
+    pub is_query: bool,
+    /// The budget steps that it used.
+    pub steps: u64,
+    /// The transaction has now used more steps or returned more rows than an optimistic commit may.
+    pub needs_lock: bool,
+    /// The rows after those in `outcome`.
+    pub rest: Option<Spool>,
     pub callback_effect: CallbackEffect,
     /// The function results that replicas need.
     pub answers: Option<Arc<RecordedCalls>>,
@@ -67,7 +121,10 @@ impl SpeculativeOutcome {
             outcome,
             writes,
             tables: Arc::default(),
-            query_steps: None,
+            is_query: false,
+            steps: 0,
+            needs_lock: false,
+            rest: None,
             callback_effect: CallbackEffect::None,
             answers: None,
         }
@@ -83,45 +140,51 @@ struct Compiled {
 
 pub(crate) struct SpeculativeExecutor {
     conn: Connection,
-    dirty_pages: DirtyPages,
+    /// The VFS for temporary files.
+    vfs: &'static CStr,
     /// The statements compiled with this schema, by text.
     compiled_texts: foldhash::HashMap<String, Compiled>,
     /// The schema version, statistics counter and switches that the caches reflect. `None` if they
     /// may hold rolled-back state.
     schema: Option<(i64, u64, Switches)>,
-    /// The WAL state at which `schema` was checked, and the step budget in that state.
-    state: Option<(WalState, u64)>,
+    /// The WAL state at which `schema` was checked.
+    state: Option<WalState>,
+    /// A command's step budget and the number of pages in that state.
+    budget: u64,
+    pages: u64,
     stale_caches: StaleCaches,
     /// The transaction overrode the foreign key setting, which compiled statements have built in.
     overrode_foreign_keys: bool,
     /// There may be virtual tables.
     virtual_tables: bool,
-    /// The transaction's remaining steps. It gets half of a command's budget, which leaves replicas
-    /// a margin.
-    steps: u64,
+    /// The steps that the transaction has used.
+    used_steps: u64,
+    /// The transaction has only read and written rows.
+    is_plain: bool,
 }
 
 impl SpeculativeExecutor {
-    /// Opens the database at `path` on the snapshot of `reader`. `should_stop` interrupts statements,
-    /// and `dirty_pages` tracks the memory of dirty pages.
+    /// Opens the database at `path` on the snapshot of `reader`. `should_stop` interrupts statements.
     pub(crate) fn open(
         path: &Path,
         reader: &Connection,
-        dirty_pages: DirtyPages,
         should_stop: impl FnMut() -> bool + Send + 'static,
     ) -> Result<SpeculativeExecutor> {
         let prepare = |conn: &mut Connection| overlay::index_of(conn)?.copy(reader).map(drop);
         let conn = connection::open_speculative(path, prepare, should_stop)?;
         Ok(SpeculativeExecutor {
             conn,
-            dirty_pages,
+            vfs: vfs_of(path)?,
             compiled_texts: Default::default(),
             schema: None,
             state: None,
             stale_caches: StaleCaches::default(),
             overrode_foreign_keys: false,
             virtual_tables: true,
-            steps: 0,
+            budget: 0,
+            pages: 0,
+            used_steps: 0,
+            is_plain: true,
         })
     }
 
@@ -134,14 +197,18 @@ impl SpeculativeExecutor {
         let state = overlay::index_of(&mut self.conn)?.copy(reader)?;
         internal::run(&self.conn, "BEGIN IMMEDIATE")?;
         match (self.schema, &self.state) {
-            (Some((_, known, switches)), Some((before, _)))
+            (Some((_, known, switches)), Some(before))
                 if known == statistics && before.is_same(&state) =>
             {
                 switches.apply_to(&self.conn)?
             }
             _ => {
                 self.refresh_schema(statistics)?;
-                self.state = Some((state, settings::write_steps(&self.conn)?));
+                self.budget = settings::write_steps(&self.conn)?;
+                let count =
+                    |s: &mut CachedStatement<'_>| s.query_row([], |row| row.get::<_, u32>(0));
+                self.pages = internal::with(&self.conn, "PRAGMA page_count", count)?.into();
+                self.state = Some(state);
             }
         }
         self.stale_caches = StaleCaches::default();
@@ -149,7 +216,7 @@ impl SpeculativeExecutor {
             self.conn.flush_prepared_statement_cache();
             self.compiled_texts.clear();
         }
-        self.steps = self.state.map_or(0, |(_, steps)| steps / 2);
+        (self.used_steps, self.is_plain) = (0, true);
         execute::reset_connection_state(&self.conn, true).map(|()| state)
     }
 
@@ -183,11 +250,40 @@ impl SpeculativeExecutor {
         if !self.conn.is_autocommit() {
             internal::run(&self.conn, "ROLLBACK")?;
         }
-        self.dirty_pages.set(0);
         Ok(())
     }
 
-    /// Runs a statement, which may write unless `only_reads`.
+    /// The number of pages written to a temporary file. Unless it is 0, the connection must be closed
+    /// after this transaction.
+    pub(crate) fn spilled_pages(&self) -> u64 {
+        let pages = internal::status(&self.conn, ffi::SQLITE_DBSTATUS_CACHE_SPILL);
+        pages.map_or(1, |pages| pages.cast_unsigned().into())
+    }
+
+    /// Begins another transaction on top of this one's changes. Returns false if this one did more
+    /// than change a moderate number of rows.
+    pub(crate) fn begin_next(&mut self) -> Result<bool> {
+        if !self.is_plain || self.schema.is_none() || self.spilled_pages() > 0 {
+            return Ok(false);
+        }
+        while self.stale_caches.depth() > 0 {
+            self.release_savepoint()?;
+        }
+        self.used_steps = 0;
+        foreign_keys::reset_deferred_violations(&self.conn)?;
+        execute::reset_connection_state(&self.conn, true).map(|()| true)
+    }
+
+    /// Starts a statement's budget. Half of a command's leaves replicas a margin.
+    fn begin_budget(&self, long_running: bool) -> Budget {
+        if !long_running {
+            return Budget::begin(self.budget / 2, true);
+        }
+        let for_pages = (self.pages + self.spilled_pages()) * STEPS_PER_PAGE;
+        Budget::begin(self.budget + for_pages, true).with_reserve(self.budget * RESERVE_BUDGETS)
+    }
+
+    /// Runs a statement.
     ///
     /// # Errors
     /// Any error ends the transaction and makes the connection unusable. [`Failure::Node`] means a
@@ -195,15 +291,15 @@ impl SpeculativeExecutor {
     pub(crate) fn run(
         &mut self,
         statement: &Statement,
-        only_reads: bool,
-        callbacks: &Callbacks,
+        options: &RunOptions,
         context: CommandContext,
     ) -> Result<SpeculativeOutcome, Failure> {
-        if let Some(rowid @ Directive::LastInsertRowid(_)) = directive(statement) {
-            rowid.apply(&self.conn).map_err(Failure::Node)?;
+        if let Some(directive) = directive(statement).filter(|d| d.keeps_programs(&self.conn)) {
+            directive.apply(&self.conn).map_err(Failure::Node)?;
             return Ok(SpeculativeOutcome::not_run(Ok(StatementOutcome::default()), false));
         }
-        let sql = &statement.sql;
+        let (sql, callbacks) = (&statement.sql, &options.callbacks);
+        self.is_plain &= is_dml(sql);
         let clears_caches = self.stale_caches.is_due(statement);
         if clears_caches {
             self.compiled_texts.clear();
@@ -212,8 +308,7 @@ impl SpeculativeExecutor {
             && self.compiled_texts.contains_key(sql)
             && callbacks.is_empty();
         let is_brief = self.is_brief(statement) && !callbacks.has_hooks();
-        let run =
-            || self.run_on_this_stack(statement, only_reads, callbacks, clears_caches, context);
+        let run = || self.run_on_this_stack(statement, options, clears_caches, context);
         // Compilation needs more stack than an arbitrary thread may have.
         if is_compiled || is_brief {
             stack::with_stack(run)
@@ -228,7 +323,7 @@ impl SpeculativeExecutor {
             self.compiled_texts
                 .get(&statement.sql)
                 .is_some_and(|known| known.is_brief == Some(true))
-                || matches!(directive(statement), Some(Directive::LastInsertRowid(_)))
+                || directive(statement).is_some_and(|d| d.keeps_programs(&self.conn))
         };
         self.schema.is_some() && is_known() && statement.size() <= MAX_INLINE_BYTES
     }
@@ -236,14 +331,14 @@ impl SpeculativeExecutor {
     fn run_on_this_stack(
         &mut self,
         statement: &Statement,
-        only_reads: bool,
-        callbacks: &Callbacks,
+        options: &RunOptions,
         clears_caches: bool,
         context: CommandContext,
     ) -> Result<SpeculativeOutcome, Failure> {
-        overlay::was_refused();
+        let RunOptions { only_reads, ref callbacks, ref repeats, .. } = *options;
         let _context = command_context::enter(context);
-        let _budget = Budget::begin(self.steps, true);
+        let _budget = self.begin_budget(options.long_running);
+        let steps_before = Budget::left();
         if clears_caches {
             compile::clear_caches(&self.conn)?;
         }
@@ -259,18 +354,29 @@ impl SpeculativeExecutor {
         }
         let purpose = if is_query { Purpose::SpeculativeQuery } else { Purpose::SpeculativeWrite };
         let (conn, virtual_tables, mut answers) = (&self.conn, self.virtual_tables, None);
-        let run = || match is_query || only_reads {
-            true => run_in_transaction(conn, statement, virtual_tables),
-            false => recording::run(conn, statement, virtual_tables, callbacks, UNDO, &mut answers),
+        let mut rest = None;
+        let run = || match () {
+            () if is_query => {
+                execute::in_transaction(conn, virtual_tables, || match options.spools {
+                    true => spool::query(conn, statement, self.vfs, &mut rest),
+                    false => execute::run(conn, statement, RESULT_LIMIT),
+                })
+            }
+            () if only_reads => run_in_transaction(conn, statement, virtual_tables),
+            () if !repeats.is_empty() => {
+                execute::run_repeated(conn, statement, repeats, virtual_tables)
+            }
+            () => recording::run(conn, statement, virtual_tables, callbacks, UNDO, &mut answers),
         };
         let (outcome, callback_effect) = CallbackScope::run(conn, callbacks, purpose, run);
         // The earlier check could not compile the statement without its functions.
         let writes = writes || answers.is_some();
-        let query_steps = is_query.then(|| self.steps.saturating_sub(Budget::left()));
-        self.steps = Budget::left();
+        let steps = steps_before - Budget::left();
+        self.used_steps += steps;
+        let needs_lock = self.used_steps > self.budget / 2
+            || outcome.as_ref().is_ok_and(|outcome| outcome.result_bytes > COMMAND_RESULT_LIMIT);
         let outcome = match outcome {
             Ok(outcome) => Ok(outcome),
-            Err(_) if overlay::was_refused() => return Err(Failure::Statement(too_large())),
             Err(Failure::Node(error)) if is_corruption(&error) => {
                 return Err(Failure::Node(damaged_index(error)));
             }
@@ -290,11 +396,6 @@ impl SpeculativeExecutor {
         };
         if may_leave_changes {
             internal::run(&self.conn, "RELEASE quorumlite_statement").map_err(Failure::Node)?;
-        }
-        if writes {
-            let cached = internal::status(&self.conn, ffi::SQLITE_DBSTATUS_CACHE_USED);
-            let cached = usize::try_from(cached.map_err(Failure::Node)?).unwrap_or_default();
-            self.dirty_pages.set(cached.saturating_sub(SPECULATIVE_CACHE << 10));
         }
         let changes = self.conn.changes();
         let tables = self.tables(&statement.sql, recorder.end());
@@ -319,7 +420,17 @@ impl SpeculativeExecutor {
             self.schema = None;
         }
         self.stale_caches.ran(statement, outcome.is_err());
-        Ok(SpeculativeOutcome { outcome, writes, tables, query_steps, callback_effect, answers })
+        Ok(SpeculativeOutcome {
+            outcome,
+            writes,
+            tables,
+            is_query,
+            steps,
+            needs_lock,
+            rest,
+            callback_effect,
+            answers,
+        })
     }
 
     /// The connection, for compiling statements.
@@ -414,16 +525,4 @@ fn damaged_index(error: Error) -> Error {
      execute(\"REINDEX\"), then run the transaction again, or send the statement with execute()";
     let message = format!("{}: {advice}", error.message());
     error.with_message(message)
-}
-
-fn too_large() -> Error {
-    Error::new(
-        ErrorKind::Busy,
-        "BUSY_TRANSACTION_TOO_LARGE",
-        format!(
-            "the transaction changes more than {SPECULATIVE_PAGES} pages of the database, which it has to keep in \
-             memory: change less in one, or send the statements with execute_batch()"
-        ),
-    )
-    .with_retryable(false)
 }

@@ -323,8 +323,13 @@ impl DedupTable {
             if let Some(position) = applied.position
                 && position.index == *index
             {
-                let timestamp_us = applied.timestamp_us;
-                let end = RowMessage { records: Vec::new(), term: position.term, timestamp_us };
+                let Applied { timestamp_us, data_version, .. } = *applied;
+                let end = RowMessage {
+                    records: Vec::new(),
+                    term: position.term,
+                    timestamp_us,
+                    data_version,
+                };
                 bytes.extend(end.encode_to_vec());
                 position_in_dedup_table = true;
             }

@@ -7,7 +7,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::types::Value as SqlValue;
 use rusqlite::{Connection, OptionalExtension, ToSql, params};
 
-use crate::feature_versions::FIRST_FEATURE_VERSION;
+use crate::feature_versions::{FIRST_FEATURE_VERSION, WRITE_LOCK_FEATURE_VERSION};
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
 use crate::state::record::RowHeads;
@@ -39,6 +39,9 @@ pub struct Applied {
     pub voided: Vec<u64>,
     /// The active feature version, if it was ever raised.
     pub raised: Option<Raised>,
+    /// Identifies the state of the user data. Every write changes it, and no value occurs twice.
+    /// Values with the top bit set are chosen by holders of the write lock.
+    pub data_version: u64,
 }
 
 /// A feature version that the cluster was raised to.
@@ -88,6 +91,18 @@ impl Applied {
     /// Whether anything depends on the feature version: there were commands, or it was raised.
     pub fn has_feature_version(&self) -> bool {
         self.raised.is_some() || self.timestamp_us != 0
+    }
+
+    /// Whether the active feature version has the write lock.
+    pub(crate) fn has_write_lock(&self) -> bool {
+        self.feature_version() >= WRITE_LOCK_FEATURE_VERSION
+    }
+
+    /// Records that command `slot` of entry `index` wrote user data without the write lock.
+    pub(crate) fn note_write(&mut self, index: u64, slot: usize) {
+        if self.has_write_lock() {
+            self.data_version = index << 16 | slot as u64;
+        }
     }
 
     /// Creates the internal tables in an empty database. Runs in the caller's transaction.
@@ -150,16 +165,18 @@ impl Applied {
             Some(_) => return Err(not_a_replica("its membership is not a BLOB")),
         };
         let mut timestamp_us = integer(conn, "timestamp_us")?.unwrap_or(0);
-        if let Some((at, time)) = position_in_dedup_table(conn)?
+        let mut data_version = integer(conn, "data_version")?.unwrap_or(0).cast_unsigned();
+        if let Some((at, row)) = position_in_dedup_table(conn)?
             && position.is_none_or(|p| at.index > p.index)
         {
             position = Some(at);
             // Use this time even if it is earlier, as the clock may have been reset.
-            timestamp_us = time;
+            timestamp_us = row.timestamp_us;
+            data_version = row.data_version;
         }
         let voided = load_voided(conn)?;
         let raised = load_raised(conn)?;
-        Ok(Applied { position, membership, timestamp_us, voided, raised })
+        Ok(Applied { position, membership, timestamp_us, voided, raised, data_version })
     }
 
     /// Writes the differences from `before` in the caller's transaction, except for a position and
@@ -192,6 +209,9 @@ impl Applied {
             return Ok(());
         }
         put(conn, "timestamp_us", self.timestamp_us)?;
+        if self.data_version != 0 {
+            put(conn, "data_version", self.data_version.cast_signed())?;
+        }
         store_position(conn, ["applied_term", "applied_index"], self.position)
     }
 }
@@ -279,8 +299,8 @@ pub(crate) fn not_a_replica(reason: &str) -> Error {
     )
 }
 
-/// The position and time in the last row of the deduplication table, if it has them.
-pub(crate) fn position_in_dedup_table(conn: &Connection) -> Result<Option<(Position, i64)>> {
+/// The last row of the deduplication table and its position, if it has one.
+pub(crate) fn position_in_dedup_table(conn: &Connection) -> Result<Option<(Position, RowHeads)>> {
     let sql = "SELECT log_index, results FROM _quorumlite_recent ORDER BY log_index DESC LIMIT 1";
     let row: Option<(i64, Vec<u8>)> =
         internal::with(conn, sql, |s| s.query_row([], |r| Ok((r.get(0)?, r.get(1)?))).optional())?;
@@ -288,7 +308,7 @@ pub(crate) fn position_in_dedup_table(conn: &Connection) -> Result<Option<(Posit
     let index = u64::try_from(index).map_err(|_| not_a_replica("a log index in it is negative"))?;
     let heads = RowHeads::decode(&bytes[..]).map_err(|_| damaged_dedup_row(index))?;
     let position = Position { term: heads.term, index };
-    Ok((heads.term > 0).then_some((position, heads.timestamp_us)))
+    Ok((heads.term > 0).then_some((position, heads)))
 }
 
 pub(crate) fn damaged_dedup_row(index: u64) -> Error {

@@ -32,6 +32,8 @@ pub(crate) struct RowMessage {
     pub term: u64,
     #[prost(sint64, tag = "3")]
     pub timestamp_us: i64,
+    #[prost(uint64, tag = "4")]
+    pub data_version: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -68,6 +70,8 @@ pub(crate) struct RowHeads {
     pub term: u64,
     #[prost(sint64, tag = "3")]
     pub timestamp_us: i64,
+    #[prost(uint64, tag = "4")]
+    pub data_version: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -73,6 +73,7 @@ pub(crate) struct Shared {
     pub watchdog: ApplyWatchdog,
     pub preflight: Preflight,
     pub written: Mutex<WriteHistory>,
+    pub last_claim_index: AtomicU64,
     /// None once the node is closed.
     pub lock: Mutex<Option<Arc<FileLock>>>,
 }
@@ -144,6 +145,17 @@ impl Database {
     /// The applied state, published after each commit.
     pub fn applied(&self) -> Applied {
         self.shared.applied.lock().clone()
+    }
+
+    /// The applied [`Applied::data_version`].
+    pub fn data_version(&self) -> u64 {
+        self.shared.applied.lock().data_version
+    }
+
+    /// The last entry that acquired, renewed or released a named lock since this node opened.
+    /// Those leave the data version unchanged.
+    pub fn last_claim_index(&self) -> u64 {
+        self.shared.last_claim_index.load(Ordering::Acquire)
     }
 
     /// A shared handle to the committed feature version; 0 before the first log entry.
@@ -367,6 +379,7 @@ impl Shared {
             monitor: Arc::downgrade(&mark.monitor()),
             watchdog: ApplyWatchdog::default(),
             preflight,
+            last_claim_index: AtomicU64::new(0),
             written: Mutex::new(WriteHistory::after(applied.index())),
             lock: Mutex::new(Some(lock.clone())),
         }

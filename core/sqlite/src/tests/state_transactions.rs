@@ -33,7 +33,7 @@ pub(super) fn begin(db: &Database) -> Result<Snapshot> {
 pub(super) const AT: (i64, u64) = (1_700_000_000_000_000, 7);
 
 pub(super) fn run(snapshot: &Snapshot, statement: &Statement) -> Result<SpeculativeOutcome> {
-    snapshot.run(statement, false, &Default::default(), AT, soon(), &Cancel::new())
+    snapshot.run(statement, &Default::default(), AT, soon(), &Cancel::new())
 }
 
 pub(super) fn integer(snapshot: &Snapshot, sql: &str) -> i64 {
@@ -418,29 +418,6 @@ fn a_retried_transaction_returns_the_original_results() {
     let mut r = r.reopen();
     assert_eq!(r.apply(entry(3, vec![command])).remove(0).unwrap(), first);
     assert_eq!(r.count("t"), ROWS as i64);
-}
-
-#[test]
-fn total_transaction_memory_is_limited() {
-    let mut r = Replica::new();
-    r.execute(&["CREATE TABLE t(a)"]).unwrap();
-    // 60 MB.
-    let much = "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 60) \
-                SELECT zeroblob(1000000) FROM n";
-    let mut held = Vec::new();
-    let error = loop {
-        if let Err(error) = r.db.readers().check_dirty_pages() {
-            break error;
-        }
-        assert!(held.len() < 12);
-        let snapshot = begin(&r.db).unwrap();
-        run(&snapshot, &much.into()).unwrap().outcome.unwrap();
-        held.push(snapshot);
-    };
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_TRANSACTIONS_MEMORY"));
-    assert!(held.len() >= 8);
-    held.pop();
-    r.db.readers().check_dirty_pages().unwrap();
 }
 
 /// The observed rows match no replica, so the commit succeeds only if the read is skipped.

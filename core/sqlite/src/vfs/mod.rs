@@ -16,6 +16,7 @@ pub(crate) mod new_files;
 pub(crate) mod open_files;
 pub(crate) mod overlay;
 pub(crate) mod paths;
+pub(crate) mod scratch;
 pub(crate) mod temporary;
 pub(crate) mod wal_index;
 pub(crate) mod wal_writes;

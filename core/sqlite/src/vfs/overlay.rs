@@ -1,7 +1,8 @@
 //! The overlay VFS: a read-only view of the database's files, for speculative execution and
 //! snapshot readers.
 //!
-//! Reads pass through to the underlying VFS, and writes fail. Shared memory is a private
+//! Reads pass through to the underlying VFS. WAL frames that SQLite spills from a full page cache
+//! go to a temporary file, and other writes fail. Shared memory is a private
 //! [`WalIndex`]. Its locks always succeed, except those for recovery and checkpoints, which would
 //! change the files.
 
@@ -15,9 +16,10 @@ use quorumlite_base::host::memory_folder::MemoryFolder;
 use rusqlite::{Connection, ffi};
 
 use super::file::{File, InnerFile, Slot};
+use super::scratch::ScratchFile;
 use super::wal_index;
 use super::wal_index::WalIndex;
-use crate::runtime::context;
+use crate::runtime::budget;
 use crate::vfs::memory::vfs::vfs_of;
 
 /// The indexes of the checkpoint and recovery locks.
@@ -31,18 +33,19 @@ struct Overlay {
     below: *mut ffi::sqlite3_vfs,
 }
 
-/// Whether a write was refused on this thread since the last call. That means a transaction's
-/// changes outgrew its page cache.
-pub(crate) fn was_refused() -> bool {
-    context::with(|c| c.overlay_write_refused.take())
-}
-
 /// A read-only view of the database file or its write-ahead log.
 struct OverlayFile {
     inner: InnerFile,
     /// Used only for the database file.
     index: WalIndex,
+    /// Only for the WAL: the name of the underlying VFS.
+    spill_vfs: Option<&'static CStr>,
+    /// Replaces the WAL from this offset on. The connection cannot move to another snapshot then.
+    spilled: Option<(i64, ScratchFile)>,
 }
+
+/// The size of a WAL frame's header, which SQLite writes separately from its page.
+const FRAME_HEADER: usize = 24;
 
 /// The name of the VFS for the database at `path`; it is registered on the first call.
 pub(crate) fn name(path: &Path) -> Result<&'static CStr> {
@@ -113,7 +116,9 @@ unsafe extern "C" fn open(
         } else {
             Err(ffi::SQLITE_CANTOPEN)
         };
-        Slot::fill(file, inner.map(|inner| OverlayFile { inner, index: WalIndex::default() }))
+        let spill_vfs = (flags & ffi::SQLITE_OPEN_WAL != 0).then(|| CStr::from_ptr((*below).zName));
+        let index = WalIndex::default();
+        Slot::fill(file, inner.map(|inner| OverlayFile { inner, index, spill_vfs, spilled: None }))
     }
 }
 
@@ -127,10 +132,29 @@ unsafe impl File for OverlayFile {
         Some(&mut self.inner)
     }
 
-    /// SQLite writes before a commit only when the page cache is full.
-    fn write(&mut self, _: &[u8], _: i64) -> c_int {
-        context::with(|c| c.overlay_write_refused.set(true));
-        ffi::SQLITE_IOERR_WRITE
+    fn read(&mut self, buffer: &mut [u8], offset: i64) -> c_int {
+        match &mut self.spilled {
+            Some((start, file)) if offset >= *start => file.read(buffer, offset - *start),
+            _ => self.inner.read(buffer, offset),
+        }
+    }
+
+    /// SQLite's first write is at the end of the snapshot's frames, or at 0 if it needs none of
+    /// them. No later write has a lower offset.
+    fn write(&mut self, bytes: &[u8], offset: i64) -> c_int {
+        if let (None, Some(vfs)) = (&self.spilled, self.spill_vfs) {
+            match ScratchFile::open(vfs) {
+                Ok(file) => self.spilled = Some((offset, file)),
+                Err(code) => return code,
+            }
+        }
+        if bytes.len() == FRAME_HEADER {
+            budget::credit_page();
+        }
+        match &mut self.spilled {
+            Some((start, file)) if offset >= *start => file.write(bytes, offset - *start),
+            _ => ffi::SQLITE_IOERR_WRITE,
+        }
     }
 
     fn truncate(&mut self, _: i64) -> c_int {

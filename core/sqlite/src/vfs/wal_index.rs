@@ -131,6 +131,12 @@ impl WalIndex {
                 }
             }
         }
+        // The hash table may already list later frames. A page number in the next slot looks like
+        // the remains of a crashed writer, so SQLite removes them before it spills a frame.
+        if region_of(last + 1) == region_of(last) {
+            let next = ((last + HEADER_SLOTS) % FRAMES) as usize;
+            self.regions[region_of(last)][next].store(u32::MAX, Ordering::Relaxed);
+        }
         self.copied = Some((log, last));
         Ok(())
     }

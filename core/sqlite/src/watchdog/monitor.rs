@@ -75,8 +75,8 @@ impl ApplyMonitor {
             *seen = CommandTimer { command, since: used };
             return None;
         }
-        let steps = u32::try_from(self.steps.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
-        let bound = bound.unwrap_or(MAX_STEP_TIME.saturating_mul(steps).max(MIN_CPU_TIME));
+        let steps = self.steps.load(Ordering::Relaxed) as f64;
+        let bound = bound.unwrap_or(MAX_STEP_TIME.mul_f64(steps).max(MIN_CPU_TIME));
         (used.saturating_sub(seen.since) > bound).then_some(entry)
     }
 
