@@ -6,7 +6,7 @@ use quorumlite::{Config, Node, Role};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::sleep;
 
-use crate::invariants::stays_up;
+use crate::invariants::{refused_reads, stays_up};
 use crate::machine::Running;
 use crate::plan::MAX_LOG_BYTES;
 use crate::trace::note;
@@ -79,6 +79,9 @@ async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()
         let status = node.status().expect("it is open");
         world().invariants.locked().see_status(&status);
         if !stays_up::is_usable(machine, &status) {
+            if status.state == "stopped" {
+                refused_reads::check_stopped(node).await;
+            }
             return note!("has stopped: {}", status.not_serving.unwrap_or_default());
         }
         // A node only learns of its removal by asking. If all its known peers have moved, it needs an operator.

@@ -27,6 +27,9 @@ pub struct Plan {
     pub latency: Duration,
     /// The maximum sync latency of a healthy disk.
     pub sync: Duration,
+    /// The longest that the apply thread takes for a command, and again between SQLite's COMMIT and
+    /// publishing the applied index.
+    pub apply: Duration,
     /// Clients per machine.
     pub clients: usize,
     /// The longest that a client waits between two calls.
@@ -36,6 +39,8 @@ pub struct Plan {
     pub has_long_reads: bool,
     pub faults: Vec<Fault>,
     pub member_fault: Option<MemberFault>,
+    /// The first fault is that the leader of two removes itself.
+    pub removes_leader: bool,
     /// The maximum number of concurrent faults, not counting a membership fault.
     pub overlap: usize,
     /// Faults may start before the cluster has formed.
@@ -44,11 +49,13 @@ pub struct Plan {
     pub duration: Duration,
     /// After all faults are repaired, all machines lose power simultaneously.
     pub ends_in_blackout: bool,
+    /// The write lock's guarantees are checked before and after the faults.
+    pub checks_write_lock: bool,
 }
 
 impl Plan {
     pub fn draw() -> Plan {
-        let machines = pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
+        let machines = pick(&[1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
         let has_learner = machines > 3 && one_in(2);
         let voters = machines - usize::from(has_learner);
         // Most runs are short, since most bugs appear early.
@@ -62,16 +69,19 @@ impl Plan {
             drift: pick(&[0, 100, 50_000]),
             latency: Duration::from_micros(pick(&[50, 50, 500, 500, 2000, 2000, 20_000, 150_000])),
             sync: Duration::from_micros(pick(&[200, 2000, 2000, 20_000])),
+            apply: Duration::from_millis(pick(&[0, 0, 2, 20])),
             clients: pick(&[1, 1, 1, 1, 2, 3]),
             think_time: Duration::from_millis(pick(&[200, 500, 1000, 1000])),
             workloads: rng::some_of(Workload::ALL, 5),
             has_long_reads: one_in(12),
             faults: rng::some_of(Fault::ALL, 6),
             member_fault: (voters >= 3 && one_in(3)).then(|| pick(MemberFault::ALL)),
+            removes_leader: machines == 2 && one_in(2),
             overlap: pick(&[1, 2, 2, 3]),
             faults_during_bootstrap: one_in(4),
             duration: Duration::from_secs(seconds),
             ends_in_blackout: one_in(6),
+            checks_write_lock: one_in(4),
         }
     }
 }

@@ -7,11 +7,14 @@ use std::time::Duration;
 use quorumlite::simulation::InjectedBug;
 use tracing::Level;
 
-use crate::invariants::{bounds, equal_state, liveness};
+use crate::invariants::{bounds, equal_state, liveness, write_lock};
 use crate::plan::Plan;
 use crate::trace::{self, note};
 use crate::world::World;
 use crate::{kernel, nemesis, workloads};
+
+/// How long after the last fault retransmissions and reconnections can still delay messages.
+const RECOVERY_TIME: Duration = Duration::from_secs(5);
 
 /// The options of one run.
 pub struct Run {
@@ -37,6 +40,9 @@ impl Run {
 
         if !world.plan.faults_during_bootstrap {
             liveness::check();
+            if world.plan.checks_write_lock {
+                write_lock::check_commits();
+            }
         }
         nemesis::run();
         note!("ALL FAULTS REPAIRED");
@@ -47,6 +53,13 @@ impl Run {
         world.is_quiescing.store(true, Ordering::Relaxed);
         liveness::check_calls_end();
         liveness::check();
+        // A requested membership change can take effect at any later time.
+        if world.plan.checks_write_lock && world.plan.member_fault.is_none() {
+            std::thread::sleep(RECOVERY_TIME);
+            liveness::check();
+            write_lock::check_commits();
+            nemesis::interrupt_holder();
+        }
 
         note!("CLUSTER IS IDLE");
         liveness::retry_until(world.leader(), Duration::from_secs(60), workloads::verify);

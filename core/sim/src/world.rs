@@ -261,5 +261,10 @@ impl Simulator for World {
             note!("applies a command that takes {time:.3?}");
             sleep(time);
         }
+        sleep(rng::up_to(self.plan.apply));
+    }
+
+    fn after_commit(&self) {
+        sleep(rng::up_to(self.plan.apply));
     }
 }

@@ -22,9 +22,19 @@ mod slow {
     fn two_hundred_seeds_pass_and_cover_rare_events() {
         let (passed, report) = super::simulate("run --seeds 200");
         assert!(passed, "{report}");
-        for reached in
-            ["purges", "snapshots", "truncations", "changes-of-members", "empty-disks", "old-disks"]
-        {
+        for reached in [
+            "purges",
+            "snapshots",
+            "truncations",
+            "changes-of-members",
+            "empty-disks",
+            "old-disks",
+            "lock-checks",
+            "interrupted-holders",
+            "removed-leaders",
+            "large-transactions",
+            "busy-retries",
+        ] {
             assert!(report.contains(reached), "no seed has come to {reached}: {report}");
         }
     }

@@ -17,7 +17,7 @@ use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::env::FOREVER;
+use quorumlite_base::env::{FOREVER, InjectedBug};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::memory_folder::Claim;
 use quorumlite_base::statement::{ExecuteResult, Statement};
@@ -173,7 +173,7 @@ impl LocalNode {
     pub(crate) fn record_read(&self, index: u64) {
         self.advance_to(index);
         let visible = self.handle.core.consensus.database().visible_index();
-        if visible > index {
+        if visible > index && !InjectedBug::StaleSessionIndex.is_active() {
             self.handle.read_upper_bound.fetch_max(visible, Ordering::AcqRel);
         }
     }

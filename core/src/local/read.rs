@@ -141,7 +141,9 @@ impl LocalNode {
         options: &ReadOptions,
     ) -> Result<()> {
         // After a failure, Raft's last state and the replica are still readable, but stale.
-        core.replica.check_running()?;
+        if !InjectedBug::ReadAfterFailure.is_active() {
+            core.replica.check_running()?;
+        }
         if self.is_caught_up(core, read.consistency) {
             return core.reads.check_staleness(read.consistency, options.max_staleness);
         }
@@ -201,7 +203,7 @@ impl LocalNode {
         let refused = |e| {
             let answer = Err(e);
             // An event loop retries asynchronously, and the error is counted then.
-            if may_block {
+            if may_block && !InjectedBug::UncountedRefusal.is_active() {
                 core.counters.read(&answer);
             }
             answer

@@ -385,7 +385,7 @@ impl Transaction {
         let ran = ran.unwrap_or_else(|e| Err(Error::closed().with_source(e)));
         inner.statement_ended();
         let (snapshot, done) = ran?;
-        if is_first {
+        if is_first && !env::InjectedBug::ForgetTransactionReads.is_active() {
             inner.node.record_read(snapshot.index());
         }
         progress.snapshot = Some(snapshot);

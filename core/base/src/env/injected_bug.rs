@@ -114,6 +114,20 @@ bugs! {
     LatePrepare,
     /// A member's new address is ignored.
     IgnoreNewAddress,
+    /// A node that has failed still answers reads.
+    ReadAfterFailure,
+    /// A leader of two that removes itself answers linearizable reads as a single node.
+    RemovedLeaderReadsAlone,
+    /// A leader that has removed itself keeps answering weak reads.
+    RemovedLeaderKeepsLeading,
+    /// A session's index omits a write that was committed during its read.
+    StaleSessionIndex,
+    /// The index of a forwarded read omits a write that was committed during it.
+    StaleForwardedIndex,
+    /// A transaction's reads do not raise the session's index.
+    ForgetTransactionReads,
+    /// The metrics omit synchronous reads that were refused.
+    UncountedRefusal,
 }
 
 impl InjectedBug {

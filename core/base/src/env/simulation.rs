@@ -36,6 +36,9 @@ pub trait Simulator: Sync {
 
     /// Called before a command is applied. Blocks to simulate a slow command.
     fn apply(&self);
+
+    /// Called when readers can see a commit whose index is not yet published. Blocks to let them run.
+    fn after_commit(&self);
 }
 
 /// One end of a simulated connection.

@@ -54,7 +54,7 @@ impl Leadership {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         // A leader that removed itself may never learn of its successor.
-        metrics.state == ServerState::Leader
+        (metrics.state == ServerState::Leader || InjectedBug::RemovedLeaderKeepsLeading.is_active())
             && metrics.current_leader.as_ref() == Some(&self.raft.node_id)
     }
 
@@ -354,6 +354,9 @@ pub(super) fn is_single_node_leader(now: &RaftServerMetrics<TypeConfig>) -> bool
 /// Counting members is not enough: a leader that removes itself leads until that is committed, and
 /// the remaining member may have elected itself by then.
 fn is_only_member(id: &NodeId, membership: &Membership) -> bool {
+    if InjectedBug::RemovedLeaderReadsAlone.is_active() {
+        return membership.nodes().count() == 1;
+    }
     membership.nodes().map(|(member, _)| member).eq([id])
 }
 

@@ -299,9 +299,10 @@ impl Reads {
         let (cancel, _registered) = self.forwarded_reads.begin(request.read);
         let deadline = deadline(request.timeout_ms);
         let read = self.query_as_leader(Arc::new(statement), request.after, deadline, &cancel, ());
-        let (rows, _) = read.await?;
+        let (rows, applied) = read.await?;
         // The caller's session must wait for this index before it next reads locally.
-        let index = self.consensus.database().visible_index();
+        let visible = self.consensus.database().visible_index();
+        let index = if InjectedBug::StaleForwardedIndex.is_active() { applied } else { visible };
         let rows = Some(codec::rows_to_proto(&rows));
         Ok(codec::encode(&proto::QueryResponse { rows, index }))
     }

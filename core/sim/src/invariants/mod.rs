@@ -9,17 +9,21 @@ pub mod bounds;
 mod committed;
 pub mod equal_state;
 pub mod exactly_once;
+pub mod fresh_reads;
 pub mod linearizable;
 pub mod liveness;
 mod log_matching;
 mod one_cluster;
 mod one_leader;
 mod pre_vote;
+pub mod refused_reads;
 pub mod serializable;
 #[cfg(test)]
 mod serializable_tests;
 pub mod session;
+pub mod session_index;
 pub mod stays_up;
+pub mod write_lock;
 
 use quorumlite::Status;
 use quorumlite::simulation::Observed;

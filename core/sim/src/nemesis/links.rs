@@ -9,10 +9,10 @@ use crate::rng;
 use crate::trace::note;
 use crate::world::{name, world};
 
-/// Applies `degrade` to the links selected by `hit` (from, to), and `repair` after `time`.
+/// Applies `degrade` to the links selected by `hit` (from, to), and `repair` after `meanwhile`.
 fn degrade_links(
     what: String,
-    time: Duration,
+    meanwhile: impl FnOnce(),
     hit: impl Fn(usize, usize) -> bool,
     degrade: impl Fn(&mut Link),
     repair: impl Fn(&mut Link),
@@ -26,30 +26,32 @@ fn degrade_links(
     };
     note!("FAULT {what}");
     change_all(&degrade);
-    sleep(time);
+    meanwhile();
     change_all(&repair);
     note!("REPAIRED {what}");
 }
 
-fn cut(what: String, time: Duration, hit: impl Fn(usize, usize) -> bool) {
-    degrade_links(what, time, hit, |link| link.cuts += 1, |link| link.cuts -= 1);
+fn wait() {
+    sleep(fault_duration());
+}
+
+fn cut(what: String, meanwhile: impl FnOnce(), hit: impl Fn(usize, usize) -> bool) {
+    degrade_links(what, meanwhile, hit, |link| link.cuts += 1, |link| link.cuts -= 1);
 }
 
 /// Like [`degrade_links`], for all links of some machines.
 fn degrade_some(what: String, degrade: impl Fn(&mut Link), repair: impl Fn(&mut Link)) {
     let machines = victims();
     let hit = |from, to| machines.contains(&from) || machines.contains(&to);
-    degrade_links(
-        format!("{what} around {}", names(&machines)),
-        fault_duration(),
-        hit,
-        degrade,
-        repair,
-    );
+    degrade_links(format!("{what} around {}", names(&machines)), wait, hit, degrade, repair);
 }
 
 pub fn isolate(machine: usize, time: Duration) {
-    cut(format!("{} is isolated", name(machine)), time, |from, to| {
+    isolate_during(machine, || sleep(time));
+}
+
+pub fn isolate_during(machine: usize, meanwhile: impl FnOnce()) {
+    cut(format!("{} is isolated", name(machine)), meanwhile, |from, to| {
         from == machine || to == machine
     });
 }
@@ -58,18 +60,14 @@ pub fn partition() {
     let all = rng::order(world().plan.machines);
     let (these, those) = all.split_at(all.len() / 2);
     let what = format!("partition {} | {}", names(these), names(those));
-    cut(what, fault_duration(), |from, to| these.contains(&from) != these.contains(&to));
+    cut(what, wait, |from, to| these.contains(&from) != these.contains(&to));
 }
 
 pub fn one_way() {
     let machine = victim();
     match rng::one_in(2) {
-        true => cut(format!("{} cannot send", name(machine)), fault_duration(), |from, _| {
-            from == machine
-        }),
-        false => cut(format!("{} cannot receive", name(machine)), fault_duration(), |_, to| {
-            to == machine
-        }),
+        true => cut(format!("{} cannot send", name(machine)), wait, |from, _| from == machine),
+        false => cut(format!("{} cannot receive", name(machine)), wait, |_, to| to == machine),
     }
 }
 
@@ -78,7 +76,7 @@ pub fn bridge() {
     let (these, those) = all[1..].split_at((all.len() - 1) / 2);
     let what = format!("only {} reaches both {} and {}", name(all[0]), names(these), names(those));
     let apart = |from, to| these.contains(&from) && those.contains(&to);
-    cut(what, fault_duration(), |from, to| apart(from, to) || apart(to, from));
+    cut(what, wait, |from, to| apart(from, to) || apart(to, from));
 }
 
 pub fn delay() {

@@ -14,7 +14,7 @@ use crate::trace::note;
 use crate::world::{Locked, name, world};
 
 /// How long an operator waits for an answer.
-const TIMEOUT: Duration = Duration::from_secs(3);
+pub const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A run uses at most one kind, sequentially. Combined, they can legitimately destroy a cluster: a
 /// disk lost during a removal may belong to one of only two voters.
@@ -48,7 +48,7 @@ impl MemberFault {
 }
 
 /// Makes an administrative call on `machine`. The call is allowed to fail.
-fn admin_call<F: Future<Output = quorumlite::Result<()>> + Send + 'static>(
+pub fn admin_call<F: Future<Output = quorumlite::Result<()>> + Send + 'static>(
     machine: usize,
     what: &str,
     call: impl FnOnce(Node) -> F + Send + 'static,
@@ -64,12 +64,12 @@ fn admin_call<F: Future<Output = quorumlite::Result<()>> + Send + 'static>(
     }
 }
 
-fn any_machine() -> usize {
+pub fn any_machine() -> usize {
     rng::below(world().plan.machines)
 }
 
-pub fn transfer() {
-    let to = name(any_machine());
+pub fn transfer_to(machine: usize) {
+    let to = name(machine);
     admin_call(any_machine(), &format!("let {to} lead"), |node| async move {
         node.transfer_leadership(&to, Some(TIMEOUT)).await
     });
@@ -110,7 +110,7 @@ fn change_role() {
 }
 
 /// Whether all nodes are open and see three voters, so that one may lose its data.
-fn is_healthy() -> bool {
+pub fn is_healthy() -> bool {
     world().all().all(|machine| {
         world().status(machine).is_some_and(|status| {
             let voters = status.members.iter().filter(|member| member.role == Role::Voter).count();

@@ -3,6 +3,7 @@
 mod links;
 mod members;
 mod processes;
+mod scenarios;
 mod snapshots;
 
 use std::sync::RwLock;
@@ -11,8 +12,9 @@ use std::time::Duration;
 
 pub use members::MemberFault;
 pub use processes::blackout;
+pub use scenarios::interrupt_holder;
 
-use crate::world::world;
+use crate::world::{name, world};
 use crate::{kernel, rng};
 
 /// Faults that a correct cluster survives at any time and in any combination.
@@ -54,6 +56,8 @@ pub enum Fault {
     DiskFailure,
     /// Leadership is transferred.
     Transfer,
+    /// Leadership is transferred to a node that is slow to apply.
+    LaggingLeader,
     /// A command takes seconds.
     LongStatement,
     /// Heavy writes force log purges.
@@ -84,6 +88,7 @@ impl Fault {
             DiskStall,
             DiskFailure,
             Transfer,
+            LaggingLeader,
             LongStatement,
             Purge,
             Snapshot,
@@ -101,7 +106,7 @@ impl Fault {
             Fault::Duplicates => links::duplicate(),
             Fault::SlowLink => links::slow_down(),
             Fault::Resets => links::reset(),
-            Fault::Pause => processes::pause(),
+            Fault::Pause => processes::pause_during(victim(), || sleep(fault_duration())),
             Fault::ClockJump => processes::jump_clock(),
             Fault::Close => processes::close(),
             Fault::Kill => processes::crash(false),
@@ -109,7 +114,8 @@ impl Fault {
             Fault::Move => processes::change_addresses(),
             Fault::DiskStall => processes::stall_disk(),
             Fault::DiskFailure => processes::fail_disk(),
-            Fault::Transfer => members::transfer(),
+            Fault::Transfer => members::transfer_to(members::any_machine()),
+            Fault::LaggingLeader => scenarios::elect_lagging_node(),
             Fault::LongStatement => snapshots::long_statement(),
             Fault::Purge => snapshots::purge(),
             Fault::Snapshot => snapshots::snapshot(),
@@ -123,6 +129,9 @@ static FAULTS: RwLock<()> = RwLock::new(());
 /// Injects the planned faults. All are repaired when this returns.
 pub fn run() {
     let plan = &world().plan;
+    if plan.removes_leader {
+        scenarios::remove_leader();
+    }
     let end = kernel::now() + plan.duration;
     let keep_doing = |fault: &(dyn Fn() + Sync)| loop {
         sleep(rng::millis(0..=500));
@@ -146,9 +155,15 @@ pub fn run() {
     });
 }
 
-/// The leader half of the time, otherwise a random machine.
+/// Often the leader or the holder of the write lock, otherwise a random machine.
 fn victim() -> usize {
-    if rng::one_in(2) { world().leader() } else { rng::below(world().plan.machines) }
+    let leader = world().leader();
+    let holder = world().status(leader).and_then(|status| status.write_lock_holder);
+    match world().all().find(|machine| Some(name(*machine)) == holder) {
+        Some(holder) if rng::one_in(3) => holder,
+        _ if rng::one_in(2) => leader,
+        _ => members::any_machine(),
+    }
 }
 
 /// One machine, some, or all.
@@ -167,5 +182,5 @@ fn fault_duration() -> Duration {
 }
 
 fn names(machines: &[usize]) -> String {
-    machines.iter().map(|machine| crate::world::name(*machine)).collect::<Vec<_>>().join(" ")
+    machines.iter().map(|machine| name(*machine)).collect::<Vec<_>>().join(" ")
 }

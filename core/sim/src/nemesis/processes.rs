@@ -73,13 +73,12 @@ pub fn close() {
     sleep(fault_duration());
 }
 
-pub fn pause() {
-    let machine = victim();
+pub fn pause_during(machine: usize, meanwhile: impl FnOnce()) {
     kernel::settle();
     let Some(process) = process_of(machine) else { return };
     kernel::pause(process);
     note!("FAULT {} is paused", name(machine));
-    sleep(fault_duration());
+    meanwhile();
     kernel::resume(process);
     note!("REPAIRED {} resumes", name(machine));
 }

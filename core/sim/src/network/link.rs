@@ -13,6 +13,8 @@ pub struct Link {
     latency: Duration,
     /// The number of partitions that currently cut this link.
     pub cuts: u32,
+    /// A fixed extra delay per packet.
+    pub lag: Duration,
     /// The maximum extra delay per packet.
     pub delay: Duration,
     /// One packet in this many is dropped.
@@ -27,8 +29,8 @@ pub struct Link {
 
 impl Link {
     pub(super) fn new(latency: Duration) -> Link {
-        let (delay, busy_until) = Default::default();
-        Link { latency, cuts: 0, delay, drops: None, repeats: None, rate: None, busy_until }
+        let (lag, delay, busy_until) = Default::default();
+        Link { latency, cuts: 0, lag, delay, drops: None, repeats: None, rate: None, busy_until }
     }
 
     /// The arrival time of `bytes` bytes sent now.
@@ -36,7 +38,7 @@ impl Link {
         let sending =
             Duration::from_nanos(bytes as u64 * 1_000_000_000 / self.rate.unwrap_or(FAST));
         self.busy_until = self.busy_until.max(kernel::now()) + sending;
-        self.busy_until + self.latency + rng::up_to(self.latency / 4 + self.delay)
+        self.busy_until + self.latency + self.lag + rng::up_to(self.latency / 4 + self.delay)
     }
 
     /// Decides whether to drop the next packet.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorumlite::{
     Consistency, ErrorKind, ExecuteResult, Node, ReadOptions, Result, Rows, Statement,
-    TransactionMode, TransactionOptions, WriteOptions,
+    TransactionMode, TransactionOptions, Value, WriteOptions,
 };
 
 use crate::invariants::session::Seen;
@@ -32,13 +32,22 @@ pub fn timeout() -> Duration {
 /// A random consistency level.
 pub fn consistency() -> Consistency {
     use Consistency::*;
-    rng::pick(&[None, Session, Weak, Linearizable, Strong])
+    rng::pick(&[None, Session, Weak, Acknowledged, Linearizable, Strong])
+}
+
+/// A random transaction mode.
+pub fn mode() -> TransactionMode {
+    rng::pick(&[TransactionMode::Optimistic, TransactionMode::Deferred, TransactionMode::Immediate])
+}
+
+/// A large parameter. Three of them exceed a transaction chunk, which is 4 KiB in the simulation.
+pub fn padding() -> Value {
+    rng::bytes(rng::within(1500..=5000)).into()
 }
 
 /// Random options for a read-write transaction.
 pub fn transaction() -> TransactionOptions {
-    let mode =
-        if rng::one_in(5) { TransactionMode::Immediate } else { TransactionMode::Optimistic };
+    let mode = if rng::one_in(2) { mode() } else { TransactionMode::Optimistic };
     TransactionOptions { mode, timeout: Some(timeout()), ..Default::default() }
 }
 

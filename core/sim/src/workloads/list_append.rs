@@ -1,19 +1,25 @@
-//! Interactive transactions that read lists and append to them, through `begin` and through sessions with BEGIN and COMMIT
-//! as text. An append is one statement; or the list is read, and written back longer.
+//! Transactions in every mode, and single writes, that read lists and append to them. An append is
+//! one statement, or a read followed by a write of the longer list.
 
-use quorumlite::{
-    Consistency, Result, Rows, Session, SessionOptions, Transaction, TransactionOptions,
-};
+use quorumlite::{Consistency, Params, Result, Statement, TransactionMode, Value};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use super::client::{self, Client};
+use super::connection::Connection;
 use super::histories;
 use crate::invariants::exactly_once::Outcome;
 use crate::invariants::serializable::{self, Step};
 use crate::rng;
+use crate::trace::{note, require};
 use crate::world::world;
 
 pub const SCHEMA: &[&str] =
     &["CREATE TABLE IF NOT EXISTS lists(id INTEGER PRIMARY KEY, items TEXT)"];
+
+/// Takes a list, a number, and padding that only makes the transaction's record longer.
+const APPEND: &str = "INSERT INTO lists SELECT ?1, ' ' || ?2 WHERE length(?3) IS NOT -1 \
+                      ON CONFLICT DO UPDATE SET items = items || excluded.items";
 
 /// The number of active lists, and the number of appends after which one is replaced.
 const IN_USE: usize = 3;
@@ -55,96 +61,167 @@ impl History {
     }
 }
 
-enum Open {
-    Handle(Transaction),
-    Text(Session),
-}
-
-impl Open {
-    async fn begin(client: &Client, only_reads: bool) -> Result<Open> {
-        if only_reads {
-            let consistency = Some(Consistency::Linearizable);
-            let options = TransactionOptions { read_only: true, consistency, ..Default::default() };
-            return client.node.begin(options).map(Open::Handle);
-        }
-        if rng::one_in(2) {
-            return client.node.begin(client::transaction()).map(Open::Handle);
-        }
-        let session = client.node.session(SessionOptions::default())?;
-        session.execute("BEGIN", ()).await?;
-        Ok(Open::Text(session))
-    }
-
-    async fn read(&self, sql: String) -> Result<Rows> {
-        match self {
-            Open::Handle(transaction) => transaction.query(sql, ()).await,
-            Open::Text(session) => Ok(session.execute(sql, ()).await?.rows().clone()),
-        }
-    }
-
-    async fn write(&self, sql: String) -> Result<()> {
-        match self {
-            Open::Handle(transaction) => transaction.execute(sql, ()).await.map(drop),
-            Open::Text(session) => session.execute(sql, ()).await.map(drop),
-        }
-    }
-
-    async fn commit(&self) -> Result<()> {
-        match self {
-            Open::Handle(transaction) => transaction.commit().await.map(drop),
-            Open::Text(session) => session.execute("COMMIT", ()).await.map(drop),
-        }
-    }
-}
-
+/// Runs one transaction, or several at once so that their commits are pipelined. All start with the
+/// same list.
 pub async fn step(client: &Client) -> Option<()> {
+    let list = histories().lists.any_list();
+    let mut tasks = JoinSet::new();
+    for client in std::iter::repeat_n(client.clone(), rng::pick(&[1, 1, 2, 4])) {
+        tasks.spawn(async move {
+            match rng::below(8) {
+                0 => single_write(&client, list).await,
+                1 | 2 => transaction(&client, Kind::Snapshot, list).await,
+                3 => {
+                    transaction(&client, Kind::ReadingHolder, list).await?;
+                    // Everything that the holder has read must be committed by now.
+                    transaction(&client, Kind::Snapshot, list).await
+                }
+                _ => transaction(&client, Kind::Writer, list).await,
+            }
+        });
+    }
+    tasks.join_all().await.into_iter().collect()
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// Read-only and linearizable.
+    Snapshot,
+    /// Takes the write lock and writes nothing.
+    ReadingHolder,
+    /// Appends at least once.
+    Writer,
+}
+
+async fn single_write(client: &Client, list: i64) -> Option<()> {
     let id = histories().lists.begin();
-    let open = client.call(format!("transaction {id}"), prepare(client, id)).await.ok()?;
+    let statement = Statement::new(APPEND, append_params(id, list, Value::Null));
+    commit(id, client.write(statement)).await
+}
+
+async fn transaction(client: &Client, kind: Kind, list: i64) -> Option<()> {
+    let id = histories().lists.begin();
+    if kind == Kind::ReadingHolder {
+        // Its reads are not linearizable, so it may be ordered before its start.
+        histories().lists.transactions[id].began = 0;
+    }
+    let work = client.call(format!("transaction {id} ({kind:?})"), prepare(client, id, kind, list));
+    // Cancel some transactions, which may be waiting for the lock or holding it.
+    let connection = match rng::one_in(12) {
+        true => timeout(rng::millis(0..=100), work).await.ok()?.ok()?,
+        false => work.await.ok()?,
+    };
+    if rng::one_in(8) {
+        return client.call(format!("roll back {id}"), connection.rollback()).await.ok();
+    }
+    commit(id, client.call(format!("commit {id}"), connection.commit())).await
+}
+
+/// Awaits the `call` that commits transaction `id`, and records its outcome.
+async fn commit<T>(id: usize, call: impl Future<Output = Result<T>>) -> Option<()> {
     histories().lists.transactions[id].outcome = Outcome::Unknown;
-    let steps = format!("{:?}", histories().lists.transactions[id].steps);
-    let result = client.call(format!("commit {id} {steps}"), open.commit()).await;
+    let steps = histories().lists.transactions[id].steps.clone();
+    note!("transaction {id} is {steps:?}");
+    let result = call.await;
     let history = &mut histories().lists;
     history.transactions[id].ended = Some(history.moment());
     history.transactions[id].outcome = Outcome::of(&result);
-    Some(())
+    result.ok().map(drop)
 }
 
-/// Runs a transaction up to its commit. A read-write one always writes; otherwise it would only have session
-/// consistency.
-async fn prepare(client: &Client, id: usize) -> Result<Open> {
-    let only_reads = rng::one_in(4);
-    let open = Open::begin(client, only_reads).await?;
+/// Runs a transaction up to its commit.
+async fn prepare(client: &Client, id: usize, kind: Kind, list: i64) -> Result<Connection> {
+    let connection = match kind {
+        Kind::Snapshot => Connection::snapshot(client, Consistency::Linearizable)?,
+        Kind::ReadingHolder => Connection::begin(client, TransactionMode::Immediate).await?,
+        Kind::Writer => Connection::begin(client, client::mode()).await?,
+    };
+    let result = run_statements(&connection, id, kind, list).await;
+    if result.as_ref().is_err_and(|error| error.code() == "BUSY_WRITE_LOCK_LOST") {
+        world().count("lost-locks");
+        let is_refused = connection.commit().await.is_err();
+        require!(is_refused, "transaction {id} commits after it lost the write lock");
+    }
+    result.map(|()| connection)
+}
+
+async fn run_statements(connection: &Connection, id: usize, kind: Kind, first: i64) -> Result<()> {
     let steps = rng::within(1..=4);
-    let must_write = rng::below(steps);
+    let (must_write, pauses) = (rng::below(steps), rng::one_in(2));
     for step in 0..steps {
-        let list = histories().lists.any_list();
-        let writes = !only_reads && (step == must_write || rng::one_in(3));
+        let list = if step == 0 { first } else { histories().lists.any_list() };
+        let writes = kind == Kind::Writer && (step == must_write || rng::one_in(3));
         if writes && rng::one_in(2) {
-            let number = histories().lists.append(id, list);
-            let or_else = "ON CONFLICT DO UPDATE SET items = items || excluded.items";
-            open.write(format!("INSERT INTO lists VALUES ({list}, ' {number}') {or_else}")).await?;
+            connection.write(APPEND, vec![append_params(id, list, Value::Null)]).await?;
         } else {
-            let rows = open.read(select(list)).await?;
+            let rows = connection.read(&select(connection, list, step == 0)).await?;
             let items = rows.values().first().and_then(|row| row[0].as_str()).unwrap_or_default();
             histories().lists.transactions[id].steps.push(Step::Read(list, parse(items)));
             if writes {
                 let number = histories().lists.append(id, list);
-                open.write(format!("REPLACE INTO lists VALUES ({list}, '{items} {number}')"))
-                    .await?;
+                let sql = format!("REPLACE INTO lists VALUES ({list}, '{items} {number}')");
+                connection.write(&sql, vec![Params::default()]).await?;
             }
         }
-        client::random_pause().await;
+        if kind == Kind::Writer && rng::one_in(10) {
+            append_chunks(connection, id, list).await?;
+        }
+        if rng::one_in(40) {
+            // This exceeds the idle timeout of half of the sessions.
+            sleep(rng::millis(500..=1500)).await;
+        } else if pauses {
+            client::random_pause().await;
+        }
     }
-    Ok(open)
+    Ok(())
 }
 
-fn select(list: i64) -> String {
-    match world().plan.has_long_reads && rng::one_in(4) {
-        false => format!("SELECT items FROM lists WHERE id = {list}"),
-        true => format!(
+/// Appends enough to fill several chunks, within nested savepoints that may be rolled back.
+async fn append_chunks(connection: &Connection, id: usize, list: i64) -> Result<()> {
+    let mut savepoints = Vec::new();
+    for _ in 0..3 {
+        if rng::one_in(3) {
+            connection.savepoint().await?;
+            savepoints.push(histories().lists.transactions[id].steps.len());
+        }
+        let count = rng::within(1..=3);
+        let rows = (0..count).map(|_| append_params(id, list, client::padding())).collect();
+        connection.write(APPEND, rows).await?;
+    }
+    while let Some(steps) = savepoints.pop() {
+        let undo = rng::one_in(2);
+        connection.end_savepoint(undo).await?;
+        if undo {
+            histories().lists.transactions[id].steps.truncate(steps);
+        }
+    }
+    world().count("large-transactions");
+    Ok(())
+}
+
+/// Records an append by transaction `id`, and returns the parameters of [`APPEND`].
+fn append_params(id: usize, list: i64, padding: Value) -> Params {
+    let number = histories().lists.append(id, list);
+    [Value::Integer(list), Value::Integer(number), padding].into()
+}
+
+/// A query for `list`. All but the last form are validated by table instead of by value.
+fn select(connection: &Connection, list: i64, is_first: bool) -> String {
+    match connection {
+        // A statement that uses a temporary table cannot read what its transaction has written.
+        Connection::Sql(session) if is_first && session.has_temporary() => {
+            format!(
+                "SELECT items FROM lists WHERE id = {list} AND id NOT IN (SELECT a FROM scratch)"
+            )
+        }
+        Connection::Sql(_) if rng::one_in(4) => {
+            format!("SELECT identity(items) FROM lists WHERE id = {list}")
+        }
+        _ if world().plan.has_long_reads && rng::one_in(4) => format!(
             "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 20000) \
              SELECT max(items) FROM c LEFT JOIN lists ON id = {list}"
         ),
+        _ => format!("SELECT items FROM lists WHERE id = {list}"),
     }
 }
 
@@ -154,7 +231,7 @@ fn parse(items: &str) -> Vec<i64> {
 
 pub async fn verify(client: &Client) -> Option<()> {
     let rows = client.read("SELECT id, items FROM lists", Consistency::Linearizable).await?;
-    let list = |row: &Vec<quorumlite::Value>| Some((row[0].as_i64()?, parse(row[1].as_str()?)));
+    let list = |row: &Vec<Value>| Some((row[0].as_i64()?, parse(row[1].as_str()?)));
     let lists = rows.values().iter().filter_map(list).collect();
     serializable::check(&histories().lists.transactions, &lists);
     Some(())

@@ -4,7 +4,8 @@
 pub mod ballast;
 mod bank;
 mod client;
-mod counter;
+mod connection;
+pub mod counter;
 mod list_append;
 mod names;
 mod queue;
@@ -15,12 +16,14 @@ mod set;
 
 use std::sync::MutexGuard;
 
-use client::Client;
+pub use client::Client;
 use quorumlite::{Consistency, Node, Statement};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::invariants::exactly_once::Ledger;
+use crate::invariants::fresh_reads::Increments;
+use crate::invariants::session_index::Indexes;
 use crate::rng;
 use crate::world::{Locked, world};
 
@@ -47,6 +50,8 @@ pub struct Histories {
     names: names::Names,
     shapes: Ledger,
     documents: Ledger,
+    increments: Increments,
+    indexes: Indexes,
 }
 
 fn histories() -> MutexGuard<'static, Histories> {
@@ -67,7 +72,7 @@ impl Workload {
             Workload::Bank => bank::SCHEMA,
             Workload::Queue => queue::SCHEMA,
             Workload::Names => names::SCHEMA,
-            Workload::Counter => counter::SCHEMA,
+            Workload::Counter => &[],
             Workload::Schema => schema::SCHEMA,
             Workload::Search => search::SCHEMA,
         }
@@ -124,11 +129,12 @@ pub async fn run_clients(machine: usize, node: Node) {
 }
 
 /// Makes sure that the local copy has the tables. Any number of nodes may do so at once.
-async fn create_schema(client: &Client) -> Option<()> {
+pub async fn create_schema(client: &Client) -> Option<()> {
     let look = "SELECT count(*) FROM sqlite_schema WHERE name = 'ballast'";
     while client.numbers(look, Consistency::Session).await? == [0] {
         let all = world().plan.workloads.iter().flat_map(|workload| workload.schema());
-        let all = all.chain(ballast::SCHEMA).map(|sql| Statement::from(*sql));
+        let all =
+            all.chain(counter::SCHEMA).chain(ballast::SCHEMA).map(|sql| Statement::from(*sql));
         client.write_all("the schema", all.collect()).await.ok()?;
     }
     Some(())

@@ -490,6 +490,9 @@ impl Writer {
         if self.stale_settings {
             self.publish_settings()?;
         }
+        if let Some(simulator) = simulator() {
+            simulator.after_commit();
+        }
         self.shared.publish_applied(&self.applied);
         Ok(Attempt::Committed(results))
     }

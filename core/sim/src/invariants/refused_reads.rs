@@ -1,0 +1,41 @@
+//! A node that has failed refuses all reads, and the metrics count every refused read
+//! (`docs/operations.md`).
+
+use std::time::Duration;
+
+use quorumlite::{Consistency, Node, ReadOptions};
+
+use crate::trace::require;
+use crate::world::current_node;
+
+/// Checks that `node`, whose state is `stopped`, answers no read.
+pub async fn check_stopped(node: &Node) {
+    for level in [Consistency::None, Consistency::Weak, Consistency::Linearizable] {
+        let options = ReadOptions {
+            consistency: Some(level),
+            timeout: Some(Duration::from_millis(100)),
+            ..Default::default()
+        };
+        let is_refused = node.try_query_blocking(&"SELECT 1".into(), &options).is_err()
+            && node.query_with("SELECT 1".into(), options).await.is_err();
+        require!(is_refused, "{} has stopped, but reads at {}", current_node(), level.as_str());
+    }
+}
+
+/// Makes a synchronous read with a staleness limit that no follower meets, and checks that a
+/// refusal is counted. `None` if the node is closed.
+pub fn check_counted(node: &Node) -> Option<()> {
+    let options = ReadOptions { max_staleness: Some(Duration::ZERO), ..Default::default() };
+    let before = read_errors(node)?;
+    if let Err(error) = node.try_query_blocking(&"SELECT 1".into(), &options) {
+        let after = read_errors(node)?;
+        require!(after > before, "{} does not count {}", current_node(), error.code());
+    }
+    Some(())
+}
+
+fn read_errors(node: &Node) -> Option<f64> {
+    let metrics = node.metrics_text().ok()?;
+    let line = metrics.lines().find(|line| line.starts_with("quorumlite_read_errors_total"));
+    Some(line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).expect("a counter"))
+}

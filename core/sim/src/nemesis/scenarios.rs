@@ -1,0 +1,131 @@
+//! Sequences of faults and calls that random timing almost never produces.
+
+use std::sync::mpsc;
+use std::thread::{scope, sleep};
+use std::time::Duration;
+
+use quorumlite::Consistency;
+
+use super::members::{TIMEOUT, admin_call, is_healthy, transfer_to};
+use super::{links, processes};
+use crate::invariants::liveness::{self, BOUND};
+use crate::invariants::{fresh_reads, write_lock};
+use crate::rng;
+use crate::trace::note;
+use crate::workloads::{self, Client, counter};
+use crate::world::{name, world};
+
+/// A leader does not transfer leadership to a voter whose responses take over 500 ms. It still
+/// commits entries with that voter.
+const SLOW_ROUND_TRIP: Duration = Duration::from_millis(560);
+/// How long a replaced leader may answer `weak` reads: its 2 s timeout, and a margin.
+const WEAK_READ_LIMIT: Duration = Duration::from_secs(3);
+
+fn other_than(machine: usize) -> Option<usize> {
+    rng::order(world().plan.machines).into_iter().find(|other| *other != machine)
+}
+
+fn increment(machine: usize) -> Option<i64> {
+    world().call(machine, TIMEOUT * 2, move |node| async move {
+        let client = Client::new(machine, node);
+        workloads::create_schema(&client).await?;
+        counter::increment(&client).await
+    })?
+}
+
+/// Transfers leadership to a node that has not applied an acknowledged write, and reads there.
+pub fn elect_lagging_node() {
+    let leader = world().leader();
+    let Some(next) = other_than(leader) else { return };
+    let time = rng::millis(500..=3000);
+    note!("FAULT the next command takes {time:.3?} on {}", name(next));
+    world().machine(next).next_command_takes = Some(time);
+    increment(leader);
+    transfer_to(next);
+    world().call(next, TIMEOUT * 2, move |node| async move {
+        let client = Client::new(next, node);
+        workloads::create_schema(&client).await?;
+        counter::read(&client, Consistency::Acknowledged).await
+    });
+    world().machine(next).next_command_takes = None;
+}
+
+/// Makes the leader of two commit its own removal, sometimes isolates it before it learns the
+/// outcome, and reads there after the remaining node has written. No other fault may be active.
+pub fn remove_leader() {
+    liveness::check();
+    let leader = world().leader();
+    let Some(other) = other_than(leader) else { return };
+    admin_call(leader, &format!("promote {}", name(other)), move |node| async move {
+        node.promote(&name(other), Some(TIMEOUT)).await
+    });
+    world().machine(leader).may_be_removed = true;
+    let set_lag = |lag| world().network.change_link(other, leader, |link| link.lag = lag);
+    set_lag(SLOW_ROUND_TRIP.saturating_sub(world().plan.latency * 2));
+    scope(|threads| {
+        threads.spawn(|| {
+            admin_call(leader, "remove itself", move |node| async move {
+                node.remove_member(&name(leader), true, Some(TIMEOUT * 2)).await
+            });
+        });
+        let is_alone = || world().status(other).is_some_and(|status| status.members.len() == 1);
+        if !world().wait_until(TIMEOUT * 2, is_alone) {
+            return;
+        }
+        world().count("removed-leaders");
+        match rng::one_in(2) {
+            true => links::isolate_during(leader, || read_on_removed(leader, other)),
+            false => read_on_removed(leader, other),
+        }
+    });
+    set_lag(Duration::ZERO);
+    // The node joins again when it restarts.
+    processes::keep_down(&[leader], false, || ());
+    liveness::check();
+}
+
+fn read_on_removed(removed: usize, remaining: usize) {
+    let Some(acknowledged) = (0..5).find_map(|_| increment(remaining)) else { return };
+    let read = |level| {
+        world().call(removed, TIMEOUT, move |node| async move {
+            if let Some(count) = counter::read_locally(&node, level) {
+                fresh_reads::check(level, acknowledged, count);
+            }
+        });
+    };
+    read(Consistency::Linearizable);
+    sleep(WEAK_READ_LIMIT);
+    read(Consistency::Weak);
+}
+
+/// Isolates, suspends or stops the holder of the write lock just before its COMMIT, until another
+/// node has written. That COMMIT must not overwrite the write. The cluster must be idle.
+pub fn interrupt_holder() {
+    let holder = rng::below(world().plan.machines);
+    let Some(writer) = other_than(holder).filter(|_| is_healthy()) else { return };
+    let needs_election = holder == world().leader();
+    let (ready, is_ready) = mpsc::channel();
+    let before_commit = async move {
+        _ = ready.send(());
+        tokio::time::sleep(rng::millis(1..=5)).await;
+    };
+    scope(|threads| {
+        threads.spawn(move || {
+            world().call(holder, BOUND / 3, move |node| async move {
+                let client = Client::new(holder, node);
+                _ = counter::increment_with_lock(&client, BOUND / 3, before_commit).await;
+            })
+        });
+        if is_ready.recv_timeout(BOUND / 3).is_err() {
+            return;
+        }
+        world().count("interrupted-holders");
+        let write = || write_lock::check_released(writer, needs_election);
+        match rng::below(5) {
+            0 => processes::keep_down(&[holder], rng::one_in(2), write),
+            1 => processes::pause_during(holder, write),
+            _ => links::isolate_during(holder, write),
+        }
+    });
+    liveness::check();
+}

@@ -1,0 +1,131 @@
+//! [`Connection`]: an open transaction, begun through the native API or with SQL in a session.
+
+use quorumlite::{
+    Callbacks, Consistency, Params, Result, Rows, Session, SessionOptions, Transaction,
+    TransactionMode, TransactionOptions,
+};
+
+use super::client::{self, Client};
+use crate::rng;
+use crate::world::world;
+
+pub enum Connection {
+    Native(Transaction),
+    /// The session defines the SQL function `identity(x)`. It may have an empty temporary table
+    /// named `scratch`.
+    Sql(Session),
+}
+
+impl Connection {
+    /// Begins a read-only transaction.
+    pub fn snapshot(client: &Client, level: Consistency) -> Result<Connection> {
+        let consistency = Some(level);
+        let options = TransactionOptions { read_only: true, consistency, ..Default::default() };
+        client.node.begin(options).map(Connection::Native)
+    }
+
+    /// Begins a transaction in `mode`, with random options.
+    pub async fn begin(client: &Client, mode: TransactionMode) -> Result<Connection> {
+        if rng::one_in(4) {
+            let options = TransactionOptions { mode, ..client::transaction() };
+            return client.node.begin(options).map(Connection::Native);
+        }
+        let (begin, transaction_mode) = match mode {
+            _ if rng::one_in(3) => ("BEGIN", mode),
+            TransactionMode::Optimistic => ("BEGIN CONCURRENT", client::mode()),
+            TransactionMode::Deferred => ("BEGIN DEFERRED", client::mode()),
+            TransactionMode::Immediate => {
+                (rng::pick(&["BEGIN IMMEDIATE", "BEGIN EXCLUSIVE"]), client::mode())
+            }
+        };
+        let session = client.node.session(SessionOptions {
+            transaction_mode,
+            consistency: rng::one_in(2).then_some(Consistency::Acknowledged),
+            timeout: rng::one_in(2).then(client::timeout),
+            idle_timeout: rng::millis(rng::pick(&[200..=500, 5000..=60_000])),
+            ..Default::default()
+        })?;
+        session.set_callbacks(
+            Callbacks::default().function(
+                "identity",
+                Some(1),
+                true,
+                |values| Ok(values[0].clone()),
+            ),
+        );
+        let busy_timeout = rng::pick(&[0, 50, 5000, 5000, 5000]);
+        session.execute(format!("PRAGMA busy_timeout = {busy_timeout}"), ()).await?;
+        if rng::one_in(8) {
+            session.execute("CREATE TEMP TABLE scratch(a)", ()).await?;
+        }
+        session.execute(begin, ()).await?;
+        Ok(Connection::Sql(session))
+    }
+
+    pub async fn read(&self, sql: &str) -> Result<Rows> {
+        match self {
+            Connection::Native(transaction) => transaction.query(sql, ()).await,
+            Connection::Sql(session) => Ok(session.execute(sql, ()).await?.rows().clone()),
+        }
+    }
+
+    /// Runs `sql` for each of `rows`. Repeats the call once after `SQLITE_BUSY`, which must have
+    /// applied nothing and left the transaction open.
+    pub async fn write(&self, sql: &str, rows: Vec<Params>) -> Result<()> {
+        match self.write_once(sql, rows.clone()).await {
+            Err(error) if error.code() == "SQLITE_BUSY" => {
+                world().count("busy-retries");
+                self.write_once(sql, rows).await
+            }
+            result => result,
+        }
+    }
+
+    async fn write_once(&self, sql: &str, mut rows: Vec<Params>) -> Result<()> {
+        let result = match (self, rows.len()) {
+            (Connection::Native(transaction), 1) => transaction.execute(sql, rows.remove(0)).await,
+            (Connection::Native(transaction), _) => transaction.execute_many(sql, rows).await,
+            (Connection::Sql(session), 1) => session.execute(sql, rows.remove(0)).await,
+            (Connection::Sql(session), _) => session.execute_many(sql, rows).await,
+        };
+        result.map(drop)
+    }
+
+    pub async fn savepoint(&self) -> Result<()> {
+        match self {
+            Connection::Native(transaction) => transaction.savepoint().await,
+            Connection::Sql(session) => session.execute("SAVEPOINT s", ()).await.map(drop),
+        }
+    }
+
+    /// Releases the latest savepoint. If `undo` is set, rolls back to it first.
+    pub async fn end_savepoint(&self, undo: bool) -> Result<()> {
+        match self {
+            Connection::Native(transaction) if undo => transaction.rollback_to_savepoint().await,
+            Connection::Native(transaction) => transaction.release_savepoint().await,
+            Connection::Sql(session) => {
+                if undo {
+                    session.execute("ROLLBACK TO s", ()).await?;
+                }
+                session.execute("RELEASE s", ()).await.map(drop)
+            }
+        }
+    }
+
+    pub async fn commit(&self) -> Result<()> {
+        match self {
+            Connection::Native(transaction) => transaction.commit().await.map(drop),
+            Connection::Sql(session) => session.execute("COMMIT", ()).await.map(drop),
+        }
+    }
+
+    /// Rolls back with ROLLBACK, by closing the session, or by dropping the handle.
+    pub async fn rollback(self) -> Result<()> {
+        match (&self, rng::below(4)) {
+            (Connection::Sql(session), 0 | 1) => _ = session.execute("ROLLBACK", ()).await?,
+            (Connection::Sql(session), 2) => session.close().await,
+            _ => {}
+        }
+        Ok(())
+    }
+}
