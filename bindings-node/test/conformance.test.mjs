@@ -60,7 +60,7 @@ test("cluster", SLOW, async (t) => {
             if (step.verb !== "query") continue;
             for (const [id, other] of nodes) {
               if (other === node) continue;
-              difference = await runStep(other, session, step, "linearizable");
+              difference = await runStep(other, session, step, "acknowledged");
               assert.equal(difference, undefined, `on ${id}: ${where}`);
             }
           }

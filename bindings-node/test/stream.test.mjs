@@ -127,7 +127,7 @@ test("an aborted read ends, and releases its permit", async (t) => {
   const controller = new AbortController();
   const { signal } = controller;
   const reads = [];
-  for (const consistency of ["none", "session", "weak", "linearizable", "strong"]) {
+  for (const consistency of ["none", "session", "weak", "acknowledged", "linearizable", "strong"]) {
     for (let i = 0; i < 20; i++) {
       reads.push(node.query(ENDLESS, [], { consistency, signal, timeoutMs: 3_600_000 }));
       reads.push(node.queryStream(ENDLESS, [], { consistency, signal, timeoutMs: 3_600_000 }));

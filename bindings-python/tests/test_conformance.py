@@ -181,7 +181,7 @@ def test_cluster(case: case_format.Case, via: str, cluster: dict[str, quorumlite
             if step.verb != "query":
                 continue
             for node_id, other in others.items():
-                difference = run_step(other, session, step, "linearizable")
+                difference = run_step(other, session, step, "acknowledged")
                 assert difference is None, f"{case.file} on {node_id}: {step}\n{difference}"
     finally:
         session.close()

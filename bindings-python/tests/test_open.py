@@ -69,7 +69,9 @@ def test_execute_batch_takes_an_iterator(node: quorumlite.Node) -> None:
     assert [r.last_insert_rowid for r in many] == list(range(1, 501))
 
 
-@pytest.mark.parametrize("level", ["none", "session", "weak", "linearizable", "strong"])
+@pytest.mark.parametrize(
+    "level", ["none", "session", "weak", "acknowledged", "linearizable", "strong"]
+)
 def test_query_at_every_level(node: quorumlite.Node, level: quorumlite.Consistency) -> None:
     node.execute("INSERT INTO t(v) VALUES (1)")
     assert node.query("SELECT v FROM t", consistency=level) == [(1,)]

@@ -28,7 +28,11 @@ pub const COMMANDS: [Command; 33] = [
     command("backup", "[--overwrite] FILE", "Write the database into a plain SQLite file"),
     command("bail", "on|off", "Stop at the first error in non-interactive input"),
     command("changes", "on|off", "Show how many rows statements have changed"),
-    command("consistency", "[LEVEL]", "How fresh reads are: none session weak linearizable strong"),
+    command(
+        "consistency",
+        "[LEVEL]",
+        "Read level: none session weak acknowledged linearizable strong",
+    ),
     command("databases", "", "Show where the database is"),
     command("dump", "[TABLE...]", "Show the database as SQL; TABLE may be a LIKE pattern"),
     command("echo", "on|off", "Show each command before it runs"),

@@ -17,6 +17,10 @@ pub enum Consistency {
     Linearizable,
     /// Sees the same as a linearizable read, but goes through the log.
     Strong,
+    /// Sees every write acknowledged before the read began, and everything that a session read
+    /// sees. Unlike a linearizable read, it does not wait for a write that the leader is still
+    /// applying.
+    Acknowledged,
 }
 
 impl Consistency {
@@ -28,6 +32,7 @@ impl Consistency {
             Consistency::Weak => "weak",
             Consistency::Linearizable => "linearizable",
             Consistency::Strong => "strong",
+            Consistency::Acknowledged => "acknowledged",
         }
     }
 }
@@ -40,6 +45,7 @@ impl std::str::FromStr for Consistency {
             "none" => Consistency::None,
             "session" => Consistency::Session,
             "weak" => Consistency::Weak,
+            "acknowledged" => Consistency::Acknowledged,
             "linearizable" => Consistency::Linearizable,
             "strong" => Consistency::Strong,
             other => {
@@ -47,7 +53,7 @@ impl std::str::FromStr for Consistency {
                     "CONFIG_CONSISTENCY",
                     format!(
                         "unknown consistency {other:?}; use one of \"none\", \"session\", \
-                         \"weak\", \"linearizable\", \"strong\""
+                         \"weak\", \"acknowledged\", \"linearizable\", \"strong\""
                     ),
                 ));
             }

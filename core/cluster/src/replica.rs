@@ -218,6 +218,18 @@ impl Replica {
         self.reach_index(index, deadline).await
     }
 
+    /// As [`Replica::wait_applied`], but times out only after `timeout` without anything to apply.
+    pub async fn wait_while_applying(&self, index: u64, timeout: Duration) -> Result<()> {
+        let queued = self.consensus.apply.queued_index();
+        loop {
+            let before = self.consensus.database().applied_index();
+            match self.wait_applied(index, env::now() + timeout).await {
+                Err(e) if e.kind() == ErrorKind::Timeout && *queued.borrow() > before => {}
+                result => return result,
+            }
+        }
+    }
+
     pub(crate) fn check_halted_before(&self, index: u64) -> Result<()> {
         match self.consensus.database().halted() {
             Some(halted) if halted.index < index => Err(halted.error()),

@@ -1,5 +1,6 @@
 //! Reads: waiting until the local replica meets a consistency level, then running the query.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -8,7 +9,7 @@ use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::env::InjectedBug;
+use quorumlite_base::env::{FOREVER, InjectedBug};
 use quorumlite_base::error::Result;
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::{Rows, Statement};
@@ -28,6 +29,30 @@ pub(crate) struct ReadContext {
     timeout: Duration,
     pub(crate) deadline: Instant,
     pub(crate) cancel: Cancel,
+}
+
+impl ReadContext {
+    /// Waits until `index` is applied, and returns the deadline for the rest of the call.
+    ///
+    /// A follower may finish a long write well after the leader has acknowledged it. At
+    /// `Acknowledged` that time counts only against a timeout that the caller gave.
+    async fn wait_applied(
+        &self,
+        core: &ClusterCore,
+        index: u64,
+        options: &ReadOptions,
+    ) -> Result<Instant> {
+        // The writer may commit the start of a batch long before it notifies waiters.
+        if core.consensus.database().applied_index() >= index {
+            return Ok(self.deadline);
+        }
+        if self.consistency == Consistency::Acknowledged && options.timeout.is_none() {
+            core.replica.wait_while_applying(index, self.timeout).await?;
+            return Ok(env::now() + self.timeout);
+        }
+        core.replica.wait_applied(index, self.deadline).await?;
+        Ok(self.deadline)
+    }
 }
 
 impl LocalNode {
@@ -51,7 +76,7 @@ impl LocalNode {
                         .query_leader(&statement, after, deadline, &read.cancel, read_guard)
                         .await;
                 }
-                self.read_consistent(core, &read, &options, || {
+                self.read_consistent(core, &read, &options, |deadline| {
                     core.reads.query_local(
                         statement.clone(),
                         deadline,
@@ -75,24 +100,32 @@ impl LocalNode {
         statement: Statement,
         options: ReadOptions,
     ) -> impl Future<Output = Result<RowStream>> + Send {
+        self.open_stream(statement, options, false)
+    }
+
+    /// As [`LocalNode::query_stream`]. See [`StreamTimeouts::is_protected`].
+    pub(crate) fn open_stream(
+        &self,
+        statement: Statement,
+        options: ReadOptions,
+        is_protected: bool,
+    ) -> impl Future<Output = Result<RowStream>> + Send {
         boxed(async move {
             let core = self.core()?;
             let read = self.begin_read(&options);
             let read_guard = self.handle.reads.token();
             let readers = core.consensus.database().readers();
             let idle = options.idle_timeout.unwrap_or(STREAM_IDLE);
-            let stream_timeouts = StreamTimeouts { batch: read.timeout, idle };
+            let batch = match options.timeout {
+                // A large sort yields no rows for a long time. A runaway query must still end.
+                None if is_protected => read.timeout.max(idle).min(FOREVER),
+                _ => read.timeout,
+            };
+            let stream_timeouts = StreamTimeouts { batch, idle, is_protected };
             let work = async {
-                self.catch_up(core, &read, &options).await?;
+                let deadline = self.catch_up(core, &read, &options).await?;
                 readers
-                    .stream(
-                        statement,
-                        None,
-                        stream_timeouts,
-                        read.deadline,
-                        &read.cancel,
-                        read_guard,
-                    )
+                    .stream(statement, None, stream_timeouts, deadline, &read.cancel, read_guard)
                     .await
             };
             let rows = read.cancel.unless(work).await;
@@ -114,42 +147,55 @@ impl LocalNode {
         }
     }
 
-    /// Runs `read` locally at the requested consistency. If it runs again, the last result counts.
+    /// Runs `read` locally at the requested consistency, and passes it the deadline. If it runs
+    /// again, the last result counts.
     pub(crate) async fn read_consistent<T, F>(
         &self,
         core: &ClusterCore,
         context: &ReadContext,
         options: &ReadOptions,
-        read: impl Fn() -> F,
+        read: impl Fn(Instant) -> F,
     ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
         let level = context.consistency;
-        if level == Consistency::Linearizable && !self.is_caught_up(core, level) {
-            return core.reads.read_linearizable(context.deadline, read).await;
-        }
-        self.catch_up(core, context, options).await?;
-        read().await
+        let uses_barrier = matches!(level, Consistency::Acknowledged | Consistency::Linearizable);
+        let deadline = if uses_barrier && !self.is_caught_up(core, level) {
+            let early = || read(context.deadline);
+            let index = match core.reads.read_during_barrier(level, context.deadline, early).await?
+            {
+                ControlFlow::Break(result) => return Ok(result),
+                ControlFlow::Continue(index) => index,
+            };
+            context.wait_applied(core, index, options).await?
+        } else {
+            self.catch_up(core, context, options).await?
+        };
+        read(deadline).await
     }
 
-    /// Waits until the local replica meets the read's consistency level.
+    /// Waits until the local replica meets the read's consistency level. Returns the deadline for
+    /// the rest of the call, which may be later than `read.deadline`.
     pub(crate) async fn catch_up(
         &self,
         core: &ClusterCore,
         read: &ReadContext,
         options: &ReadOptions,
-    ) -> Result<()> {
+    ) -> Result<Instant> {
         // After a failure, Raft's last state and the replica are still readable, but stale.
         if !InjectedBug::ReadAfterFailure.is_active() {
             core.replica.check_running()?;
         }
         if self.is_caught_up(core, read.consistency) {
-            return core.reads.check_staleness(read.consistency, options.max_staleness);
+            core.reads.check_staleness(read.consistency, options.max_staleness)?;
+            return Ok(read.deadline);
         }
         let deadline = read.deadline;
         let index = match read.consistency {
-            Consistency::Linearizable => core.reads.shared_read_index(deadline).await?,
+            Consistency::Acknowledged | Consistency::Linearizable => {
+                core.reads.shared_read_index(read.consistency, deadline).await?
+            }
             Consistency::Strong => core.reads.log_barrier(deadline).await?,
             Consistency::Session => self.position(),
             // The applied index of the presumed leader.
@@ -163,15 +209,18 @@ impl LocalNode {
             }
             Consistency::None => 0,
         };
-        core.replica.wait_applied(index, deadline).await?;
-        core.reads.check_staleness(read.consistency, options.max_staleness)
+        let deadline = read.wait_applied(core, index, options).await?;
+        core.reads.check_staleness(read.consistency, options.max_staleness)?;
+        Ok(deadline)
     }
 
     /// Whether local state alone shows that the replica meets `consistency`.
     fn is_caught_up(&self, core: &ClusterCore, consistency: Consistency) -> bool {
         let applied = || core.consensus.database().applied_index();
-        if matches!(consistency, Consistency::Weak | Consistency::Linearizable)
-            && core.replica.check_not_claimed().is_err()
+        if matches!(
+            consistency,
+            Consistency::Weak | Consistency::Acknowledged | Consistency::Linearizable
+        ) && core.replica.check_not_claimed().is_err()
         {
             return false;
         }
@@ -185,7 +234,7 @@ impl LocalNode {
                     && applied()
                         >= core.replica.replay_target.load(Ordering::Acquire).max(self.position())
             }
-            Consistency::Linearizable => {
+            Consistency::Acknowledged | Consistency::Linearizable => {
                 core.consensus.leadership.is_single_node()
                     || InjectedBug::ReadWithoutBarrier.is_active()
             }
@@ -248,25 +297,27 @@ impl LocalNode {
     ) -> Result<Rows> {
         let core = self.core()?;
         let read = self.begin_read(&options);
-        let (deadline, read_guard) = (read.deadline, self.reads().token());
+        let read_guard = self.reads().token();
         let statement = Arc::new(statement);
-        let calling = core.consensus.database().readers().admit(ReadKind::Callbacks, deadline);
-        let _calling = match callbacks.is_empty() {
-            true => None,
-            false => Some(read.cancel.unless(calling).await?),
-        };
-        let work = self.read_consistent(core, &read, &options, || {
+        let work = self.read_consistent(core, &read, &options, |deadline| {
             let (statement, callbacks) = (statement.clone(), callbacks.clone());
-            core.reads.on_reader(
-                deadline,
-                &read.cancel,
-                read_guard.clone(),
-                move |readers, cancel, permit| {
-                    let _lossy = lossy.then(lossy_text);
-                    readers
-                        .read_for_session(&statement, counted, &callbacks, deadline, cancel, permit)
-                },
-            )
+            let (cancel, read_guard) = (&read.cancel, read_guard.clone());
+            async move {
+                // Taken here, so that a read holds no permit while its replica catches up.
+                let readers = core.consensus.database().readers();
+                let _calling = match callbacks.is_empty() {
+                    true => None,
+                    false => Some(readers.admit(ReadKind::Callbacks, deadline).await?),
+                };
+                core.reads
+                    .on_reader(deadline, cancel, read_guard, move |readers, cancel, permit| {
+                        let _lossy = lossy.then(lossy_text);
+                        readers.read_for_session(
+                            &statement, counted, &callbacks, deadline, cancel, permit,
+                        )
+                    })
+                    .await
+            }
         });
         let answer = read.cancel.unless(work).await;
         core.counters.read(&answer);
@@ -284,19 +335,19 @@ impl LocalNode {
         })
     }
 
-    /// Returns a statement's parameters and columns, using the local schema.
+    /// Returns a statement's parameters and columns, using a schema as fresh as `options` require.
     pub(crate) fn describe(
         &self,
         sql: String,
         callbacks: Callbacks,
+        options: ReadOptions,
     ) -> Boxed<'_, Result<StatementInfo>> {
         boxed(async move {
             let core = self.core()?;
-            let options = ReadOptions::default();
             let read = self.begin_read(&options);
-            let (deadline, read_guard) = (read.deadline, self.reads().token());
+            let read_guard = self.reads().token();
             let work = async {
-                self.catch_up(core, &read, &options).await?;
+                let deadline = self.catch_up(core, &read, &options).await?;
                 core.reads
                     .on_reader(
                         deadline,

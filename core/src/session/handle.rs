@@ -183,8 +183,11 @@ impl Session {
         self.inner.callbacks.lock().clone()
     }
 
-    /// Like [`Node::query_stream`](crate::Node::query_stream), outside a transaction. On `None`,
-    /// call [`Session::execute`].
+    /// Like [`Node::query_stream`](crate::Node::query_stream), outside a transaction. Returns
+    /// `None` if the statement needs the session's callbacks or state: call [`Session::execute`].
+    ///
+    /// Checkpoints and backups wait for the stream instead of ending it. Unless the session has a
+    /// timeout, each batch may take as long as the stream may be idle.
     ///
     /// # Errors
     /// As [`Node::query_stream`](crate::Node::query_stream).
@@ -194,13 +197,16 @@ impl Session {
     ) -> impl Future<Output = Result<Option<RowStream>>> + Send {
         boxed(async move {
             let guard = self.lock().await;
-            if !self.is_stateless_read(&guard.state, &statement.sql) || !self.callbacks().is_empty()
-            {
+            let callbacks = self.callbacks();
+            if !self.is_stateless_read(&guard.state, &statement.sql) || callbacks.has_hooks() {
                 return Ok(None);
             }
             self.catch_up().await?;
             let read = self.read_options(self.inner.closing.clone());
-            self.inner.node.query_stream(statement.clone(), read).await.map(Some)
+            match self.inner.node.open_stream(statement.clone(), read, true).await {
+                Err(error) if callbacks.missing_callback(&error).is_some() => Ok(None),
+                stream => stream.map(Some),
+            }
         })
     }
 
@@ -324,7 +330,11 @@ impl Session {
             Some(open) if open.begun && !outside_transaction => {
                 open.transaction.describe(sql, self.callbacks()).await?
             }
-            _ => self.inner.node.describe(sql, self.callbacks()).await?,
+            _ => {
+                self.catch_up().await?;
+                let options = self.read_options(self.inner.closing.clone());
+                self.inner.node.describe(sql, self.callbacks(), options).await?
+            }
         };
         Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info })
     }
@@ -333,14 +343,20 @@ impl Session {
     /// unchanged. Many query builders prepare every statement again, and describing one costs about
     /// 30 small reads.
     ///
+    /// At [`Consistency::Acknowledged`], only a cache miss contacts the leader. A cached result may
+    /// predate another node's schema change until this session next reads.
+    ///
     /// # Errors
     /// As [`Session::describe`].
     pub async fn describe_cached(&self, sql: &str) -> Result<Arc<StatementInfo>> {
         let private = self.in_transaction() || self.has_temporary() || self.callbacks().has_hooks();
         let mut version = None;
         if !private && DescriptionCache::accepts(sql) {
-            let options = self.read_options(self.inner.closing.clone());
+            let mut options = self.read_options(self.inner.closing.clone());
             let (node, statement) = (&self.inner.node, Statement::from(SCHEMA_VERSION));
+            if options.consistency.unwrap_or(node.consistency()) == Consistency::Acknowledged {
+                options.consistency = Some(Consistency::Session);
+            }
             // This read takes microseconds. A thread switch would cost most of what the cache
             // saves.
             let rows = match node.try_query(&statement, &options, true).transpose() {

@@ -188,11 +188,11 @@ impl Session {
         let core = node.core()?;
         let options = self.read_options(closing.clone());
         let read = node.begin_read(&options);
-        let deadline = read.deadline;
         let work = async {
+            let mut deadline = read.deadline;
             if is_read {
                 self.catch_up().await?;
-                node.catch_up(core, &read, &options).await?;
+                deadline = node.catch_up(core, &read, &options).await?;
             }
             let _calling = match self.callbacks().is_empty() {
                 true => None,

@@ -39,10 +39,10 @@ async fn assert_stopped(node: &Node, cause: &str) {
 
 /// Reads in every way and at every level; none may succeed.
 async fn errors_of_reads(node: &Node) -> Vec<Error> {
-    use Consistency::{Linearizable, Session, Strong, Weak};
+    use Consistency::{Acknowledged, Linearizable, Session, Strong, Weak};
     let read = || Statement::from("SELECT count(*) FROM t");
     let mut errors = Vec::new();
-    for level in [Linearizable, Weak, Session, Consistency::None, Strong] {
+    for level in [Acknowledged, Linearizable, Weak, Session, Consistency::None, Strong] {
         let options = || at(level, 600_000);
         let outcomes = [
             node.query_with(read(), options()).await.err(),

@@ -1,5 +1,6 @@
 //! Tests that stall a node's internals, which integration tests cannot reach.
 
+mod acknowledged;
 mod failure;
 mod feature_versions;
 mod instructions;
@@ -83,7 +84,7 @@ async fn a_follower_and_its_leader_need_no_third_for_a_read_index() {
     }
     let [leader, follower, third] = nodes.each_ref().map(|node| &node.core_for_test().consensus);
     let follower_ack = follower.reads.follower_ack().unwrap();
-    assert!(leader.reads.read_index_from_ack(follower_ack).await >= Some(written));
+    assert!(leader.reads.read_index_from_ack(follower_ack).await.unwrap().committed >= written);
     assert_eq!(third.reads.read_index_from_ack(follower_ack).await, None, "it does not lead");
     // An acknowledgement from one term is invalid in the next.
     nodes[0].transfer_leadership("n3", None).await.unwrap();
@@ -92,8 +93,13 @@ async fn a_follower_and_its_leader_need_no_third_for_a_read_index() {
     assert_eq!(third.reads.read_index_from_ack(follower_ack).await, None);
     nodes[1].query("SELECT a FROM t", ()).await.unwrap();
     assert!(
-        third.reads.read_index_from_ack(follower.reads.follower_ack().unwrap()).await
-            >= Some(written)
+        third
+            .reads
+            .read_index_from_ack(follower.reads.follower_ack().unwrap())
+            .await
+            .unwrap()
+            .committed
+            >= written
     );
     close(nodes).await;
 }

@@ -1,9 +1,11 @@
-//! Streams of read-only transactions, which share one snapshot with other reads.
+//! Streams of sessions, and of read-only transactions, which share one snapshot with other reads.
 
 use std::time::{Duration, Instant};
 
 use super::TEST_TIMEOUT;
-use crate::{Config, Node, Rows, Transaction, TransactionOptions};
+use crate::{
+    Callbacks, Config, Node, Rows, SessionOptions, Statement, Transaction, TransactionOptions,
+};
 
 const ROWS: i64 = 30_000;
 
@@ -160,5 +162,46 @@ async fn a_transaction_is_not_idle_while_its_stream_is_read() {
         transaction.query("SELECT 1", ()).await.unwrap_err().code(),
         "BUSY_TRANSACTION_TIME"
     );
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_checkpoint_does_not_end_the_stream_of_a_session() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(&dir).await;
+    let database = node.core_for_test().consensus.database().clone();
+    let session = node.session(SessionOptions::default()).unwrap();
+    let read = Statement::from("SELECT v FROM t");
+    let stream = session.query_stream(&read).await.unwrap().unwrap();
+    session.execute("UPDATE t SET v = 2", ()).await.unwrap();
+    assert!(!database.checkpoint_interrupting(Duration::from_millis(1)).unwrap());
+    let mut total = 0;
+    while let Some(rows) = stream.next_batch().await.unwrap() {
+        total += sum(&rows);
+    }
+    assert_eq!(total, ROWS);
+    assert!(database.checkpoint_truncate(TEST_TIMEOUT).unwrap());
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_streams_statements_that_need_none_of_its_callbacks() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(&dir).await;
+    let session = node.session(SessionOptions::default()).unwrap();
+    let callbacks = Callbacks::default()
+        .function("seven", Some(0), true, |_| Ok(7_i64.into()))
+        .collation("reversed", |a, b| Ok(b.cmp(a)));
+    session.set_callbacks(callbacks.clone());
+    let streams = async |sql: &str| {
+        let statement = Statement::from(sql);
+        session.query_stream(&statement).await.map(|stream| stream.is_some())
+    };
+    assert!(streams("SELECT v FROM t").await.unwrap());
+    assert!(!streams("SELECT seven() FROM t").await.unwrap());
+    assert!(!streams("SELECT v FROM t ORDER BY v COLLATE reversed").await.unwrap());
+    assert_eq!(streams("SELECT eight()").await.unwrap_err().code(), "SQLITE_ERROR");
+    session.set_callbacks(callbacks.progress(std::num::NonZeroU32::MIN, || true));
+    assert!(!streams("SELECT v FROM t").await.unwrap());
     node.close().await.unwrap();
 }

@@ -232,7 +232,11 @@ impl Transaction {
             let progress = inner.progress.lock().await;
             inner.check()?;
             let Some(snapshot) = progress.snapshot.clone() else {
-                return inner.node.describe(sql, callbacks).await;
+                let (consistency, timeout) = (inner.options.consistency, inner.options.timeout);
+                let cancel = Some(inner.cancel.clone());
+                let options =
+                    ReadOptions { consistency, timeout, cancel, ..ReadOptions::default() };
+                return inner.node.describe(sql, callbacks, options).await;
             };
             let (deadline, cancel) = (inner.deadline(), inner.cancel.clone());
             let work =
@@ -305,7 +309,7 @@ impl Transaction {
             timeout: inner.options.timeout,
             ..ReadOptions::default()
         };
-        let deadline = inner.deadline();
+        let mut deadline = inner.deadline();
         if !reads_only {
             core.writes.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
         }
@@ -320,7 +324,8 @@ impl Transaction {
             Some(_) => None,
             None => {
                 let read = inner.node.begin_read(&options);
-                inner.node.catch_up(&core, &read, &options).await?;
+                let caught_up = inner.node.catch_up(&core, &read, &options);
+                deadline += inner.cancel.unless(caught_up).await? - read.deadline;
                 let mut after = inner.after;
                 if inner.options.mode == TransactionMode::Immediate && !reads_only {
                     // An earlier call may have reserved, then failed to get a snapshot.

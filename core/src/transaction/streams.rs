@@ -38,7 +38,8 @@ impl Transaction {
         let read_guard = (Streaming(Arc::downgrade(&self.inner)), inner.node.reads().token());
         let deadline = inner.deadline();
         let batch = inner.node.timeout(inner.options.timeout);
-        let stream_timeouts = StreamTimeouts { batch, idle: inner.options.idle_timeout };
+        let stream_timeouts =
+            StreamTimeouts { batch, idle: inner.options.idle_timeout, is_protected: false };
         let statement = Statement::new(sql, params);
         let readers = core.consensus.database().readers();
         let opened = readers.stream(

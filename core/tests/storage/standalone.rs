@@ -25,7 +25,7 @@ async fn writes_are_read_back_at_every_level_and_after_a_restart() {
         .await
         .unwrap();
     assert_eq!(batch[1].rows.get(0).unwrap()[0], Value::from("ANN"));
-    for level in ["none", "session", "weak", "linearizable", "strong"] {
+    for level in ["none", "session", "weak", "acknowledged", "linearizable", "strong"] {
         let rows = query(&node, "SELECT name FROM t ORDER BY id", level.parse().unwrap()).await;
         let names: Vec<_> = rows.unwrap().iter().map(|r| r[0].clone()).collect();
         assert_eq!(names, [Value::from("ANN"), Value::from("bob")], "{level}");

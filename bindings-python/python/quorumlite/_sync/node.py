@@ -161,9 +161,9 @@ class Node(ClusterMethods):
             params: A sequence for ``?``, or a mapping for ``:name``.
             consistency: How fresh the result must be: ``"none"`` (the local state, however old),
                 ``"session"`` (includes what this handle has written or read), ``"weak"`` (the state
-                of the presumed leader), ``"linearizable"`` (includes every write acknowledged
-                before the read began) or ``"strong"`` (the read goes through the log). Defaults to
-                the node's level.
+                of the presumed leader), ``"acknowledged"`` (includes every write acknowledged
+                before the read began), ``"linearizable"`` (also every write that any earlier read
+                saw) or ``"strong"`` (the read goes through the log). Defaults to the node's level.
             max_staleness: The maximum age of this node's data, in seconds.
             timeout: In seconds.
 

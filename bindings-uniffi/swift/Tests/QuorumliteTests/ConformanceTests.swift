@@ -75,7 +75,7 @@ final class ConformanceTests: NodeTestCase {
             if step.verb != "query" { continue }
             for other in nodes where other !== node {
                 if let difference = try await run(
-                    step, on: other, in: session, consistency: .linearizable)
+                    step, on: other, in: session, consistency: .acknowledged)
                 {
                     return "read elsewhere: \(step.text): \(difference)"
                 }

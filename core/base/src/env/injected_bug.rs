@@ -56,6 +56,8 @@ bugs! {
     ReadIndexWithoutQuorum,
     /// A read that ran concurrently with its barrier is accepted on a lagging node.
     KeepEarlyRead,
+    /// A new leader's read index omits writes that earlier leaders acknowledged.
+    ForgetEarlierLeader,
     /// A read does not wait for what its session has seen.
     ForgetSession,
     /// There is no deduplication table.

@@ -35,6 +35,6 @@ pub use propose::proposer::{MAX_BYTES, MAX_COMMANDS, MAX_RESERVATION, Reservatio
 pub use raft::Consensus;
 pub(crate) use raft::Options;
 pub use read::barrier::ReadBarrier;
-pub use read::index::FollowerAck;
+pub use read::index::{FollowerAck, ReadIndexes};
 pub use storage::state_machine::TRANSACTION_ENTRIES;
 pub use timing::{LEADER_TIMEOUT, transfer_time};

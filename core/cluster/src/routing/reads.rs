@@ -1,5 +1,6 @@
 //! [`Reads`]: local reads, reads on the leader, and read barriers.
 
+use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -19,7 +20,7 @@ use super::deadline::{deadline, remaining_ms, within};
 use super::forwarded_reads::ForwardedReads;
 use super::leader::{Request, Router};
 use crate::consensus::codec::{directory_from_proto, directory_to_proto};
-use crate::consensus::{Consensus, FollowerAck, ReadBarrier, codec};
+use crate::consensus::{Consensus, FollowerAck, ReadBarrier, ReadIndexes, codec};
 use crate::proto;
 use crate::proto::Method;
 use crate::replica::Replica;
@@ -35,7 +36,7 @@ pub struct Reads {
     consensus: Arc<Consensus>,
     router: Arc<Router>,
     replica: Arc<Replica>,
-    barrier: ReadBarrier,
+    barrier: ReadBarrier<ReadIndexes>,
     pub(crate) forwarded_reads: Arc<ForwardedReads>,
 }
 
@@ -47,7 +48,7 @@ impl Reads {
                 let reads = weak.upgrade();
                 Box::pin(async move {
                     let reads = reads.ok_or_else(Error::closed)?;
-                    reads.read_index(env::now() + BARRIER_ROUND).await
+                    reads.read_indexes(env::now() + BARRIER_ROUND).await
                 })
             });
             Self {
@@ -158,48 +159,54 @@ impl Reads {
             .await
     }
 
-    /// Runs `read` locally so that it sees every write acknowledged before this call.
-    ///
-    /// An uncontended read runs concurrently with the read-index request (Raft thesis 6.4). Its
-    /// result is used if that index was applied before it started. Otherwise it runs again.
-    pub async fn read_linearizable<T, F>(
+    /// Gets the read index for `level`. If the barrier is uncontended, runs `read` concurrently
+    /// (Raft thesis 6.4), and breaks with its result if that index was applied before it started.
+    /// Otherwise the caller must wait for the returned index and read then.
+    pub async fn read_during_barrier<T, F>(
         &self,
+        level: Consistency,
         deadline: Instant,
-        read: impl Fn() -> F,
-    ) -> Result<T>
+        read: impl FnOnce() -> F,
+    ) -> Result<ControlFlow<T, u64>>
     where
         F: Future<Output = Result<T>>,
     {
-        let index = if self.barrier.is_idle() {
-            let applied = self.consensus.database().applied_index();
-            let barrier = pin!(self.shared_read_index(deadline));
-            let early = pin!(read());
-            let (index, early) = match select(barrier, early).await {
-                Either::Left((index, early)) => (index?, Either::Left(early)),
-                Either::Right((result, barrier)) => (barrier.await?, Either::Right(ready(result))),
-            };
-            if index <= applied || InjectedBug::KeepEarlyRead.is_active() {
-                return early.await;
-            }
-            index
-        } else {
-            self.shared_read_index(deadline).await?
+        let barrier = pin!(self.shared_read_index(level, deadline));
+        if !self.barrier.is_idle() {
+            return barrier.await.map(ControlFlow::Continue);
+        }
+        let applied = self.consensus.database().applied_index();
+        let early = pin!(read());
+        let (index, early) = match select(barrier, early).await {
+            Either::Left((index, early)) => (index?, Either::Left(early)),
+            Either::Right((result, barrier)) => (barrier.await?, Either::Right(ready(result))),
         };
-        self.replica.wait_applied(index, deadline).await?;
-        read().await
+        if index <= applied || InjectedBug::KeepEarlyRead.is_active() {
+            return early.await.map(ControlFlow::Break);
+        }
+        Ok(ControlFlow::Continue(index))
     }
 
-    /// The log index that covers everything acknowledged before this call.
+    /// The log index that covers everything committed before this call.
     pub(crate) async fn read_index(&self, deadline: Instant) -> Result<u64> {
+        Ok(self.read_indexes(deadline).await?.committed)
+    }
+
+    async fn read_indexes(&self, deadline: Instant) -> Result<ReadIndexes> {
         let follower_ack = self.consensus.reads.follower_ack();
         let request = proto::ReadIndexRequest {
             timeout_ms: remaining_ms(deadline),
             term: follower_ack.map_or(0, |follower_ack| follower_ack.term),
             directory: directory_to_proto(follower_ack.map(|follower_ack| follower_ack.directory)),
         };
-        let local = || self.consensus.reads.read_index();
+        let request = Request::new(Method::ReadIndex, codec::encode(&request));
+        let local = || self.consensus.reads.read_indexes();
         self.router
-            .index_from_leader(deadline, Method::ReadIndex, codec::encode(&request), local)
+            .on_leader(false, deadline, request, local, |body| {
+                let response: proto::ReadIndexResponse = codec::decode(body, "a read index")?;
+                let acknowledged = response.acknowledged.unwrap_or(response.index);
+                Ok(ReadIndexes { committed: response.index, acknowledged })
+            })
             .await
             .map_err(read_error)
     }
@@ -214,8 +221,24 @@ impl Reads {
             .map_err(read_error)
     }
 
-    /// Gets a read index from the shared barrier, retrying until `deadline`.
-    pub async fn shared_read_index(&self, deadline: Instant) -> Result<u64> {
+    /// The index that a read at `level`, `Acknowledged` or `Linearizable`, must wait for.
+    pub async fn shared_read_index(&self, level: Consistency, deadline: Instant) -> Result<u64> {
+        let session = self.replica.session_index.load(Ordering::Acquire);
+        let indexes = self.shared_round(deadline).await;
+        if level != Consistency::Acknowledged {
+            return Ok(indexes?.committed);
+        }
+        match indexes {
+            Ok(indexes) => Ok(indexes.acknowledged.max(session)),
+            Err(e) if self.replica.stopped().is_some() => Err(e),
+            Err(e) => Err(e.with_advice(
+                "to read this node's possibly stale data without a majority, use consistency=session",
+            )),
+        }
+    }
+
+    /// Joins a round of the barrier, retrying until `deadline`.
+    async fn shared_round(&self, deadline: Instant) -> Result<ReadIndexes> {
         loop {
             match env::timeout_at(deadline, self.barrier.index()).await {
                 Ok(Ok(index)) => return Ok(index),
@@ -277,10 +300,13 @@ impl Reads {
             {
                 return Ok(index);
             }
-            self.consensus.reads.read_index().await
+            self.consensus.reads.read_indexes().await
         };
-        let index = within(request.timeout_ms, index).await?;
-        Ok(codec::encode(&proto::BarrierResponse { index }))
+        let ReadIndexes { committed, acknowledged } = within(request.timeout_ms, index).await?;
+        Ok(codec::encode(&proto::ReadIndexResponse {
+            index: committed,
+            acknowledged: Some(acknowledged),
+        }))
     }
 
     pub(crate) async fn handle_query(&self, body: Bytes) -> Result<Bytes> {

@@ -12,6 +12,7 @@ use quorumlite_base::host::memory_folder::MemoryFolder;
 use crate::apply::open;
 use crate::apply::writer::Writer;
 use crate::policy::{analyze, schema};
+use crate::read::gate::Eviction;
 use crate::speculative::write_history::WriteHistory;
 use crate::state::meta::Applied;
 use crate::state::settings::Switches;
@@ -93,7 +94,7 @@ impl Writer {
     pub fn swap(&mut self, image_file: &Path, lock: &Arc<FileLock>) -> Result<Applied> {
         let shared = self.shared.clone();
         let mut checkpointer = shared.checkpointer.lock();
-        let Some(gate) = shared.readers.gate_within(GATE_WAIT, true) else {
+        let Some(gate) = shared.readers.gate_within(GATE_WAIT, Eviction::Always) else {
             return Err(Error::new(
                 ErrorKind::Busy,
                 "BUSY_READS",

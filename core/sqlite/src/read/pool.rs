@@ -29,6 +29,9 @@ use crate::vfs::file_names::FileNames;
 
 /// A transaction younger than this is likely to end while a gate waits.
 const SHORT_TRANSACTION: Duration = Duration::from_millis(20);
+/// The same for a protected one. Consecutive holders of the write lock share a snapshot for 100 ms,
+/// and then wait for their commits.
+const SHORT_PROTECTED_TRANSACTION: Duration = Duration::from_millis(250);
 /// How long the pool shrinks after a failure to open, and by how many connections. The log and peer
 /// connections also need descriptors.
 const BACKOFF_TIME: Duration = Duration::from_secs(60);
@@ -52,7 +55,7 @@ pub(crate) struct Shared {
     /// Cancels all reads on close.
     pub(crate) closing: Cancel,
     pub(crate) pool: Mutex<Pool>,
-    /// Notified when `running` reaches 0, the last gate is dropped, or the pool closes.
+    /// Notified when `running` reaches 0, the last protected read or gate ends, or the pool closes.
     pub(crate) changed: Condvar,
     /// Notified when a connection is returned or closed.
     pub(crate) returned: Condvar,
@@ -82,6 +85,8 @@ pub(crate) struct Pool {
     pub(crate) streams: Vec<LongRead>,
     pub(crate) next_stream: u64,
     pub(crate) gates: usize,
+    /// For each `Eviction`, when a gate may next wait for protected reads.
+    pub(crate) next_gate: [Option<Instant>; 3],
     pub(crate) closed: bool,
     pub(crate) shortage: Option<Shortage>,
 }
@@ -93,6 +98,8 @@ pub(crate) struct LongRead {
     pub(crate) wake: Arc<dyn Fn() + Send + Sync>,
     /// Until this time, waiting for the read to finish is worthwhile.
     pub(crate) short_until: Option<Instant>,
+    /// Set if only replacing the database may evict the read.
+    pub(crate) protected_since: Option<Instant>,
     /// Set for transactions.
     used: Option<LastUsed>,
 }
@@ -187,16 +194,27 @@ impl Shared {
         let mut pool = self.pool.lock();
         let id = pool.next_stream;
         pool.next_stream += 1;
-        pool.streams.push(LongRead { id, wake, short_until, used });
+        pool.streams.push(LongRead { id, wake, short_until, protected_since: None, used });
         id
     }
 
-    /// Evicts the oldest snapshot that has been unused for `idle`.
+    /// Protects a registered read, which must have its connection already.
+    pub(crate) fn protect(&self, id: u64) {
+        let mut pool = self.pool.lock();
+        if let Some(held) = pool.streams.iter_mut().rfind(|held| held.id == id) {
+            let since = *held.protected_since.get_or_insert_with(env::now);
+            held.short_until = held.short_until.and(Some(since + SHORT_PROTECTED_TRANSACTION));
+        }
+    }
+
+    /// Evicts the oldest unprotected snapshot that has been unused for `idle`.
     pub(crate) fn evict_oldest_snapshot(&self, idle: Duration) {
         let pool = self.pool.lock();
         let count = pool.streams.len();
         let is_idle = |used: &LastUsed| used.lock().is_some_and(|used| env::since(used) >= idle);
-        let held = pool.streams.iter().filter(|held| held.used.as_ref().is_some_and(is_idle));
+        let held = pool.streams.iter().filter(|held| {
+            held.protected_since.is_none() && held.used.as_ref().is_some_and(is_idle)
+        });
         let oldest_first: Vec<_> = held.map(|held| held.wake.clone()).collect();
         drop(pool);
         for wake in oldest_first {
@@ -208,11 +226,21 @@ impl Shared {
     }
 
     pub(crate) fn remove_stream(&self, id: u64) {
-        self.pool.lock().streams.retain(|held| held.id != id);
+        let mut pool = self.pool.lock();
+        let blocked_gate = pool.gates > 0 && pool.protected_since().is_some();
+        pool.streams.retain(|held| held.id != id);
+        if blocked_gate && pool.protected_since().is_none() {
+            self.changed.notify_all();
+        }
     }
 }
 
 impl Pool {
+    /// When the oldest protected read became protected.
+    pub(crate) fn protected_since(&self) -> Option<Instant> {
+        self.streams.iter().filter_map(|held| held.protected_since).min()
+    }
+
     /// Whether a read may start now. False while a gate holds reads back.
     ///
     /// # Errors

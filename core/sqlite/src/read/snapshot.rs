@@ -1,7 +1,7 @@
 //! [`Snapshot`]: one state of the database, held between the calls of a transaction.
 //!
 //! A snapshot keeps the WAL from being reset. Like a stream, it is evicted when a checkpoint or a
-//! page image can wait no longer.
+//! page image can wait no longer, unless it is protected.
 
 use std::sync::atomic::{Ordering, fence};
 use std::sync::{Arc, OnceLock, Weak};
@@ -77,8 +77,8 @@ struct PinnedConnection {
     reader: Reader,
     /// The connection may return to the pool.
     is_reusable: bool,
-    /// Released after the connection.
-    permit: Permit,
+    /// Released after the connection. A protected snapshot has none.
+    permit: Option<Permit>,
 }
 
 impl Readers {
@@ -153,7 +153,11 @@ impl Readers {
             Ok(log) => {
                 // This is the only place that sets it.
                 _ = held.log.set(log);
-                let pinned = PinnedConnection { reader: pooled.keep(), is_reusable: true, permit };
+                let pinned = PinnedConnection {
+                    reader: pooled.keep(),
+                    is_reusable: true,
+                    permit: Some(permit),
+                };
                 *held.state.lock() = State::Active(Box::new(pinned));
             }
             Err(error) => {
@@ -206,6 +210,18 @@ impl Snapshot {
     /// A lower bound on the snapshot's log index.
     pub fn index(&self) -> u64 {
         self.0.index
+    }
+
+    /// Keeps checkpoints, page images and other transactions from evicting the snapshot. Replacing
+    /// the database still evicts it. The caller must end it once it is idle for too long.
+    /// Idempotent; call it between statements.
+    pub fn protect(&self) {
+        self.0.readers.0.protect(self.0.registered);
+        // Waiting transactions can no longer reclaim the permit, and its holder may wait for them.
+        if let Some(State::Active(pinned)) = self.0.state.try_lock().as_deref_mut() {
+            pinned.permit = None;
+        }
+        self.0.evict_if_requested();
     }
 
     /// Runs a query on the snapshot.

@@ -40,6 +40,9 @@ pub struct StreamTimeouts {
     pub batch: Duration,
     /// How long a finished batch may wait for the consumer.
     pub idle: Duration,
+    /// Checkpoints and page images do not end the stream, and waiting does not count against its
+    /// first batch. Ignored on a transaction's snapshot, which has its own protection.
+    pub is_protected: bool,
 }
 
 /// Rows, and a lower bound on the log index that the read saw.
@@ -264,6 +267,10 @@ impl Producer {
         loop {
             let registered = LongRead(&self.readers, self.readers.0.add_stream(wake.clone()));
             let pooled = self.readers.checkout(deadline, &self.cancel)?;
+            if self.timeouts.is_protected {
+                self.readers.0.protect(registered.1);
+                pooled.set_deadline(env::now() + self.timeouts.batch);
+            }
             // Loaded before the read begins: its snapshot is at least as new.
             let index = self.readers.0.applied.load(Ordering::Acquire);
             let until = |at| pooled.set_deadline(at);

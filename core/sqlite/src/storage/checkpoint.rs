@@ -7,7 +7,7 @@ use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, Result};
 use rusqlite::ffi;
 
-use crate::read::gate::ReaderGate;
+use crate::read::gate::{Eviction, ReaderGate};
 use crate::state::meta::Applied;
 use crate::storage::checkpointer::{CheckpointOutcome, Checkpointer, Mode, sync};
 use crate::storage::database::{Database, Shared};
@@ -60,7 +60,7 @@ impl Database {
     /// # Errors
     /// `Closed`, or the disk failed and this node must stop.
     pub(crate) fn checkpoint_restart(&self, wait: Duration) -> Result<bool> {
-        self.empty_wal(Mode::Restart, wait, false)
+        self.empty_wal(Mode::Restart, wait, Eviction::Never)
     }
 
     /// As [`Database::checkpoint_restart`], and truncates the WAL. That is slower, because the file
@@ -69,26 +69,27 @@ impl Database {
     /// # Errors
     /// As [`Database::checkpoint_restart`].
     pub fn checkpoint_truncate(&self, wait: Duration) -> Result<bool> {
-        self.empty_wal(Mode::Truncate, wait, false)
+        self.empty_wal(Mode::Truncate, wait, Eviction::Never)
     }
 
     /// As [`Database::checkpoint_truncate`], but interrupts reads after `wait`, which bounds their
-    /// lifetime. A read restarts once, and then fails with `BUSY_READ_INTERRUPTED`.
+    /// lifetime. A read restarts once, and then fails with `BUSY_READ_INTERRUPTED`. Returns false
+    /// without interrupting anything if a protected read keeps running.
     ///
     /// # Errors
     /// As [`Database::checkpoint_restart`].
     pub fn checkpoint_interrupting(&self, wait: Duration) -> Result<bool> {
-        self.empty_wal(Mode::Truncate, wait, true)
+        self.empty_wal(Mode::Truncate, wait, Eviction::UnlessProtected)
     }
 
-    fn empty_wal(&self, mode: Mode, wait: Duration, interrupt: bool) -> Result<bool> {
+    fn empty_wal(&self, mode: Mode, wait: Duration, eviction: Eviction) -> Result<bool> {
         self.shared.check()?;
         let checkpointer = self.shared.checkpointer.lock();
         checkpointer.check_open()?;
         if self.shared.image.lock().strong_count() > 0 {
             return Ok(false);
         }
-        Ok(self.shared.empty_wal(&checkpointer, mode, wait, interrupt, || Ok(()))?.is_some())
+        Ok(self.shared.empty_wal(&checkpointer, mode, wait, eviction, || Ok(()))?.is_some())
     }
 
     /// The number of WAL frames, checkpointed or not. `None` while the checkpointer is busy.
@@ -147,14 +148,14 @@ impl Shared {
 
     /// Blocks reads and writes, checkpoints the whole WAL and calls `f` before unblocking them.
     ///
-    /// Waits up to `wait` for running reads, then interrupts them if `interrupt` is set, and waits
+    /// Waits up to `wait` for running reads, then interrupts them as `eviction` allows, and waits
     /// as long again for the writer. Returns `None` if either is still busy.
     pub(crate) fn empty_wal<T>(
         &self,
         checkpointer: &Checkpointer,
         mode: Mode,
         wait: Duration,
-        interrupt: bool,
+        eviction: Eviction,
         f: impl FnOnce() -> Result<T>,
     ) -> Result<Option<T>> {
         // Do most of the work without blocking. Each pass copies the writes made during the
@@ -170,7 +171,7 @@ impl Shared {
         // SQLite syncs the main file only if there were no concurrent writes.
         sync(checkpointer.connection()?, ffi::SQLITE_FCNTL_FILE_POINTER)
             .map_err(|e| fail(self, e))?;
-        let Some(gate) = self.readers.gate_within(wait, interrupt) else { return Ok(None) };
+        let Some(gate) = self.readers.gate_within(wait, eviction) else { return Ok(None) };
         let Some(_write) = self.write_lock.try_lock_for(wait) else { return Ok(None) };
         if self.complete(checkpointer, mode, &gate)? { f().map(Some) } else { Ok(None) }
     }

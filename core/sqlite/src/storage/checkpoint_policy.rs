@@ -19,7 +19,7 @@ const RESTART_BYTES: u64 = 12 * 1024 * 1024;
 const TRUNCATE_BYTES: u64 = 20 * 1024 * 1024;
 /// The size of a frame: a page and its header.
 const FRAME_BYTES: u64 = 4096 + 24;
-/// The WAL size at which reads that block truncation are interrupted.
+/// The WAL size at which reads that block truncation are interrupted, unless they are protected.
 const INTERRUPT_BYTES: u64 = 128 * 1024 * 1024;
 /// The delay before an idle database retries a truncation that reads blocked.
 const TRUNCATE_RETRY: Duration = Duration::from_secs(5);
@@ -74,10 +74,16 @@ impl CheckpointPolicy {
 
     /// Runs a checkpoint if one is due, and returns the delay until the next check.
     pub async fn checkpoint(&mut self, database: &Database) -> Duration {
-        let quiet = self.check_idle(database.applied_index());
+        // The applied index also stands still during a long write, when a gate could only fail.
+        let quiet = self.check_idle(database.applied_index())
+            && !database.monitor().upgrade().is_some_and(|monitor| monitor.is_busy());
         self.is_idle = false;
-        let may_truncate =
-            quiet && self.prevented.is_none_or(|at| env::since(at) >= TRUNCATE_RETRY);
+        let may_retry = self.prevented.is_none_or(|at| env::since(at) >= TRUNCATE_RETRY);
+        if !may_retry && database.readers().is_wal_pinned() {
+            // Even a passive checkpoint that can copy nothing may sort the whole WAL index.
+            return INTERVAL;
+        }
+        let may_truncate = quiet && may_retry;
         let file = database.wal_bytes();
         let wal = if file < PASSIVE_BYTES {
             file

@@ -17,6 +17,7 @@ use quorumlite_base::host::memory_folder::MemoryFolder;
 use rusqlite::{Connection, OpenFlags};
 
 use crate::exec::connection::prepare_to_check;
+use crate::read::gate::Eviction;
 use crate::runtime::error::bad_image;
 use crate::runtime::internal::node_error;
 use crate::runtime::{allocator, error};
@@ -58,7 +59,9 @@ impl Database {
     /// As [`Database::image`], with an explicit limit on WAL growth.
     pub(crate) fn image_with_wal_limit(&self, bytes: u64) -> Result<Image> {
         for attempt in 0..ATTEMPTS {
-            if let Some(image) = self.try_image(bytes, attempt >= ATTEMPTS / 2)? {
+            let eviction =
+                if attempt < ATTEMPTS / 2 { Eviction::Never } else { Eviction::UnlessProtected };
+            if let Some(image) = self.try_image(bytes, eviction)? {
                 return Ok(image);
             }
         }
@@ -69,7 +72,8 @@ impl Database {
         ))
     }
 
-    /// As [`Database::image`], but first gives open transactions and streams time to finish.
+    /// As [`Database::image`], but first gives open transactions and streams time to finish. Waits
+    /// for protected ones without a limit.
     ///
     /// # Errors
     /// Also cancellation.
@@ -80,14 +84,22 @@ impl Database {
                 cancel.reason().map_or(Ok(()), Err)?;
                 env::block_for(GATE_WAIT / 10);
             }
-            if let Some(image) = self.try_image(MAX_WAL_BYTES, false)? {
+            if let Some(image) = self.try_image(MAX_WAL_BYTES, Eviction::Never)? {
                 return Ok(image);
             }
         }
-        self.image()
+        loop {
+            let was_protected = self.readers().has_protected_reads();
+            match self.image() {
+                Err(e) if e.kind() == ErrorKind::Busy && was_protected => {}
+                result => return result,
+            }
+            cancel.reason().map_or(Ok(()), Err)?;
+            env::block_for(GATE_WAIT);
+        }
     }
 
-    fn try_image(&self, bytes: u64, interrupt: bool) -> Result<Option<Image>> {
+    fn try_image(&self, bytes: u64, eviction: Eviction) -> Result<Option<Image>> {
         let shared = &self.shared;
         shared.check()?;
         let checkpointer = shared.checkpointer.lock();
@@ -95,12 +107,14 @@ impl Database {
         if let Some(image) = shared.image() {
             return Ok(Some(Image(image)));
         }
-        let image =
-            shared.empty_wal(&checkpointer, Mode::Truncate, GATE_WAIT, interrupt, || {
-                let image = ImageFile::open(&shared.files, self.applied(), bytes)?;
-                shared.names.check().map_err(|e| shared.fail(e))?;
-                Ok(Arc::new(image))
-            })?;
+        if shared.readers.is_wal_pinned() {
+            return Ok(None);
+        }
+        let image = shared.empty_wal(&checkpointer, Mode::Truncate, GATE_WAIT, eviction, || {
+            let image = ImageFile::open(&shared.files, self.applied(), bytes)?;
+            shared.names.check().map_err(|e| shared.fail(e))?;
+            Ok(Arc::new(image))
+        })?;
         if let Some(image) = &image {
             *shared.image.lock() = Arc::downgrade(image);
         }

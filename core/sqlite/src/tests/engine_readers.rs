@@ -10,6 +10,7 @@ use quorumlite_base::error::ErrorKind;
 use quorumlite_base::params;
 
 use super::*;
+use crate::read::gate::Eviction;
 use crate::read::readers::Readers;
 
 /// A query that never finishes.
@@ -157,15 +158,15 @@ fn a_gate_times_out_or_interrupts() {
         move || readers.query(&ENDLESS.into(), soon())
     });
     wait_until(|| readers.running() == 1);
-    assert!(readers.gate_within(Duration::from_millis(20), false).is_none());
+    assert!(readers.gate_within(Duration::from_millis(20), Eviction::Never).is_none());
     assert_eq!(readers.running(), 1, "the read still runs");
     readers.query(&"SELECT 1".into(), soon()).unwrap();
-    let gate = readers.gate_within(Duration::from_millis(5), true).unwrap();
+    let gate = readers.gate_within(Duration::from_millis(5), Eviction::UnlessProtected).unwrap();
     assert_eq!(readers.running(), 0);
     drop(gate);
     // An interrupted read retries once. The second interruption is reported.
     wait_until(|| readers.running() == 1);
-    drop(readers.gate_within(Duration::ZERO, true).unwrap());
+    drop(readers.gate_within(Duration::ZERO, Eviction::UnlessProtected).unwrap());
     let error = endless.join().unwrap().unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_READ_INTERRUPTED"));
     assert!(error.retryable());

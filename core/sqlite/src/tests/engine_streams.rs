@@ -11,6 +11,7 @@ use quorumlite_base::statement::Rows;
 
 use super::*;
 use crate::read::admission::ReadKind;
+use crate::read::gate::Eviction;
 use crate::read::readers::Readers;
 use crate::read::stream::{RowSource, StreamTimeouts};
 
@@ -23,7 +24,8 @@ const NUMBERS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 F
 
 const GATE_WAIT: Duration = Duration::from_secs(60);
 
-const TIMEOUTS: StreamTimeouts = StreamTimeouts { batch: GATE_WAIT, idle: GATE_WAIT };
+const TIMEOUTS: StreamTimeouts =
+    StreamTimeouts { batch: GATE_WAIT, idle: GATE_WAIT, is_protected: false };
 
 fn soon() -> Instant {
     Instant::now() + GATE_WAIT
@@ -161,9 +163,11 @@ async fn a_stream_yields_to_a_checkpoint_that_cannot_wait() {
     tokio::time::sleep(Duration::from_millis(200)).await;
     // A non-interrupting checkpoint fails immediately, without blocking other reads.
     let begin = Instant::now();
-    assert!(readers.gate_within(GATE_WAIT, false).is_none());
+    assert!(readers.gate_within(GATE_WAIT, Eviction::Never).is_none());
     assert!(begin.elapsed() < GATE_WAIT / 2);
-    let gate = readers.gate_within(Duration::ZERO, true).expect("the stream is interrupted");
+    let gate = readers
+        .gate_within(Duration::ZERO, Eviction::UnlessProtected)
+        .expect("the stream is interrupted");
     drop(gate);
     let error = loop {
         match next(&mut rows).await {
@@ -180,7 +184,8 @@ async fn a_stream_yields_to_a_checkpoint_that_cannot_wait() {
 async fn an_idle_stream_releases_its_snapshot() {
     let engine = Engine::new();
     let readers = readers(&engine, 1);
-    let timeouts = StreamTimeouts { batch: GATE_WAIT, idle: Duration::from_millis(200) };
+    let timeouts =
+        StreamTimeouts { batch: GATE_WAIT, idle: Duration::from_millis(200), is_protected: false };
     let deadline = soon();
     let mut rows = 'stream: loop {
         let begin = Instant::now();

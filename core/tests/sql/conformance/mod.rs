@@ -114,7 +114,9 @@ async fn run(case: &Case, nodes: &[Node], via: usize, p: &str) -> Result<(), Str
         run_step(&nodes[via], &session, &step, level).await.map_err(|e| on(via, e))?;
         if matches!(step.call, Call::Query(_)) {
             for (n, other) in nodes.iter().enumerate().filter(|(n, _)| *n != via) {
-                run_step(other, &session, &step, level).await.map_err(|e| on(n, e))?;
+                run_step(other, &session, &step, Some(Consistency::Acknowledged))
+                    .await
+                    .map_err(|e| on(n, e))?;
             }
         }
     }

@@ -11,16 +11,16 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::consensus::propose::pacing::yield_while_growing;
 
-type Waiter = oneshot::Sender<Result<u64>>;
-type Round = dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync;
+type Waiter<T> = oneshot::Sender<Result<T>>;
+type Round<T> = dyn Fn() -> BoxFuture<'static, Result<T>> + Send + Sync;
 
 /// Shares rounds between concurrent reads.
 #[derive(Clone)]
-pub struct ReadBarrier {
-    round: Arc<Round>,
+pub struct ReadBarrier<T> {
+    round: Arc<Round<T>>,
     /// The rounds that are in progress.
     rounds: Arc<AtomicUsize>,
-    waiters: mpsc::UnboundedSender<Waiter>,
+    waiters: mpsc::UnboundedSender<Waiter<T>>,
 }
 
 /// Counts a running round. A shared round may overlap with an unshared one.
@@ -32,13 +32,13 @@ impl Drop for RoundGuard<'_> {
     }
 }
 
-impl ReadBarrier {
+impl<T: Clone + Send + 'static> ReadBarrier<T> {
     /// Starts the task that runs `round` for reads that wait; it ends when all handles are gone.
     pub fn start(
-        round: impl Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync + 'static,
-    ) -> ReadBarrier {
-        let (waiters, mut queue) = mpsc::unbounded_channel::<Waiter>();
-        let round: Arc<Round> = Arc::new(round);
+        round: impl Fn() -> BoxFuture<'static, Result<T>> + Send + Sync + 'static,
+    ) -> Self {
+        let (waiters, mut queue) = mpsc::unbounded_channel::<Waiter<T>>();
+        let round: Arc<Round<T>> = Arc::new(round);
         let rounds = Arc::new(AtomicUsize::new(0));
         let (shared, in_progress) = (round.clone(), rounds.clone());
         env::spawn(async move {
@@ -73,8 +73,8 @@ impl ReadBarrier {
         self.rounds.load(Ordering::Relaxed) == 0
     }
 
-    /// The index that covers everything acknowledged before this call.
-    pub async fn index(&self) -> Result<u64> {
+    /// The answer of a round that began after this call.
+    pub async fn index(&self) -> Result<T> {
         if self.rounds.compare_exchange(0, 1, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
             // This saves two task wake-ups.
             let _one = RoundGuard(&self.rounds);

@@ -21,9 +21,18 @@ use super::freshness::Freshness;
 use crate::consensus::handle::{RaftHandle, not_leader};
 use crate::consensus::member::DirectoryId;
 use crate::consensus::timing::RPC_TIMEOUT;
-use crate::consensus::types::{Membership, NodeId};
+use crate::consensus::types::{LogId, Membership, NodeId};
 use crate::consensus::{codec, types};
 use crate::proto;
+
+/// The log indexes that reads must wait for, from a leader that has confirmed its term.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadIndexes {
+    /// Covers every committed write.
+    pub committed: u64,
+    /// Covers every write whose caller has received a result.
+    pub acknowledged: u64,
+}
 
 /// A follower's confirmation of its term, made after a read started there.
 #[derive(Debug, Clone, Copy)]
@@ -70,9 +79,9 @@ impl ReadIndex {
             .then_some(FollowerAck { term, directory: self.raft.directory_id })
     }
 
-    /// Like [`ReadIndex::read_index`], without a heartbeat round. `None` if the acknowledgement is
+    /// The read indexes, without a heartbeat round. `None` if the acknowledgement is
     /// insufficient.
-    pub async fn read_index_from_ack(&self, follower_ack: FollowerAck) -> Option<u64> {
+    pub async fn read_index_from_ack(&self, follower_ack: FollowerAck) -> Option<ReadIndexes> {
         let me = self.raft.node_id.clone();
         let found = self.raft.with_raft_state(move |state| {
             let term = state.vote_ref().leader_id.term;
@@ -81,19 +90,25 @@ impl ReadIndex {
             let membership = state.membership_state.effective().membership();
             (state.server_state == ServerState::Leader
                 && follower_ack.confirms(&me, term, membership))
-            .then_some(committed.index)
+            .then_some(types::log_id(term, committed.index))
         });
-        found.await.ok()?
+        found.await.ok()?.map(|committed| self.indexes_at(&committed))
     }
 
     /// The log index that a linearizable read must wait for. Leader only.
     pub(crate) async fn read_index(&self) -> Result<u64> {
+        Ok(self.read_indexes().await?.committed)
+    }
+
+    /// Confirms this node's leadership with a heartbeat round.
+    pub(crate) async fn read_indexes(&self) -> Result<ReadIndexes> {
         if InjectedBug::ReadIndexWithoutQuorum.is_active() {
-            return Ok(self.raft.current_metrics().local_committed.map_or(0, |id| id.index));
+            let committed = self.raft.current_metrics().local_committed.map_or(0, |id| id.index);
+            return Ok(ReadIndexes { committed, acknowledged: committed });
         }
         let fresh = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(RPC_TIMEOUT);
         match self.raft.get_read_log_id(fresh).await {
-            Ok((read, _)) => Ok(read.index()),
+            Ok((read, _)) => Ok(self.indexes_at(read.log_id())),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(f))) => {
                 Err(not_leader(f.leader_id))
             }
@@ -105,6 +120,20 @@ impl ReadIndex {
             )),
             Err(RaftError::Fatal(e)) => Err(self.raft.stopped(&e)),
         }
+    }
+
+    /// `read` is the confirmed read index, which is always in the leader's own term.
+    ///
+    /// Every result, including errors and results of duplicates, comes from the apply thread of the
+    /// node that proposed the entry, after that thread has published its position. The position
+    /// thus covers this term. Earlier leaders may have acknowledged any entry before this term, and
+    /// may still do so after losing leadership.
+    fn indexes_at(&self, read: &LogId) -> ReadIndexes {
+        let applied = self.database.applied().position.filter(|applied| {
+            applied.term == types::term_of(read) || InjectedBug::ForgetEarlierLeader.is_active()
+        });
+        let acknowledged = applied.map_or(read.index, |applied| applied.index.min(read.index));
+        ReadIndexes { committed: read.index, acknowledged }
     }
 
     /// The age of the local data. `None` if it has not been current since the node opened.

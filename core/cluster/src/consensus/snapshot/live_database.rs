@@ -15,6 +15,8 @@ const THROTTLE_DELAY: Duration = Duration::from_millis(3);
 /// The write-ahead log grows during a transfer, which is aborted at a limit. Throttling stops at a
 /// quarter of that limit.
 const THROTTLE_WAL_LIMIT: u64 = 256 << 20;
+/// The pause between attempts to take an image, which protected reads can prevent for a long time.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A lazy reference to the database. openraft requests a snapshot before it knows that the receiver
 /// is reachable, and treats an error as fatal, so creating this is cheap and infallible.
@@ -69,6 +71,7 @@ impl LiveDatabase {
             match blocking(move || database.image()).await {
                 Err(e) if e.kind() == ErrorKind::Busy => {
                     tracing::debug!(error = %e, "a snapshot is delayed");
+                    env::sleep(RETRY_DELAY).await;
                 }
                 result => return result,
             }

@@ -83,14 +83,14 @@ internal class ConformanceTest {
         val level = Consistency.LINEARIZABLE
         val hashes = HashSet<String>()
         val session = node.session()
-        suspend fun check(id: String, on: Node, step: Step) =
-            assertEquals(null, difference(on, session, step, level), "on $id: ${case.file}: $step")
+        suspend fun check(id: String, on: Node, step: Step, at: Consistency = level) =
+            assertEquals(null, difference(on, session, step, at), "on $id: ${case.file}: $step")
         try {
             for (step in case.steps(prefix)) {
                 check(via, node, step)
                 if (step.verb != "query") continue
                 for ((id, other) in nodes) {
-                    if (id != via) check(id, other, step)
+                    if (id != via) check(id, other, step, Consistency.ACKNOWLEDGED)
                 }
             }
         } finally {
