@@ -39,9 +39,9 @@ use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::failover::Failover;
 use crate::routing::leader::Router;
+use crate::routing::lease_arbiter::LeaseArbiter;
 use crate::routing::reads::Reads;
 use crate::routing::request_id::RequestIds;
-use crate::routing::reservations::Reservations;
 use crate::routing::writes::Writes;
 
 /// Starts, owns and stops the components of one open data directory.
@@ -53,7 +53,6 @@ pub struct ClusterCore {
     pub peers: Arc<Peers>,
     pub writes: Arc<Writes>,
     pub reads: Arc<Reads>,
-    pub reservations: Arc<Reservations>,
     pub membership: Arc<MembershipService>,
     pub upgrade: Arc<VersionUpgrade>,
     pub loader: Arc<Loader>,
@@ -162,18 +161,25 @@ impl ClusterCore {
         let counters = Arc::<Counters>::default();
         let peers = Peers::new(&replica);
         let router = Router::new(&replica, &peers);
-        let writes = Writes::new(&replica, &router, request_ids);
+        let arbiter = LeaseArbiter::new(&replica, &peers);
+        let writes = Writes::new(&replica, &router, &arbiter, request_ids);
         let reads = Reads::new(&replica, &router);
-        let reservations = Reservations::new(&replica, &router);
         let membership = MembershipService::new(&replica, &peers, &router);
         let upgrade = VersionUpgrade::new(&replica, &peers, config.peers.clone());
-        let loader = Loader::new(&replica, &peers, &router);
+        let loader = Loader::new(&replica, &peers, &router, &arbiter);
         let observer = Observer::new(&replica, &peers, events.clone(), counters.clone());
         let recovery = ApplyRecovery::new(&replica, &peers, &router, &observer);
         let check = ReplicaCheck::new(&replica, &observer);
         let backups = BackupService::new(&replica, events);
-        let reporter =
-            Reporter::new(&replica, &peers, &observer, &check, &backups, counters.clone());
+        let reporter = Reporter::new(
+            &replica,
+            &peers,
+            &observer,
+            &check,
+            &backups,
+            &arbiter,
+            counters.clone(),
+        );
         let bootstrap = Arc::new(Bootstrap {
             consensus: consensus.clone(),
             peers: peers.clone(),
@@ -188,7 +194,7 @@ impl ClusterCore {
             peers: peers.clone(),
             writes: writes.clone(),
             reads: reads.clone(),
-            reservations: reservations.clone(),
+            arbiter,
             membership: membership.clone(),
             loader: loader.clone(),
             recovery: recovery.clone(),
@@ -200,7 +206,6 @@ impl ClusterCore {
             peers,
             writes,
             reads,
-            reservations,
             membership,
             upgrade,
             loader,

@@ -18,8 +18,8 @@ use crate::proto::Method;
 use crate::replica::Replica;
 use crate::routing::deadline::{deadline, within};
 use crate::routing::failover::Failover;
+use crate::routing::lease_arbiter::LeaseArbiter;
 use crate::routing::reads::Reads;
-use crate::routing::reservations::Reservations;
 use crate::routing::writes::Writes;
 
 /// Hands requests to the node, once it has started.
@@ -57,14 +57,13 @@ impl Handler for Dispatcher {
 
     fn disconnected(&self, peer: &Peer) {
         if let Some(services) = self.services.get().and_then(Weak::upgrade) {
-            services.reservations.disconnected(&peer.node_id);
             services.peers.poll_soon();
             services.failover.disconnected(&peer.node_id);
         }
     }
 
     fn cancels_on_disconnect(&self, method: u32) -> bool {
-        method == Method::Query as u32 || method == Method::ReserveWrites as u32
+        method == Method::Query as u32 || method == Method::RenewLease as u32
     }
 }
 
@@ -111,7 +110,7 @@ pub(crate) struct Services {
     pub peers: Arc<Peers>,
     pub writes: Arc<Writes>,
     pub reads: Arc<Reads>,
-    pub reservations: Arc<Reservations>,
+    pub arbiter: Arc<LeaseArbiter>,
     pub failover: Arc<Failover>,
     pub membership: Arc<MembershipService>,
     pub loader: Arc<Loader>,
@@ -127,19 +126,16 @@ impl Services {
                 self.reads.forwarded_reads.cancel(request.read);
                 Ok(Bytes::new())
             }
-            Method::ReserveWrites => {
-                let request: proto::ReservationRequest =
-                    codec::decode(body, "a write reservation")?;
-                let index = within(request.timeout_ms, self.reservations.grant(request)).await?;
-                Ok(codec::encode(&proto::BarrierResponse { index }))
+            Method::RenewLease => {
+                Ok(codec::encode(&self.arbiter.renew(codec::decode(body, "a lease")?).await?))
             }
-            Method::ReleaseWrites => {
-                self.reservations.release_reservation(
-                    codec::decode::<proto::ReservationRequest>(body, "a write reservation")?
-                        .reservation,
-                );
+            Method::ReleaseLease => {
+                self.arbiter.release(codec::decode::<proto::Lease>(body, "a lease")?.id);
                 Ok(Bytes::new())
             }
+            Method::AnnounceHolder => Ok(codec::encode(
+                &self.arbiter.queue.announced(codec::decode(body, "a lock holder")?),
+            )),
             Method::LogBarrier => {
                 let request: proto::BarrierRequest = codec::decode(body, "a read")?;
                 let index =

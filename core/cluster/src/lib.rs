@@ -35,6 +35,8 @@ mod routing;
 
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
 pub use registry::{Registry, Slot};
-pub use routing::{GroupedWrite, MAX_COMMAND_BYTES, MAX_STATEMENTS, WriteReservation, check_size};
+pub use routing::{
+    GroupedWrite, MAX_COMMAND_BYTES, MAX_STATEMENTS, WaitLimits, WriteGuard, check_size,
+};
 
 pub use self::core::ClusterCore;

@@ -11,11 +11,13 @@ use prost_build::{Config, Module};
 
 const FOLDERS: [&str; 2] = ["core/transport/proto", "core/cluster/proto"];
 /// Large fields, decoded as slices of the receive buffer instead of copies.
-const ZERO_COPY: [&str; 7] = [
+const ZERO_COPY: [&str; 9] = [
     "Frame.body",
     "Entry.body",
     "ArchivedEntry.payload",
     "LoadChunk.bytes",
+    "Locked.chunk",
+    "Step.repeats",
     "SnapshotChunk.data",
     "SnapshotPages.hashes",
     "SnapshotPagesResponse.pages",

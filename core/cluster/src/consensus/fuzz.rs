@@ -71,6 +71,11 @@ fn batch(random: &mut Random) -> proto::CommandBatch {
                 seed: number(random),
                 statements: (0..random.below(3)).map(|_| statement(random)).collect(),
                 steps: (0..random.below(3)).map(|_| step(random)).collect(),
+                locked: (random.below(3) == 0).then(|| proto::Locked {
+                    base: number(random),
+                    chunk: random.bytes(8).into(),
+                    ..Default::default()
+                }),
                 key: (random.below(3) == 0)
                     .then(|| proto::Key { name: random.bytes(16), request: random.bytes(16) }),
             })

@@ -31,7 +31,7 @@ pub use failure::stopped_maybe_applied;
 pub use member::{DirectoryId, MemberEntry, MemberInfo};
 pub use membership::{CurrentMembership, MemberChange};
 pub use network::addresses::Addresses;
-pub use propose::proposer::{MAX_BYTES, MAX_COMMANDS, MAX_RESERVATION, ReservationGuard};
+pub use propose::proposer::{Admission, MAX_BYTES, MAX_COMMANDS};
 pub use raft::Consensus;
 pub(crate) use raft::Options;
 pub use read::barrier::ReadBarrier;

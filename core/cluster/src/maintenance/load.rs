@@ -1,5 +1,8 @@
 //! [`Loader`]: replaces the cluster's database with a file, through the log.
 
+use crate::consensus::Admission;
+use crate::routing::lease_arbiter::LeaseArbiter;
+use quorumlite_sqlite::LoadAction;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -19,6 +22,7 @@ pub struct Loader {
     consensus: Arc<Consensus>,
     peers: Arc<Peers>,
     router: Arc<Router>,
+    arbiter: Arc<LeaseArbiter>,
     replica: Arc<Replica>,
 }
 
@@ -27,11 +31,13 @@ impl Loader {
         replica: &Arc<Replica>,
         peers: &Arc<Peers>,
         router: &Arc<Router>,
+        arbiter: &Arc<LeaseArbiter>,
     ) -> Arc<Self> {
         Arc::new(Self {
             consensus: replica.consensus.clone(),
             peers: peers.clone(),
             router: router.clone(),
+            arbiter: arbiter.clone(),
             replica: replica.clone(),
         })
     }
@@ -51,6 +57,10 @@ impl Loader {
     /// earlier.
     pub(crate) async fn handle_load(&self, step: &LoadStep) -> Result<u64> {
         check(self.replica.node_id(), self.consensus.database().free_bytes(), step.disk_bytes())?;
+        let _admission = match step.act {
+            LoadAction::Install { .. } => self.arbiter.admit_eventually().await?,
+            _ => Admission::Exempt,
+        };
         self.consensus.control.load(step).await
     }
 

@@ -1,5 +1,6 @@
 //! [`Reporter`]: status and metrics, collected without network or disk I/O.
 
+use crate::routing::lease_arbiter::LeaseArbiter;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -31,6 +32,7 @@ pub struct Reporter {
     observer: Arc<Observer>,
     replica_check: Arc<ReplicaCheck>,
     backups: Arc<BackupService>,
+    arbiter: Arc<LeaseArbiter>,
     replica: Arc<Replica>,
     counters: Arc<Counters>,
     recorded: Mutex<Exporter>,
@@ -43,6 +45,7 @@ impl Reporter {
         observer: &Arc<Observer>,
         replica_check: &Arc<ReplicaCheck>,
         backups: &Arc<BackupService>,
+        arbiter: &Arc<LeaseArbiter>,
         counters: Arc<Counters>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -52,6 +55,7 @@ impl Reporter {
             replica_check: replica_check.clone(),
             backups: backups.clone(),
             replica: replica.clone(),
+            arbiter: arbiter.clone(),
             counters,
             recorded: Mutex::default(),
         })
@@ -69,6 +73,7 @@ impl Reporter {
         let build = self.replica.identity.build();
         let (running_reads, waiting_reads) = database.readers().load();
         let (backup_index, backup_error) = self.backups.status();
+        let holder = self.arbiter.holder();
         Status {
             node_id: self.replica.node_id().to_owned(),
             cluster_id: self.replica.identity.cluster_hex(),
@@ -103,6 +108,8 @@ impl Reporter {
             snapshot: self.consensus.service.snapshot_progress(),
             voters: self.consensus.membership.voter_policy().map(|policy| policy.voters),
             members,
+            write_lock_held_us: holder.as_ref().map(|h| env::since(h.since).as_micros() as u64),
+            write_lock_holder: holder.map(|holder| holder.node_id),
         }
     }
 

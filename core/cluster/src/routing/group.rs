@@ -5,12 +5,12 @@ use std::time::Instant;
 use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::env;
-use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{CommandResult, Key, precheck_statements, result_dropped};
 use quorumlite_transport::WireError;
 
-use super::deadline::{deadline, deadline_exceeded, remaining_ms};
+use super::deadline::{WaitLimits, deadline, deadline_exceeded, remaining_ms};
 use super::leader::{MAX_ATTEMPT, Request, maybe_applied, replaced};
 use super::writes::{Writes, check_size};
 use crate::consensus::{MAX_COMMANDS, Proposed, codec, transfer_time};
@@ -42,27 +42,17 @@ impl Writes {
             refusals.push(self.validate(statement, deadline).await.err());
         }
         let accepted = writes.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
-        let accepted: Vec<_> =
-            accepted.map(|(write, _)| (write, self.request_ids.begin())).collect();
-        let mut bytes = 0;
-        let commands: Vec<_> = accepted
-            .iter()
-            .map(|(GroupedWrite { statement, key }, request_id)| {
-                bytes += statement.size();
-                request_id.command(std::slice::from_ref(statement), &[], key.as_ref())
-            })
-            .collect();
-        let sent = match commands.len() {
-            0 => Ok(Vec::new()),
-            _ => self.send_group(commands, bytes, deadline).await,
+        let command = |(GroupedWrite { statement, key }, _): (&GroupedWrite, _)| proto::Command {
+            key: key.as_ref().map(codec::key_to_proto),
+            ..codec::statements_to_proto(std::slice::from_ref(statement), &[])
         };
-        let mut results = sent.as_ref().map(|results| results.iter().cloned());
-        let mut next = || match &mut results {
-            Ok(results) => {
-                results.next().unwrap_or_else(|| Err(codec::malformed("the results of writes")))
-            }
-            Err(e) => Err((*e).clone()),
+        let (commands, mut limits): (Vec<_>, _) =
+            (accepted.map(command).collect(), deadline.into());
+        let mut results = match self.arbiter.queue.share(&mut limits).await {
+            Ok(_turn) => self.send_group(commands, None, limits).await.into_iter(),
+            Err(error) => vec![Err(error); commands.len()].into_iter(),
         };
+        let mut next = || results.next().unwrap_or_else(|| Err(missing_result()));
         refusals.into_iter().map(|refusal| refusal.map_or_else(&mut next, Err)).collect()
     }
 
@@ -73,40 +63,80 @@ impl Writes {
         self.preflight(std::iter::once(statement.sql.as_str()), deadline).await
     }
 
-    async fn send_group(
+    /// Gives `commands` their request IDs and executes them. Returns one result for each.
+    pub(super) async fn send_group(
         &self,
         commands: Vec<proto::Command>,
-        bytes: usize,
+        lease: Option<proto::Lease>,
+        limits: WaitLimits,
+    ) -> Vec<CommandResult> {
+        if commands.is_empty() {
+            return Vec::new();
+        }
+        let ids: Vec<_> = commands.iter().map(|_| self.request_ids.begin()).collect();
+        let commands = ids.iter().zip(commands).map(|(id, command)| id.identify(command)).collect();
+        let group = proto::GroupRequest { commands, lease, timeout_ms: 0 };
+        let attempt = |unknown, deadline| self.attempt_group(&group, unknown, deadline);
+        match self.within(limits, attempt).await {
+            Ok(results) if results.len() == ids.len() => results,
+            failed => vec![Err(failed.err().unwrap_or_else(missing_result)); ids.len()],
+        }
+    }
+
+    async fn attempt_group(
+        &self,
+        group: &proto::GroupRequest,
+        mut unknown: bool,
         deadline: Instant,
     ) -> Result<Vec<CommandResult>> {
+        let mut body = group.encode_to_vec();
+        let bytes = body.len();
         // Expire with each attempt, so that retries do not pile up on the leader. The data travels
         // twice: to the leader, then to the followers.
         let attempt = MAX_ATTEMPT + transfer_time(2 * bytes);
         let timeout_ms = remaining_ms(deadline.min(env::now() + attempt));
-        let body = codec::encode(&proto::GroupRequest { commands: commands.clone(), timeout_ms });
+        // Protobuf merges concatenated messages.
+        proto::GroupRequest { timeout_ms, ..Default::default() }.encode_raw(&mut body);
         let local = || async {
-            let permit = self.consensus.proposer.queue_permit(bytes, 0).await;
-            let commands = commands.iter().cloned().map(Proposed::from_proto);
+            let commands = group.commands.iter().cloned().map(Proposed::from_proto);
             let commands = commands.collect::<Result<_>>()?;
-            self.consensus
-                .proposer
-                .propose_together(commands, permit)
-                .await
-                .map(|few| few.into_vec())
+            self.propose_group(commands, bytes, group.lease.as_ref(), deadline).await
         };
-        let request = Request::new(Method::ExecuteGroup, body);
-        self.router
-            .on_leader(false, deadline, request, local, |body| {
-                let response: proto::GroupResponse = codec::decode(body, "the results of writes")?;
-                response.results.into_iter().map(result_from_proto).collect()
-            })
-            .await
+        let decode = |body| {
+            let response: proto::GroupResponse = codec::decode(body, "the results of writes")?;
+            response.results.into_iter().map(result_from_proto).collect()
+        };
+        let request = Request::new(Method::ExecuteGroup, body.into());
+        let mut results =
+            self.router.track_attempts(&mut unknown, deadline, request, local, decode).await?;
+        for result in results.iter_mut().filter(|_| unknown) {
+            // This leader's preflight refused the write, but an earlier attempt may have proposed it.
+            if let Err(refusal) = result
+                && refusal.index().is_none()
+            {
+                *refusal = maybe_applied(refusal.message());
+            }
+        }
+        Ok(results)
+    }
+
+    async fn propose_group(
+        &self,
+        commands: Vec<Proposed>,
+        bytes: usize,
+        lease: Option<&proto::Lease>,
+        deadline: Instant,
+    ) -> Result<Vec<CommandResult>> {
+        let (proposer, admission) =
+            (&self.consensus.proposer, self.arbiter.admit(lease, deadline).await?);
+        let permit = proposer.queue_permit(bytes, admission).await;
+        Ok(proposer.propose_together(commands.into(), permit).await?.into_vec())
     }
 
     /// Executes writes of another node.
     pub(crate) async fn handle_group(&self, body: Bytes) -> Result<Bytes> {
         let bytes = body.len();
-        let proto::GroupRequest { commands, timeout_ms } = codec::decode(body, "writes")?;
+        let proto::GroupRequest { commands, timeout_ms, lease } = codec::decode(body, "writes")?;
         if commands.len() > MAX_COMMANDS {
             return Err(codec::malformed("writes"));
         }
@@ -122,21 +152,13 @@ impl Writes {
                 }
                 // An earlier leader may have proposed it.
                 Err(e) if e.kind() == ErrorKind::Timeout => return Err(deadline_exceeded()),
-                // The sender compiled it in time, and an earlier leader may have proposed it.
-                Err(e) => refusals.push(Some(maybe_applied(e.message()))),
+                Err(e) => refusals.push(Some(e)),
             }
         }
         let mut results = Vec::new().into_iter();
         if !accepted.is_empty() {
-            let proposed = async {
-                let permit = self.consensus.proposer.queue_permit(bytes, 0).await;
-                self.consensus
-                    .proposer
-                    .propose_together(accepted.into(), permit)
-                    .await
-                    .map(|few| few.into_vec())
-            };
             let (me, at) = ((self.replica.node_id(), ""), deadline(timeout_ms));
+            let proposed = self.propose_group(accepted, bytes, lease.as_ref(), at);
             let proposed =
                 self.router.unless_replaced(me, Method::ExecuteGroup, at, proposed).await;
             results = proposed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??.into_iter();
@@ -149,6 +171,10 @@ impl Writes {
         let results = refusals.into_iter().map_while(next).collect();
         Ok(codec::encode(&proto::GroupResponse { results }))
     }
+}
+
+fn missing_result() -> Error {
+    codec::malformed("the results of writes")
 }
 
 /// `left` is the space remaining in the response, in bytes.

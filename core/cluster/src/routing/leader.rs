@@ -89,15 +89,30 @@ impl Router {
     where
         Fut: Future<Output = Result<T>>,
     {
+        self.track_attempts(&mut unknown, deadline, request, local, decode).await
+    }
+
+    /// As [`Router::on_leader`], and sets `unknown` if an attempt before the last may have taken effect.
+    pub(super) async fn track_attempts<T, Fut>(
+        &self,
+        unknown: &mut bool,
+        deadline: Instant,
+        request: Request,
+        local: impl Fn() -> Fut,
+        decode: impl Fn(Bytes) -> Result<T>,
+    ) -> Result<T>
+    where
+        Fut: Future<Output = Result<T>>,
+    {
         let mut watch = self.consensus.leadership.watch_leader();
         let mut pause = MIN_BACKOFF;
         let mut asked = None;
         loop {
             if let Some(e) = self.replica.stopped() {
-                return Err(if unknown { stopped_maybe_applied(&e) } else { e });
+                return Err(if *unknown { stopped_maybe_applied(&e) } else { e });
             }
             if let Some(e) = self.replica.removed() {
-                return Err(if unknown { stopped_maybe_applied(&e) } else { e });
+                return Err(if *unknown { stopped_maybe_applied(&e) } else { e });
             }
             self.replica.check_not_claimed()?;
             let last;
@@ -133,7 +148,7 @@ impl Router {
             match attempt {
                 // A permanent error now does not mean that earlier attempts had no effect.
                 Attempt::Done(Err(e))
-                    if unknown
+                    if *unknown
                         && matches!(e.kind(), ErrorKind::Unavailable | ErrorKind::Closed) =>
                 {
                     return Err(stopped_maybe_applied(&e));
@@ -141,7 +156,7 @@ impl Router {
                 // Nor does a rejection before proposal (it has no index). A retry may find the
                 // earlier result.
                 Attempt::Done(Err(e))
-                    if unknown
+                    if *unknown
                         && (is_write(request.method) || request.method == Method::Load)
                         && e.index().is_none() =>
                 {
@@ -150,13 +165,13 @@ impl Router {
                 Attempt::Done(result) => return result,
                 Attempt::NotSent(e) => last = e,
                 Attempt::Unknown(e) => {
-                    unknown = true;
+                    *unknown = true;
                     last = e;
                 }
             }
             let now = env::now();
             if now >= deadline {
-                return Err(if unknown { maybe_applied(last.message()) } else { last });
+                return Err(if *unknown { maybe_applied(last.message()) } else { last });
             }
             watch.changed(deadline.min(now + pause)).await;
             pause = (pause * 2).min(MAX_BACKOFF);

@@ -1,15 +1,20 @@
-//! Reads, writes and write reservations, routed to the leader when necessary.
+//! Reads, writes and the write lock, routed to the leader when necessary.
 
 pub(super) mod deadline;
 pub(super) mod failover;
 pub(super) mod forwarded_reads;
 pub(super) mod group;
 pub(super) mod leader;
+pub(super) mod lease;
+pub(super) mod lease_arbiter;
+pub(super) mod lease_keeper;
+pub(super) mod lock_queue;
 pub(super) mod reads;
 pub(super) mod request_id;
-pub(super) mod reservations;
+pub(super) mod write_lock;
 pub(super) mod writes;
 
+pub use deadline::WaitLimits;
 pub use group::GroupedWrite;
-pub use reservations::WriteReservation;
+pub use write_lock::WriteGuard;
 pub use writes::{MAX_COMMAND_BYTES, MAX_STATEMENTS, check_size};

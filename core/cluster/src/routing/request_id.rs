@@ -69,38 +69,32 @@ impl RequestIds {
 }
 
 impl RequestId {
-    /// The command to send, identical for every attempt.
-    pub(crate) fn command(
-        &self,
-        statements: &[Statement],
-        steps: &[Step],
-        key: Option<&Key>,
-    ) -> proto::Command {
+    /// Adds this ID to `command`.
+    pub(crate) fn identify(&self, command: proto::Command) -> proto::Command {
+        let (sequence, acked_below) = (self.sequence, self.acked_below);
         proto::Command {
             client: self.client.to_be_bytes().to_vec(),
-            statements: statements.iter().map(codec::statement_to_proto).collect(),
-            ..self.rest(steps, key)
+            sequence,
+            acked_below,
+            ..command
         }
     }
 
-    /// Like [`RequestId::command`], where this node leads.
+    /// The command with this ID, where this node leads.
     pub(crate) fn proposed(
         &self,
         statements: Arc<[Statement]>,
         steps: &[Step],
         key: Option<&Key>,
     ) -> Result<Proposed> {
-        Proposed::new(self.client, statements, self.rest(steps, key))
-    }
-
-    fn rest(&self, steps: &[Step], key: Option<&Key>) -> proto::Command {
-        proto::Command {
+        let rest = proto::Command {
             sequence: self.sequence,
             acked_below: self.acked_below,
             steps: steps.iter().map(codec::step_to_proto).collect(),
             key: key.map(codec::key_to_proto),
             ..Default::default()
-        }
+        };
+        Proposed::new(self.client, statements, rest)
     }
 }
 

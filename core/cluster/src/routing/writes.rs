@@ -1,5 +1,10 @@
 //! [`Writes`]: exactly-once execution of writes.
 
+use super::deadline::WaitLimits;
+use super::lease_arbiter::{LeaseArbiter, REPLY_TIME};
+use super::lock_queue::is_locked;
+use crate::consensus::Admission;
+use quorumlite_sqlite::leases::is_claim;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -36,6 +41,7 @@ pub struct Writes {
     pub(super) consensus: Arc<Consensus>,
     pub(super) router: Arc<Router>,
     pub(super) replica: Arc<Replica>,
+    pub(crate) arbiter: Arc<LeaseArbiter>,
     pub(super) request_ids: Arc<RequestIds>,
 }
 
@@ -43,53 +49,40 @@ impl Writes {
     pub(crate) fn new(
         replica: &Arc<Replica>,
         router: &Arc<Router>,
+        arbiter: &Arc<LeaseArbiter>,
         request_ids: Arc<RequestIds>,
     ) -> Arc<Self> {
         Arc::new(Self {
             consensus: replica.consensus.clone(),
             router: router.clone(),
             replica: replica.clone(),
+            arbiter: arbiter.clone(),
             request_ids,
         })
     }
 
     /// Executes a write exactly once; with a `key`, also if another client has begun it.
+    ///
+    /// # Errors
+    /// The statements' own; `Busy` (`SQLITE_BUSY`) if the write lock does not become free;
+    /// `Unavailable` or `Timeout`, whose [`Effect`] says whether the write may have been applied.
     pub fn execute(
         &self,
         statements: &Arc<[Statement]>,
         key: Option<&Key>,
-        deadline: Instant,
+        limits: WaitLimits,
     ) -> impl Future<Output = Result<Vec<ExecuteResult>>> {
-        self.commit(statements, &[], key, 0, deadline)
+        self.commit(statements, &[], key, limits)
     }
 
-    /// Like [`Writes::execute`], with the `steps` of a speculatively executed transaction.
-    /// `reservation` is its write reservation, or 0.
+    /// Like [`Writes::execute`], with the `steps` of an optimistic transaction. Rare paths are
+    /// boxed, because every write creates this future.
     pub async fn commit(
         &self,
         statements: &Arc<[Statement]>,
         steps: &[Step],
         key: Option<&Key>,
-        reservation: u64,
-        deadline: Instant,
-    ) -> Result<Vec<ExecuteResult>> {
-        let result = self.commit_once(statements, steps, key, reservation, deadline).await;
-        result.map_err(|e| match key {
-            Some(_) if e.effect() == Effect::Unknown => e.with_advice(
-                "retry with the same idempotency key, which returns the outcome and never writes twice",
-            ),
-            _ => e,
-        })
-    }
-
-    /// Rare paths are boxed, because every write creates this future.
-    async fn commit_once(
-        &self,
-        statements: &Arc<[Statement]>,
-        steps: &[Step],
-        key: Option<&Key>,
-        reservation: u64,
-        deadline: Instant,
+        mut limits: WaitLimits,
     ) -> Result<Vec<ExecuteResult>> {
         let bytes = statements.iter().map(Statement::size).sum::<usize>()
             + steps.iter().map(Step::size).sum::<usize>();
@@ -97,13 +90,59 @@ impl Writes {
         precheck_statements(statements)?;
         // Compile locally first, so that a statement that kills a process cannot kill each leader
         // in turn.
-        self.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
+        self.preflight(statements.iter().map(|s| s.sql.as_str()), limits.deadline).await?;
         self.replica.check_not_claimed()?;
-        let request_id = self.request_ids.begin();
-        let write = Write { request_id, statements, steps, key, bytes, reservation, deadline };
-        let mut unknown = false;
-        if self.consensus.leadership.is_leader() {
-            let (me, proposed) = ((self.replica.node_id(), ""), pin!(self.propose(&write)));
+        let _turn = match is_claim(statements) {
+            true => None,
+            false => Some(self.arbiter.queue.share(&mut limits).await?),
+        };
+        let write = Write { request_id: self.request_ids.begin(), statements, steps, key, bytes };
+        let attempt = |unknown, deadline| self.attempt(&write, unknown, deadline);
+        self.within(limits, attempt).await.map_err(|error| with_key_advice(error, key))
+    }
+
+    /// Repeats `attempt` as far as `limits` allow. It receives whether an earlier one may have been
+    /// applied, and its deadline.
+    pub(crate) async fn within<T, F>(
+        &self,
+        limits: WaitLimits,
+        attempt: impl Fn(bool, Instant) -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let (start, mut deadline) = (env::now(), limits.deadline);
+        let (mut unknown, mut was_applying) = (false, false);
+        loop {
+            let error = match attempt(unknown, deadline).await {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            let (now, lock_deadline) = (env::now(), limits.lock_deadline(start));
+            if is_locked(&error) && now + REPLY_TIME < lock_deadline {
+                deadline = lock_deadline;
+                continue;
+            }
+            // The leader may need longer than this node, so allow one more period afterwards.
+            let is_applying = self.consensus.apply.is_applying();
+            let makes_progress = std::mem::replace(&mut was_applying, is_applying) || is_applying;
+            unknown = error.effect() == Effect::Unknown && error.kind() == ErrorKind::Timeout;
+            if !(limits.long_running && unknown && makes_progress) {
+                return Err(error);
+            }
+            deadline = now + (limits.deadline - start).max(REPLY_TIME);
+        }
+    }
+
+    async fn attempt(
+        &self,
+        write: &Write<'_>,
+        mut unknown: bool,
+        deadline: Instant,
+    ) -> Result<Vec<ExecuteResult>> {
+        if !unknown && self.consensus.leadership.is_leader() {
+            let (me, proposed) =
+                ((self.replica.node_id(), ""), pin!(self.propose(write, deadline)));
             unknown =
                 match self.router.unless_replaced(me, Method::Execute, deadline, proposed).await {
                     None => true,
@@ -114,17 +153,26 @@ impl Writes {
                     }
                 };
         }
-        self.forward(&write, unknown).await
+        self.forward(write, unknown, deadline).await
     }
 
-    async fn propose(&self, write: &Write<'_>) -> Result<Vec<ExecuteResult>> {
-        let Write { request_id, statements, steps, key, .. } = write;
-        let permit = self.consensus.proposer.queue_permit(write.bytes, write.reservation).await;
+    async fn propose(&self, write: &Write<'_>, deadline: Instant) -> Result<Vec<ExecuteResult>> {
+        let Write { request_id, statements, steps, key, bytes } = write;
+        let admission = self.admit(statements, deadline).await?;
+        let permit = self.consensus.proposer.queue_permit(*bytes, admission).await;
         let proposed = {
             let command = request_id.proposed(Arc::clone(statements), steps, *key)?;
             self.consensus.proposer.propose(command, permit)
         };
         proposed.await?
+    }
+
+    /// Named locks must be renewed while a transaction holds the write lock.
+    async fn admit(&self, statements: &[Statement], deadline: Instant) -> Result<Admission> {
+        match is_claim(statements) {
+            true => Ok(Admission::Exempt),
+            false => self.arbiter.admit(None, deadline).await,
+        }
     }
 
     /// Compiles what was not compiled before, off the runtime's threads.
@@ -167,15 +215,15 @@ impl Writes {
         &'a self,
         write: &'a Write<'_>,
         unknown: bool,
+        deadline: Instant,
     ) -> Boxed<'a, Result<Vec<ExecuteResult>>> {
         let body = codec::encode(&proto::ExecuteRequest {
             command: Some(write.command()),
-            timeout_ms: remaining_ms(write.deadline),
-            reservation: write.reservation,
+            timeout_ms: remaining_ms(deadline),
         });
         let (request, local) =
-            (Request::new(Method::Execute, body), move || boxed(self.propose(write)));
-        boxed(self.router.on_leader(unknown, write.deadline, request, local, |body| {
+            (Request::new(Method::Execute, body), move || boxed(self.propose(write, deadline)));
+        boxed(self.router.on_leader(unknown, deadline, request, local, |body| {
             codec::results_from_proto(codec::decode(body, "the result of a write")?)
         }))
     }
@@ -189,7 +237,9 @@ impl Writes {
         let late = |e: Error| if e.kind() == ErrorKind::Timeout { deadline_exceeded() } else { e };
         self.preflight(command.texts(), deadline(request.timeout_ms)).await.map_err(late)?;
         let proposed = async {
-            let permit = self.consensus.proposer.queue_permit(bytes, request.reservation).await;
+            let admission =
+                self.admit(&command.command.statements, deadline(request.timeout_ms)).await?;
+            let permit = self.consensus.proposer.queue_permit(bytes, admission).await;
             self.consensus.proposer.propose(command, permit).await
         };
         let (me, at) = ((self.replica.node_id(), ""), deadline(request.timeout_ms));
@@ -207,13 +257,25 @@ struct Write<'a> {
     steps: &'a [Step],
     key: Option<&'a Key>,
     bytes: usize,
-    reservation: u64,
-    deadline: Instant,
 }
 
 impl Write<'_> {
     fn command(&self) -> proto::Command {
-        self.request_id.command(self.statements, self.steps, self.key)
+        let key = self.key.map(codec::key_to_proto);
+        self.request_id.identify(proto::Command {
+            key,
+            ..codec::statements_to_proto(self.statements, self.steps)
+        })
+    }
+}
+
+/// Says how to resolve an unknown outcome, if the write has a key.
+pub(super) fn with_key_advice(error: Error, key: Option<&Key>) -> Error {
+    match key {
+        Some(_) if error.effect() == Effect::Unknown => error.with_advice(
+            "retry with the same idempotency key, which returns the outcome and never writes twice",
+        ),
+        _ => error,
     }
 }
 

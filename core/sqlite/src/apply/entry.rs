@@ -38,6 +38,13 @@ pub enum EntryKind {
 }
 
 impl Entry {
+    /// Whether the entry commits a transaction that is known to take more than a few milliseconds.
+    pub fn is_long(&self) -> bool {
+        const LONG_STEPS: u64 = 1_000_000;
+        let mut locked = self.commands().iter().filter_map(|command| command.locked.as_ref());
+        locked.any(|locked| locked.used_steps > LONG_STEPS)
+    }
+
     pub(crate) fn commands(&self) -> &[Command] {
         match &self.kind {
             EntryKind::Commands { commands, .. } => commands,

@@ -180,11 +180,15 @@ impl ApplyLoop {
             if InjectedBug::LeakEntries.is_active() {
                 std::mem::forget(entry.clone());
             }
-            responders.push(responder);
             let (entry, check) = match self.decode(entry) {
                 Ok(decoded) => decoded,
                 Err(_) => return,
             };
+            if entry.is_long() {
+                // Reads that wait for earlier entries must not wait for this one too.
+                self.commit(std::mem::take(&mut decoded), std::mem::take(&mut responders));
+            }
+            responders.push(responder);
             decoded.push(entry);
             if check {
                 // Commit first, so that the hash covers exactly this index.

@@ -24,7 +24,7 @@ use crate::proto;
 pub struct Proposed {
     /// As every replica decodes it.
     pub(crate) command: Command,
-    /// Its steps and its key, encoded. Most have neither.
+    /// The fields after its statements, encoded. Most commands have none.
     rest: Vec<u8>,
 }
 
@@ -43,7 +43,12 @@ impl Proposed {
         command: proto::Command,
     ) -> Result<Proposed> {
         let decoded = command_of(client, statements, &command)?;
-        let rest = proto::Command { steps: command.steps, key: command.key, ..Default::default() };
+        let rest = proto::Command {
+            steps: command.steps,
+            key: command.key,
+            locked: command.locked,
+            ..Default::default()
+        };
         Ok(Proposed { command: decoded, rest: rest.encode_to_vec() })
     }
 

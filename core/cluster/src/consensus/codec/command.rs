@@ -1,13 +1,16 @@
 //! Conversions of commands, with their idempotency keys and transaction steps.
 
+use bytes::Bytes;
 use std::sync::Arc;
 
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::{Command, Key, Observed, RecordedCalls, Step, StepKind};
+use quorumlite_sqlite::{
+    Chunk, Command, Key, Locked, Observed, RecordedCalls, Repeats, Step, StepKind,
+};
 
-use super::message::malformed;
-use super::value::{statements_from_proto, value_from_proto, value_to_proto};
+use super::message::{decode, encode, malformed};
+use super::value::{statement_to_proto, statements_from_proto, value_from_proto, value_to_proto};
 use crate::proto;
 
 /// A client id from its 16 bytes.
@@ -27,8 +30,10 @@ pub(crate) fn command_of(
     statements: Arc<[Statement]>,
     command: &proto::Command,
 ) -> Result<Command> {
+    let is_chunked = command.locked.as_ref().is_some_and(|locked| locked.chunks > 0);
     Ok(Command {
-        steps: steps_from_proto(&command.steps, statements.len())?,
+        locked: command.locked.as_ref().map(locked_from_proto),
+        steps: steps_from_proto(&command.steps, statements.len(), is_chunked)?,
         key: command.key.as_ref().map(key_from_proto).transpose()?,
         client,
         sequence: command.sequence,
@@ -36,6 +41,37 @@ pub(crate) fn command_of(
         seed: command.seed,
         statements,
     })
+}
+
+fn locked_from_proto(locked: &proto::Locked) -> Box<Locked> {
+    let proto::Locked { base, version, chunks, used_steps, chunk } = locked.clone();
+    let chunk = (!chunk.is_empty()).then_some(chunk);
+    Box::new(Locked { base, version, chunks, used_steps, chunk, decode: decode_chunk })
+}
+
+/// A command that has only `statements` and their `steps`.
+pub(crate) fn statements_to_proto(statements: &[Statement], steps: &[Step]) -> proto::Command {
+    proto::Command {
+        statements: statements.iter().map(statement_to_proto).collect(),
+        steps: steps.iter().map(step_to_proto).collect(),
+        ..Default::default()
+    }
+}
+
+pub(crate) fn encode_chunk(statements: &[Statement], steps: &[Step]) -> Bytes {
+    lz4_flex::block::compress_prepend_size(&encode(&statements_to_proto(statements, steps))).into()
+}
+
+fn decode_chunk(bytes: &[u8]) -> Result<Chunk> {
+    const WHAT: &str = "a chunk of a transaction";
+    /// The size of the largest frame.
+    const MAX_BYTES: usize = 32 << 20;
+    let sized =
+        lz4_flex::block::uncompressed_size(bytes).ok().filter(|(size, _)| *size <= MAX_BYTES);
+    let bytes = sized.and_then(|(size, bytes)| lz4_flex::block::decompress(bytes, size).ok());
+    let chunk: proto::Command = decode(bytes.ok_or_else(|| malformed(WHAT))?.into(), WHAT)?;
+    let steps = steps_from_proto(&chunk.steps, chunk.statements.len(), true)?;
+    Ok((statements_from_proto(chunk.statements)?, steps))
 }
 
 pub(crate) fn key_to_proto(key: &Key) -> proto::Key {
@@ -68,17 +104,21 @@ pub(crate) fn step_to_proto(step: &Step) -> proto::Step {
         last_insert_rowid: step.seen.last_insert_rowid,
         tables: step.tables.clone(),
         holds_after: step.holds_after,
+        repeats: step.repeats.0.clone(),
     }
 }
 
-/// Also checks the nesting of savepoints. SQLite's error for a missing one would count as a node
-/// failure.
-fn steps_from_proto(steps: &[proto::Step], statements: usize) -> Result<Vec<Step>> {
+/// Also checks the nesting of savepoints, unless an earlier chunk may have opened some.
+fn steps_from_proto(
+    steps: &[proto::Step],
+    statements: usize,
+    is_chunked: bool,
+) -> Result<Vec<Step>> {
     let wrong = || malformed("a transaction");
     if !steps.is_empty() && steps.len() != statements {
         return Err(wrong());
     }
-    let mut open = 0u64;
+    let mut open = if is_chunked { steps.len() } else { 0 };
     let from_proto = |step: &proto::Step| {
         let act = STEP_KINDS.get(step.act as usize).copied().ok_or_else(wrong)?;
         open = match act {
@@ -112,6 +152,7 @@ fn steps_from_proto(steps: &[proto::Step], statements: usize) -> Result<Vec<Step
             },
             tables: step.tables.clone(),
             holds_after: step.holds_after,
+            repeats: Repeats(step.repeats.clone()),
         })
     };
     steps.iter().map(from_proto).collect()

@@ -26,8 +26,16 @@ const ENTRY_LOAD: u8 = 8;
 const ENTRY_KNOWN_READS: u8 = 9;
 /// Commands that include results of user-defined functions.
 const ENTRY_ANSWERS: u8 = 10;
-const COMMANDS: [u8; 5] =
-    [ENTRY_COMMANDS, ENTRY_TRANSACTIONS, ENTRY_KEYS, ENTRY_KNOWN_READS, ENTRY_ANSWERS];
+/// Commands that include those of a holder of the write lock.
+const ENTRY_LOCKED: u8 = 11;
+const COMMANDS: [u8; 6] = [
+    ENTRY_COMMANDS,
+    ENTRY_TRANSACTIONS,
+    ENTRY_KEYS,
+    ENTRY_KNOWN_READS,
+    ENTRY_ANSWERS,
+    ENTRY_LOCKED,
+];
 
 /// The largest uncompressed chunk of a load, in bytes.
 const MAX_CHUNK_BYTES: usize = 1 << 20;
@@ -56,7 +64,7 @@ pub(crate) fn payload_to_bytes(payload: &Payload) -> Bytes {
 }
 
 /// The entry kinds that are opaque to Raft.
-const NORMAL: [u8; 9] = [
+const NORMAL: [u8; 10] = [
     ENTRY_COMMANDS,
     ENTRY_TRANSACTIONS,
     ENTRY_KEYS,
@@ -66,6 +74,7 @@ const NORMAL: [u8; 9] = [
     ENTRY_LOAD,
     ENTRY_KNOWN_READS,
     ENTRY_ANSWERS,
+    ENTRY_LOCKED,
 ];
 
 /// The inverse of [`payload_to_bytes`].
@@ -92,6 +101,7 @@ pub(crate) fn kind_of<'a>(commands: impl Iterator<Item = &'a Command> + Clone) -
     let any = |is: fn(&Command) -> bool| commands.clone().any(is);
     let first = commands.clone().next().map_or(&[][..], |command| &command.steps);
     match () {
+        () if any(|command| command.locked.is_some()) => ENTRY_LOCKED,
         () if any(|command| command.steps.iter().any(|step| step.answers.is_some())) => {
             ENTRY_ANSWERS
         }
@@ -327,7 +337,7 @@ mod tests {
     #[test]
     fn an_unknown_entry_kind_requires_an_upgrade() {
         let unknown =
-            payload_from_bytes(Bytes::from_static(&[ENTRY_ANSWERS + 1, 8, 1])).unwrap_err();
+            payload_from_bytes(Bytes::from_static(&[ENTRY_LOCKED + 1, 8, 1])).unwrap_err();
         assert_eq!((unknown.kind(), unknown.code()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
         assert!(unknown.message().contains("Upgrade this node"), "{unknown}");
         let empty = payload_from_bytes(Bytes::new()).unwrap_err();

@@ -7,14 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use quorumlite_base::env;
 use quorumlite_base::env::TaskGroup;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_log::Log;
 use quorumlite_sqlite::{CommandResult, Database};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{
+    OwnedRwLockReadGuard, OwnedRwLockWriteGuard, OwnedSemaphorePermit, Semaphore, mpsc, oneshot,
+};
 use tracing::Instrument;
 
 use super::pacing::{Pacing, Slot, yield_while_growing};
@@ -37,12 +39,6 @@ const QUEUE: usize = 4096;
 const QUEUE_UNITS: usize = 64 * 1024;
 const UNIT: usize = 1024;
 
-/// The longest time that a write reservation blocks other writes.
-pub const MAX_RESERVATION: Duration = Duration::from_millis(250);
-/// The timeout for applying earlier writes before a reservation starts. Other writes wait during
-/// this time too.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// A vector optimized for one element.
 pub(crate) type InlineVec<T> = smallvec::SmallVec<[T; 1]>;
 
@@ -55,46 +51,28 @@ struct Proposal {
     reply: oneshot::Sender<Result<InlineVec<CommandResult>>>,
 }
 
-/// A transaction's request for a write reservation.
-struct ReservationRequest {
-    reservation: u64,
-    /// Gets a log index that covers all that was proposed before.
-    granted: oneshot::Sender<Result<u64>>,
-    /// Closed when the reservation is released.
-    released: oneshot::Receiver<()>,
-}
-
 /// Capacity in the proposal queue.
 #[derive(Debug)]
 pub struct QueuePermit {
     bytes: usize,
-    /// The write reservation that it belongs to, or 0.
-    reservation: u64,
-    _units: Option<OwnedSemaphorePermit>,
+    _admission: Admission,
+    units: Option<OwnedSemaphorePermit>,
 }
 
-#[expect(clippy::large_enum_variant, reason = "nearly all are proposals")]
-enum Request {
-    Propose(Proposal),
-    WriteReservation(ReservationRequest),
+/// A proposal's hold on the write lock. It lasts until the entry is applied, even if the caller
+/// gives up, so the next holder sees the entry's effect.
+#[derive(Debug)]
+pub enum Admission {
+    /// The commands write no user data.
+    Exempt,
+    Shared(OwnedRwLockReadGuard<()>),
+    Leased(Arc<OwnedRwLockWriteGuard<()>>),
 }
-
-impl Request {
-    fn bytes(&self) -> usize {
-        match self {
-            Request::Propose(proposal) => proposal.queue_permit.bytes,
-            Request::WriteReservation(_) => 0,
-        }
-    }
-}
-
-/// Blocks all other proposals until it is dropped, for at most [`MAX_RESERVATION`].
-pub struct ReservationGuard(#[expect(dead_code)] oneshot::Sender<()>);
 
 /// Proposes commands on the leader.
 #[derive(Clone)]
 pub struct Proposer {
-    queue: mpsc::Sender<Request>,
+    queue: mpsc::Sender<Proposal>,
     units: Arc<Semaphore>,
     database: Database,
     failure: Failure,
@@ -137,16 +115,12 @@ impl Proposer {
         self.queue.max_capacity() - self.queue.capacity()
     }
 
-    /// Waits for `bytes` of queue capacity. Build the commands afterwards, to bound memory. A
-    /// nonzero `reservation` skips the wait, because the queue is waiting for it.
-    pub async fn queue_permit(&self, bytes: usize, reservation: u64) -> QueuePermit {
+    /// Waits for `bytes` of queue capacity. Build the commands afterwards, to bound memory.
+    pub async fn queue_permit(&self, bytes: usize, admission: Admission) -> QueuePermit {
         let units = (bytes / UNIT + 1).min(QUEUE_UNITS) as u32;
         // The semaphore is never closed.
-        let units = match reservation {
-            0 => self.units.clone().acquire_many_owned(units).await.ok(),
-            _ => None,
-        };
-        QueuePermit { bytes, reservation, _units: units }
+        let units = self.units.clone().acquire_many_owned(units).await.ok();
+        QueuePermit { bytes, _admission: admission, units }
     }
 
     /// Queues at most [`MAX_COMMANDS`] commands for one entry and waits for their results.
@@ -162,8 +136,7 @@ impl Proposer {
         let (reply, result) = oneshot::channel();
         // Send eagerly: holding the commands would enlarge every enclosing future, and each write
         // copies those.
-        let sent =
-            self.queue.try_send(Request::Propose(Proposal { commands, queue_permit, reply }));
+        let sent = self.queue.try_send(Proposal { commands, queue_permit, reply });
         let later = sent.err().map(|unsent| Box::pin(self.queue.send(unsent.into_inner())));
         async move {
             if let Some(send) = later
@@ -173,34 +146,6 @@ impl Proposer {
             }
             result.await.unwrap_or_else(|_| Err(lost()))
         }
-    }
-
-    /// Waits for earlier proposals and blocks later ones. Returns a log index that covers the
-    /// earlier ones.
-    ///
-    /// # Errors
-    /// A retryable `Unavailable` if this node does not lead; `Timeout`; the error that stopped the
-    /// node.
-    pub async fn reserve_writes(&self, reservation: u64) -> Result<(u64, ReservationGuard)> {
-        match self.enqueue_reservation(reservation).await {
-            Err(e) if e.kind() == ErrorKind::Closed => Err(self.failure.cause().await),
-            result => result,
-        }
-    }
-
-    async fn enqueue_reservation(&self, reservation: u64) -> Result<(u64, ReservationGuard)> {
-        let (granted, index) = oneshot::channel();
-        let (guard, released) = oneshot::channel();
-        if self
-            .queue
-            .send(Request::WriteReservation(ReservationRequest { reservation, granted, released }))
-            .await
-            .is_err()
-        {
-            return Err(Error::closed());
-        }
-        let index = index.await.unwrap_or_else(|_| Err(Error::closed()))?;
-        Ok((index, ReservationGuard(guard)))
     }
 
     /// Like [`Proposer::propose_together`], for one command.
@@ -244,9 +189,9 @@ impl Proposer {
 
 struct ProposerTask {
     raft: Raft,
-    proposals: mpsc::Receiver<Request>,
-    /// Requests that did not fit into the last entry or arrived during a reservation.
-    waiting: VecDeque<Request>,
+    proposals: mpsc::Receiver<Proposal>,
+    /// Proposals that did not fit into the last entry.
+    waiting: VecDeque<Proposal>,
     pacing: Pacing,
     log: Log,
     tasks: TaskGroup,
@@ -264,8 +209,8 @@ impl ProposerTask {
         // Get the slot first: while none is free, proposals accumulate into a larger entry.
         while let Some(slot) = self.pacing.slot().await {
             match self.next().await {
-                Some(Request::Propose(cancelled)) if cancelled.reply.is_closed() => {}
-                Some(first @ Request::Propose(_)) => {
+                Some(cancelled) if cancelled.reply.is_closed() => {}
+                Some(first) => {
                     self.waiting.push_front(first);
                     self.gather(&slot).await;
                     let batch = self.collect();
@@ -273,16 +218,12 @@ impl ProposerTask {
                         self.propose(batch, slot).await;
                     }
                 }
-                Some(Request::WriteReservation(request)) => {
-                    self.serve_reservation(request, slot).await;
-                    self.prioritize_writes();
-                }
                 None => return,
             }
         }
     }
 
-    async fn next(&mut self) -> Option<Request> {
+    async fn next(&mut self) -> Option<Proposal> {
         match self.waiting.pop_front() {
             Some(request) => Some(request),
             None => self.proposals.recv().await,
@@ -321,14 +262,15 @@ impl ProposerTask {
     /// are waiting, or the queue closes.
     async fn receive<T>(&mut self, count: usize, end: impl Future<Output = T>) -> Option<T> {
         let mut end = pin!(end);
-        let mut bytes: usize = self.waiting.iter().map(Request::bytes).sum();
+        let mut bytes: usize =
+            self.waiting.iter().map(|proposal| proposal.queue_permit.bytes).sum();
         while self.waiting.len() < count.min(MAX_COMMANDS) && bytes < MAX_BYTES / 2 {
             let request = tokio::select! {
                 biased;
                 end = &mut end => return Some(end),
                 request = self.proposals.recv() => request?,
             };
-            bytes += request.bytes();
+            bytes += request.queue_permit.bytes;
             self.waiting.push_back(request);
         }
         None
@@ -341,8 +283,8 @@ impl ProposerTask {
         while commands < MAX_COMMANDS {
             let waiting = self.waiting.pop_front();
             match waiting.or_else(|| self.proposals.try_recv().ok()) {
-                Some(Request::Propose(cancelled)) if cancelled.reply.is_closed() => {}
-                Some(Request::Propose(next))
+                Some(cancelled) if cancelled.reply.is_closed() => {}
+                Some(next)
                     if batch.is_empty()
                         || bytes.saturating_add(next.queue_permit.bytes) <= MAX_BYTES
                             && commands + next.commands.len() <= MAX_COMMANDS =>
@@ -360,62 +302,6 @@ impl ProposerTask {
         }
         self.gathered = batch.len();
         batch
-    }
-
-    /// Lets one transaction read, decide and commit while the others wait.
-    async fn serve_reservation(&mut self, request: ReservationRequest, slot: Slot) {
-        let ReservationRequest { reservation, mut granted, mut released } = request;
-        if granted.is_closed() {
-            return;
-        }
-        // The blank entry completes once all entries in flight are applied.
-        let before = env::timeout(DRAIN_TIMEOUT, self.raft.write_blank());
-        let before = tokio::select! {
-            biased;
-            () = granted.closed() => return,
-            before = before => before,
-        };
-        let index = match before {
-            Ok(Ok(response)) => Ok(response.log_id.index),
-            Ok(Err(RaftError::Fatal(_))) => Err(Error::closed()),
-            Ok(Err(_)) => Err(not_leader(None)),
-            Err(_) => Err(reservation_timeout()),
-        };
-        let until = env::now() + MAX_RESERVATION;
-        let failed = index.is_err();
-        if granted.send(index).is_err() || failed {
-            return;
-        }
-        let end = env::sleep_until(until);
-        tokio::pin!(end);
-        while self.waiting.len() < QUEUE {
-            tokio::select! {
-                biased;
-                _ = &mut released => return,
-                () = &mut end => return,
-                request = self.proposals.recv() => match request {
-                    Some(Request::Propose(proposal)) if proposal.queue_permit.reservation == reservation => {
-                        return self.propose(vec![proposal], slot).await;
-                    }
-                    Some(other) => self.waiting.push_back(other),
-                    None => return,
-                },
-            }
-        }
-    }
-
-    /// Moves writes ahead of reservation requests, so that a write waits for at most one
-    /// reservation.
-    fn prioritize_writes(&mut self) {
-        while self.waiting.len() < QUEUE
-            && let Ok(request) = self.proposals.try_recv()
-        {
-            self.waiting.push_back(request);
-        }
-        let is_write = |request: &Request| matches!(request, Request::Propose(_));
-        let (writes, reservations): (VecDeque<_>, VecDeque<_>) =
-            self.waiting.drain(..).partition(is_write);
-        self.waiting = writes.into_iter().chain(reservations).collect();
     }
 
     async fn propose(&mut self, batch: Vec<Proposal>, slot: Slot) {
@@ -442,7 +328,7 @@ impl ProposerTask {
             let e = lost().with_source(fatal);
             return replies.into_iter().for_each(|(reply, _)| drop(reply.send(Err(e.clone()))));
         }
-        drop(queue_permits);
+        queue_permits.iter_mut().for_each(|permit| permit.units = None);
         let (flight, log) = (self.pacing.begin(slot), self.log.clone());
         let answer = async move {
             let outcome = match result.await {
@@ -451,6 +337,7 @@ impl ProposerTask {
                 // The state machine has stopped without an answer.
                 Err(_) => Err(lost()),
             };
+            drop(queue_permits);
             flight.end(replies.len(), log.last_sync());
             match outcome {
                 Ok(results) => {
@@ -473,14 +360,6 @@ impl ProposerTask {
 /// The error of a command that this node has taken and will not answer.
 fn lost() -> Error {
     Error::closed().with_effect(Effect::Unknown)
-}
-
-fn reservation_timeout() -> Error {
-    Error::new(
-        ErrorKind::Timeout,
-        "TIMEOUT",
-        "timed out waiting for earlier writes before granting a write reservation",
-    )
 }
 
 fn not_written(e: &ClientWriteError<TypeConfig>) -> Error {

@@ -1,0 +1,171 @@
+//! The task that requests a [`Lease`], renews it, sends its commands and releases it.
+//!
+//! One group of commands is in flight at a time. That keeps them in order across retries, and the
+//! transactions that commit meanwhile share the next log entry.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, Result};
+use tokio::sync::mpsc;
+
+use super::leader::Request;
+use super::lease::{LEASE_TIME, Lease, LeaseState, Outgoing, RENEW_INTERVAL};
+use super::reads::read_error;
+use super::writes::Writes;
+use crate::consensus::{MAX_BYTES, MAX_COMMANDS, codec};
+use crate::proto;
+use crate::proto::Method;
+use crate::random::random_u64;
+
+/// A lease that was unused for this long is released, together with its overlay.
+const LINGER: Duration = Duration::from_millis(20);
+
+struct Keeper {
+    writes: Arc<Writes>,
+    lease: Arc<LeaseState>,
+}
+
+/// Requests a new lease.
+pub(super) fn start(writes: &Arc<Writes>) -> Result<Lease> {
+    let state = Arc::new(LeaseState { id: random_u64()?, ..LeaseState::default() });
+    let (outbox, outgoing) = mpsc::unbounded_channel();
+    let keeper = Keeper { writes: writes.clone(), lease: state.clone() };
+    writes.replica.runtime.spawn(async move {
+        tokio::select! {
+            biased;
+            () = keeper.send_all(outgoing) => {}
+            _ = async { tokio::join!(keeper.renew(), keeper.retire_when_idle()) } => {}
+        }
+        keeper.release().await;
+    });
+    Ok(Lease { state, outbox })
+}
+
+impl Keeper {
+    /// Sends commands until every [`Lease`] is dropped.
+    async fn send_all(&self, mut outgoing: mpsc::UnboundedReceiver<Outgoing>) {
+        let mut waiting = Vec::new();
+        while outgoing.recv_many(&mut waiting, MAX_COMMANDS).await > 0 {
+            while !waiting.is_empty() {
+                let mut bytes = 0;
+                let fitting = waiting.iter().take_while(|next| {
+                    bytes += next.command.encoded_len();
+                    bytes <= MAX_BYTES
+                });
+                let count = fitting.count().max(1);
+                self.send(waiting.drain(..count).collect()).await;
+            }
+            self.lease.may_be_idle.notify_one();
+        }
+    }
+
+    async fn send(&self, group: Vec<Outgoing>) {
+        let mut limits = group[0].limits;
+        let (mut commands, mut replies) = (Vec::new(), Vec::new());
+        for outgoing in group {
+            limits.deadline = limits.deadline.max(outgoing.limits.deadline);
+            limits.long_running |= outgoing.limits.long_running;
+            commands.push(outgoing.command);
+            replies.push(outgoing.reply);
+        }
+        let lease = self.lease.to_proto(self.writes.replica.node_id());
+        let results = self.writes.send_group(commands, Some(lease), limits).await;
+        self.lease.was_used.store(true, Ordering::Relaxed);
+        for (reply, result) in replies.into_iter().zip(results) {
+            let index = result.map(|results| results.last().map_or(0, |result| result.index));
+            self.lease.pipeline.send_modify(|pipeline| {
+                pipeline.answered += 1;
+                match index {
+                    Ok(index) => pipeline.index = pipeline.index.max(index),
+                    Err(_) => _ = pipeline.first_failure.get_or_insert(pipeline.answered),
+                }
+            });
+            _ = reply.send(index);
+        }
+    }
+
+    /// Keeps one renewal pending at the leader, whose answer also delivers the grant and recalls.
+    async fn renew(&self) {
+        let Writes { replica, router, arbiter, .. } = &*self.writes;
+        let mut known = None;
+        loop {
+            let (sent, held) = (env::now(), arbiter.queue.state.lock().held);
+            let request = proto::RenewRequest {
+                lease: Some(self.lease.to_proto(replica.node_id())),
+                known,
+                held_ms: held.map_or(0, |(since, _)| env::since(since).as_millis() as u64),
+            };
+            let (body, local) = (codec::encode(&request), || arbiter.renew(request.clone()));
+            // No deadline: a local call that is dropped would end the lease.
+            match router.call_leader(sent + env::FOREVER, Method::RenewLease, body, local).await {
+                Ok(state) => known = Some(state),
+                Err(error) => {
+                    self.failed(read_error(error));
+                    env::sleep(RENEW_INTERVAL).await;
+                    continue;
+                }
+            }
+            let proto::LeaseState { index, recalled } = known.unwrap_or_default();
+            if index > 0 {
+                arbiter.queue.state.lock().granted = Arc::downgrade(&self.lease);
+            }
+            self.lease.status.send_modify(|status| {
+                match status.grant {
+                    Some((granted, _)) => status.is_broken |= index != granted,
+                    None => status.grant = (index > 0).then(|| (index, env::now())),
+                }
+                (status.renewed, status.is_recalled) = (Some(sent), recalled);
+            });
+            self.lease.may_be_idle.notify_one();
+        }
+    }
+
+    fn failed(&self, error: Error) {
+        self.lease
+            .status
+            .send_modify(|status| (status.is_broken, status.error) = (true, Some(error)));
+    }
+
+    async fn retire_when_idle(&self) {
+        let LeaseState { status, pipeline, was_used, may_be_idle, .. } = &*self.lease;
+        let mut tick = std::pin::pin!(env::sleep(LINGER));
+        loop {
+            let is_unused = tokio::select! {
+                biased;
+                () = &mut tick => {
+                    tick.set(env::sleep(LINGER));
+                    !was_used.swap(false, Ordering::Relaxed)
+                }
+                () = may_be_idle.notified() => false,
+            };
+            let (pipeline, is_recalled) = (*pipeline.borrow(), status.borrow().is_recalled);
+            if (is_unused || is_recalled) && pipeline.answered == pipeline.sent {
+                self.writes.arbiter.queue.retire_if_idle(&self.lease);
+            }
+        }
+    }
+
+    /// If the request is lost, the lease expires.
+    async fn release(&self) {
+        let Writes { replica, router, arbiter, .. } = &*self.writes;
+        {
+            let granted = &mut arbiter.queue.state.lock().granted;
+            if granted.as_ptr() == Arc::as_ptr(&self.lease) {
+                *granted = Weak::new();
+            }
+        }
+        drop(self.lease.overlay.lock().take());
+        let body = codec::encode(&self.lease.to_proto(replica.node_id()));
+        let request = Request::new(Method::ReleaseLease, body);
+        let local = || async {
+            arbiter.release(self.lease.id);
+            Ok(Bytes::new())
+        };
+        _ = router.on_leader(false, env::now() + LEASE_TIME, request, local, Ok).await;
+    }
+}

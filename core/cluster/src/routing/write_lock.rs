@@ -1,0 +1,245 @@
+//! [`WriteGuard`]: one transaction's hold on the cluster's write lock.
+//!
+//! A transaction waits for its turn on this node ([`super::lock_queue`]), and then for the node's
+//! [`super::lease`], unless the previous holder left one.
+//!
+//! The lock passes on as soon as a commit is queued. The next holder continues on the same
+//! speculative snapshot, so many commits share one sync, and it depends on the outcome of its
+//! predecessors (Graefe et al., "Controlled Lock Violation", SIGMOD 2013).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_sqlite::{Key, Locked, Snapshot, Step, WRITE_LOCK_FEATURE_VERSION};
+use tokio::sync::{OwnedRwLockWriteGuard, oneshot};
+
+use super::deadline::WaitLimits;
+use super::leader::maybe_applied;
+use super::lease::{Lease, LeaseStatus, Lineage, Outgoing, Overlay, Pipeline};
+use super::lease_keeper;
+use super::lock_queue::locked;
+use super::writes::{Writes, with_key_advice};
+use crate::consensus::{codec, stopped_maybe_applied};
+use crate::proto;
+use crate::random::random_u64;
+
+/// An older overlay is replaced by a new snapshot, so that it pins neither memory nor the WAL.
+const MAX_OVERLAY_AGE: Duration = Duration::from_millis(100);
+/// How long after its deadline a command waits for the keeper's more precise error.
+const REPLY_GRACE: Duration = Duration::from_millis(50);
+
+/// Dropping this releases the lock. Call [`WriteGuard::inherit`] or [`WriteGuard::catch_up`] first.
+pub struct WriteGuard {
+    writes: Arc<Writes>,
+    lease: Lease,
+    lineage: Lineage,
+    /// The number of the lease's last command that the inherited overlay includes, or 0.
+    predecessors: u64,
+    chunks: u32,
+    _turn: OwnedRwLockWriteGuard<()>,
+}
+
+impl Writes {
+    /// False while a member runs a build without the write lock.
+    pub fn has_write_lock(&self) -> bool {
+        let active = self.consensus.database().feature_version().load(Ordering::Acquire);
+        active >= WRITE_LOCK_FEATURE_VERSION
+    }
+
+    /// Waits for the write lock. Dropping the future gives up the place in the queue.
+    ///
+    /// # Errors
+    /// `Busy` (`SQLITE_BUSY`); `Unavailable` without a leader; the error that stopped this node.
+    pub async fn lock(self: &Arc<Self>, limits: WaitLimits) -> Result<WriteGuard> {
+        let (queue, start) = (&self.arbiter.queue, env::now());
+        let turn = queue.exclude(limits).await?;
+        let lease = queue.state.lock().lease.take();
+        let lease = match lease.filter(|lease| lease.state.admits_more()) {
+            Some(lease) => lease,
+            None => lease_keeper::start(self)?,
+        };
+        queue.state.lock().lease = Some(lease.clone());
+        let mut status = lease.state.status.subscribe();
+        let is_decided = |status: &LeaseStatus| status.grant.is_some() || status.is_broken;
+        if env::timeout_at(limits.deadline, status.wait_for(is_decided)).await.is_err()
+            && self.consensus.leadership.leader().is_some()
+        {
+            _ = env::timeout_at(limits.lock_deadline(start), status.wait_for(is_decided)).await;
+        }
+        let Some((_, granted)) = status.borrow().grant else {
+            let error = status.borrow().error.clone();
+            return Err(error.unwrap_or_else(|| match self.arbiter.holder() {
+                None => queue.timed_out(),
+                holder => locked(holder),
+            }));
+        };
+        queue.state.lock().held = Some((env::now(), granted));
+        let lineage = Lineage { since: start, root: 0, versions: 0..=0 };
+        Ok(WriteGuard {
+            writes: self.clone(),
+            lease,
+            lineage,
+            predecessors: 0,
+            chunks: 0,
+            _turn: turn,
+        })
+    }
+}
+
+impl WriteGuard {
+    /// Continues on the previous holder's snapshot, if it includes all that this node has applied.
+    pub fn inherit(&mut self) -> Option<Arc<Snapshot>> {
+        let Overlay { snapshot, lineage } = self.lease.state.overlay.lock().take()?;
+        let database = self.writes.consensus.database();
+        let is_usable = env::since(lineage.since) < MAX_OVERLAY_AGE
+            && lineage.contains(database.data_version())
+            && database.last_claim_index() <= snapshot.index()
+            && !database.readers().wants_snapshots_released();
+        is_usable.then(|| {
+            (self.lineage, self.predecessors) = (lineage, self.lease.state.pipeline.borrow().sent);
+            snapshot
+        })
+    }
+
+    /// Waits until this node has applied every earlier write, so that a new snapshot is current.
+    ///
+    /// # Errors
+    /// As [`Writes::lock`]; `Timeout` if this node does not catch up.
+    pub async fn catch_up(&mut self, limits: WaitLimits) -> Result<()> {
+        drop(self.lease.state.overlay.lock().take());
+        let root = self.wait_applied(limits).await?;
+        // The top bit sets these apart from the versions of other writes.
+        let first = 1 << 63 | random_u64()? >> 2;
+        self.lineage = Lineage { since: env::now(), root, versions: first..=first };
+        self.predecessors = 0;
+        Ok(())
+    }
+
+    /// Waits as [`WriteGuard::catch_up`], but only returns the applied data version.
+    pub async fn wait_applied(&self, limits: WaitLimits) -> Result<u64> {
+        let Writes { replica, consensus, .. } = &*self.writes;
+        let mut pipeline = self.lease.state.pipeline.subscribe();
+        let drained = pipeline.wait_for(|pipeline| pipeline.answered == pipeline.sent);
+        if env::timeout_at(limits.deadline, drained).await.is_err() {
+            return Err(consensus
+                .leadership
+                .leader()
+                .map_or_else(|| replica.no_leader(), |_| locked(None)));
+        }
+        let granted = self.lease.state.status.borrow().grant.map_or(0, |(index, _)| index);
+        let index = granted.max(pipeline.borrow().index);
+        match limits.long_running {
+            true => replica.wait_while_applying(index, limits.deadline - env::now()).await?,
+            false => replica.wait_applied(index, limits.deadline).await?,
+        }
+        Ok(consensus.database().data_version())
+    }
+
+    /// The data version on which this transaction runs.
+    pub fn base(&self) -> u64 {
+        self.lineage.base()
+    }
+
+    /// Whether a writer on any node is waiting.
+    pub fn is_wanted(&self) -> bool {
+        self.writes.arbiter.queue.is_wanted() || self.lease.state.status.borrow().is_recalled
+    }
+
+    /// Queues statements that take effect only with the commit. The future gives the log index.
+    pub fn send_chunk(
+        &mut self,
+        statements: &[Statement],
+        steps: &[Step],
+        limits: WaitLimits,
+    ) -> Boxed<'static, Result<u64>> {
+        let locked =
+            proto::Locked { chunk: codec::encode_chunk(statements, steps), ..self.locked() };
+        self.chunks += 1;
+        boxed(self.send(proto::Command { locked: Some(locked), ..Default::default() }, limits))
+    }
+
+    /// Queues the commit with the remaining statements. `used_steps` is the execution budget that
+    /// the whole transaction used. The future gives the log index, and fails as
+    /// [`Writes::execute`], or with `Conflict`.
+    pub fn commit(
+        &mut self,
+        statements: &[Statement],
+        steps: &[Step],
+        key: Option<Key>,
+        used_steps: u64,
+        limits: WaitLimits,
+    ) -> Boxed<'static, Result<u64>> {
+        let command = proto::Command {
+            locked: Some(proto::Locked { used_steps, ..self.locked() }),
+            key: key.as_ref().map(codec::key_to_proto),
+            ..codec::statements_to_proto(statements, steps)
+        };
+        let versions = &mut self.lineage.versions;
+        *versions = *versions.start()..=versions.end() + 1;
+        let sent = self.send(command, limits);
+        boxed(async move { sent.await.map_err(|error| with_key_advice(error, key.as_ref())) })
+    }
+
+    fn locked(&self) -> proto::Locked {
+        let (base, version) = (self.base(), *self.lineage.versions.end());
+        proto::Locked { base, version, chunks: self.chunks, ..Default::default() }
+    }
+
+    fn send(
+        &self,
+        command: proto::Command,
+        limits: WaitLimits,
+    ) -> impl Future<Output = Result<u64>> + use<> {
+        let (reply, result) = oneshot::channel();
+        self.lease.state.pipeline.send_modify(|pipeline| pipeline.sent += 1);
+        _ = self.lease.outbox.send(Outgoing { command, limits, reply });
+        async move {
+            let result = match limits.long_running {
+                true => result.await,
+                // The keeper waits for the latest deadline in a group.
+                false => env::timeout_at(limits.deadline + REPLY_GRACE, result)
+                    .await
+                    .map_err(|_| maybe_applied("the transaction was not committed in time"))?,
+            };
+            result.unwrap_or_else(|_| Err(stopped_maybe_applied(&Error::closed())))
+        }
+    }
+
+    /// For a transaction that sends no commit: waits until the changes that it saw are committed,
+    /// and returns their log index.
+    ///
+    /// # Errors
+    /// `Conflict` if they failed, or their outcome is unknown at `deadline`.
+    pub fn predecessors(&self, deadline: Instant) -> Boxed<'static, Result<u64>> {
+        let (mut pipeline, last) = (self.lease.state.pipeline.subscribe(), self.predecessors);
+        boxed(async move {
+            _ = env::timeout_at(deadline, pipeline.wait_for(|now| now.answered >= last)).await;
+            let Pipeline { answered, first_failure, index, .. } = *pipeline.borrow();
+            let are_committed = answered >= last && first_failure.is_none_or(|first| first > last);
+            if are_committed { Ok(index) } else { Err(Locked::conflict()) }
+        })
+    }
+
+    /// Releases the lock. The next holder may continue on `snapshot`, all of whose changes must have
+    /// been sent with [`WriteGuard::commit`].
+    pub fn pass_on(self, snapshot: Arc<Snapshot>) {
+        *self.lease.state.overlay.lock() =
+            Some(Overlay { snapshot, lineage: self.lineage.clone() });
+    }
+}
+
+impl Drop for WriteGuard {
+    fn drop(&mut self) {
+        let lease = &self.lease.state;
+        lease.was_used.store(true, Ordering::Relaxed);
+        let admits_more = lease.admits_more();
+        let mut queue = self.writes.arbiter.queue.state.lock();
+        queue.held = None;
+        queue.lease.take_if(|_| !admits_more);
+    }
+}
