@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
@@ -97,6 +96,19 @@ impl Prepared {
         let bytes = file.len().map_err(failed)?;
         Ok(Prepared { file: Arc::new(file), bytes, _folder: folder })
     }
+
+    /// Reads and compresses the next chunk of the file.
+    async fn next_chunk(&self, number: u64) -> Result<LoadAction> {
+        let file = self.file.clone();
+        let read = blocking::run(move || {
+            let mut chunk = Vec::with_capacity(LOAD_CHUNK);
+            (&*file).take(LOAD_CHUNK as u64).read_to_end(&mut chunk)?;
+            let bytes = lz4_flex::block::compress_prepend_size(&chunk).into();
+            Ok(LoadAction::Store { number, crc: crc32c::crc32c(&chunk), bytes })
+        });
+        let read = read.await.map_err(|e| Error::closed().with_source(e))?;
+        read.map_err(|e| backup_failed("read", Path::new("the copy"), e))
+    }
 }
 
 /// A load with chunks in the log. Dropping it discards them unless it has completed.
@@ -118,41 +130,16 @@ impl Load {
         prepared: &Prepared,
         deadline: impl Fn() -> Instant,
     ) -> Result<LoadAction> {
-        let mut number = 0;
-        let mut in_flight = FuturesUnordered::new();
-        loop {
-            let file = prepared.file.clone();
-            let read = blocking::run(move || {
-                let mut chunk = Vec::with_capacity(LOAD_CHUNK);
-                (&*file).take(LOAD_CHUNK as u64).read_to_end(&mut chunk)?;
-                let bytes = lz4_flex::block::compress_prepend_size(&chunk).into();
-                let (crc, is_eof) = (crc32c::crc32c(&chunk), chunk.is_empty());
-                Ok((LoadAction::Store { number, crc, bytes }, is_eof))
-            });
-            let read = read.await.map_err(|e| Error::closed().with_source(e))?;
-            let (chunk, is_eof) =
-                read.map_err(|e| backup_failed("read", Path::new("the copy"), e))?;
-            if is_eof {
-                break;
-            }
-            let sent = self.step(chunk, deadline());
-            number += 1;
-            if number == 1 {
-                // The first chunk starts the load, so it must arrive first.
-                sent.await?;
-                continue;
-            }
-            in_flight.push(sent);
-            if in_flight.len() >= MAX_CHUNKS_IN_FLIGHT
-                && let Some(sent) = in_flight.next().await
-            {
-                sent?;
-            }
-        }
-        while let Some(sent) = in_flight.next().await {
-            sent?;
-        }
-        Ok(LoadAction::Install { chunks: number })
+        let chunks = prepared.bytes.div_ceil(LOAD_CHUNK as u64);
+        // The first chunk starts the load, so it must arrive first.
+        self.step(prepared.next_chunk(0).await?, deadline()).await?;
+        stream::iter(1..chunks)
+            .then(|number| prepared.next_chunk(number))
+            .try_for_each_concurrent(MAX_CHUNKS_IN_FLIGHT, |chunk| {
+                self.step(chunk, deadline()).map_ok(drop)
+            })
+            .await?;
+        Ok(LoadAction::Install { chunks })
     }
 }
 

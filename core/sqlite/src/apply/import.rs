@@ -32,7 +32,7 @@ use crate::sql::{identifier, quote, tokens};
 use crate::state::meta::{Applied, Position};
 use crate::storage::content_hash::rowid_name;
 use crate::storage::copy::{
-    INSTRUCTIONS, check_free_space, on_copy, set_journal_mode, vacuum_into,
+    INSTRUCTIONS, check_free_space, on_copy, set_journal_mode, vacuum_into, with_copy,
 };
 use crate::storage::database::Database;
 use crate::storage::image::{open_immutable, open_immutable_for, open_to_read};
@@ -87,7 +87,7 @@ pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<
         validate_schema(&dir.join("validation"), objects).map_err(|e| e.context(file.display()))?;
         rewrite(&source, file, main, refused)?;
         drop(source);
-        check_can_open(main).map_err(refused)?;
+        check_can_open(main, cancel).map_err(refused)?;
         on_copy(main, cancel, modules::install, |conn| check_rows(conn, file))?;
         on_copy(main, cancel, prepare_to_check, |conn| {
             set_journal_mode(conn, "delete")?;
@@ -151,7 +151,9 @@ const SQLITE_TABLES: [&str; 5] = [
 ];
 
 /// Checks that nodes can open the database, since installing it cannot be undone.
-fn check_can_open(main: &Path) -> Result<()> {
+fn check_can_open(main: &Path, cancel: &Cancel) -> Result<()> {
+    // The writer would sync the whole file to change its journal mode.
+    with_copy(main, cancel, prepare_to_check, |conn| set_journal_mode(conn, "wal"))?;
     let conn = connection::open_writer(main)?;
     reload_schema(&conn)?;
     read_statistics(&conn).map(drop)
@@ -174,19 +176,23 @@ fn rewrite(
     // Statement limits assume this page size.
     internal::batch(conn, "PRAGMA page_size = 4096; PRAGMA auto_vacuum = NONE")
         .map_err(&refused)?;
+    // This applies to the copy. A load deletes it, and `adopt` syncs it when it is complete.
+    internal::batch(conn, "PRAGMA synchronous = OFF").map_err(&refused)?;
     vacuum_into(conn, main).map_err(&refused)?;
     check_rowids(conn, &open_immutable(main)?, file)
 }
 
 /// Detects renumbered rowids, which VACUUM produces for files in the pre-2012 index format.
+///
+/// It numbers n rows from 1 to n, so the rowids are unchanged if the first and the last one are.
 fn check_rowids(before: &Connection, after: &Connection, file: &Path) -> Result<()> {
     for (table, rowid) in tables_with_rowids(after)? {
-        let all = format!(
-            "SELECT count(*) || ' ' || min({rowid}) || ' ' || max({rowid}) || ' ' || total({rowid}) FROM {}",
+        let range = format!(
+            "SELECT (SELECT min({rowid}) FROM {0}) || ' ' || (SELECT max({rowid}) FROM {0})",
             quote(&table)
         );
         let of = |conn: &Connection| {
-            internal::with(conn, &all, |s| s.query_row([], |row| row.get::<_, Option<String>>(0)))
+            internal::with(conn, &range, |s| s.query_row([], |row| row.get::<_, Option<String>>(0)))
         };
         if of(before)? != of(after)? {
             let advice = "its old format would change the rowids: rewrite it with sqlite3 old.db \

@@ -66,9 +66,16 @@ impl Writer {
 
     /// The slow part of [`Writer::install_with_retries`]. Reads and writes continue.
     pub(crate) fn check_image(&self, image_file: &Path) -> Result<Arc<FileLock>> {
-        let shared = self.shared.clone();
-        shared.check()?;
-        let incoming = verify_image(image_file)?;
+        self.shared.check()?;
+        self.prepare_image(image_file, &verify_image(image_file)?)
+    }
+
+    /// Syncs and locks a verified image whose state is `incoming`, if it may replace the database.
+    pub(crate) fn prepare_image(
+        &self,
+        image_file: &Path,
+        incoming: &Applied,
+    ) -> Result<Arc<FileLock>> {
         if incoming.index() < self.applied.index() {
             return Err(Error::new(
                 ErrorKind::Conflict,
@@ -81,7 +88,7 @@ impl Writer {
             )
             .with_retryable(false));
         }
-        self.check_content(&incoming)?;
+        self.check_content(incoming)?;
         if let Some(owner) = self.owner {
             image::change_owner(image_file, owner)?;
         }

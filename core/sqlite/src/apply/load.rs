@@ -27,6 +27,7 @@ use crate::state::meta;
 use crate::state::meta::{Applied, Position};
 use crate::state::record::CommandResult;
 use crate::storage::copy::{check_cancelled, set_journal_mode, with_copy};
+use crate::storage::image::verify_metadata;
 use crate::storage::integrity;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::paths::{disk_error, remove_with_journals};
@@ -139,7 +140,8 @@ impl Writer {
         with_copy(image, cancel, prepare_to_check, |copy| {
             copy_internal_tables(conn, copy, &applied, load)
         })?;
-        self.check_image(image).map(Ok)
+        self.shared.check()?;
+        self.prepare_image(image, &verify_metadata(image)?).map(Ok)
     }
 
     /// `None` if all chunks are present and not yet installed; otherwise the command's result.

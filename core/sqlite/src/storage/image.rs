@@ -193,6 +193,22 @@ impl Image {
 /// # Errors
 /// `Corruption` if it is not a complete, sound replica.
 pub fn verify_image(path: &Path) -> Result<Applied> {
+    let conn = open_image(path)?;
+    let problems = integrity::problems(&conn);
+    let problems = problems.map_err(|e| bad_image("it cannot be read").with_source(e))?;
+    if let Some(problem) = problems.first() {
+        return Err(bad_image(problem));
+    }
+    load_applied(&conn)
+}
+
+/// As [`verify_image`], for a file whose pages the caller has checked.
+pub(crate) fn verify_metadata(path: &Path) -> Result<Applied> {
+    load_applied(&open_image(path)?)
+}
+
+/// Checks the header of an image and opens it.
+fn open_image(path: &Path) -> Result<Connection> {
     let mut file = File::open(path).map_err(|e| disk_error("open", path, e))?;
     let len = file.len().map_err(|e| disk_error("stat", path, e))?;
     let mut header = [0; HEADER];
@@ -201,22 +217,20 @@ pub fn verify_image(path: &Path) -> Result<Applied> {
     check_header(&header, len)?;
     drop(file);
 
-    let conn = open_immutable(path)?;
-    let problems = integrity::problems(&conn);
-    let problems = problems.map_err(|e| bad_image("it cannot be read").with_source(e))?;
-    if let Some(problem) = problems.first() {
-        return Err(bad_image(problem));
-    }
+    open_immutable(path)
+}
+
+fn load_applied(conn: &Connection) -> Result<Applied> {
     // Malformed internal tables show up as SQL errors.
     let of_image = |e: Error| match e.kind() {
         ErrorKind::Sql => bad_image(e.message()).with_source(e),
         _ => e,
     };
-    if !Applied::exists(&conn).map_err(of_image)? {
+    if !Applied::exists(conn).map_err(of_image)? {
         return Err(bad_image("it is empty"));
     }
-    let applied = Applied::load(&conn).map_err(of_image)?;
-    DedupTable::load(&conn, Limits::default()).map_err(of_image)?;
+    let applied = Applied::load(conn).map_err(of_image)?;
+    DedupTable::load(conn, Limits::default()).map_err(of_image)?;
     Ok(applied)
 }
 
