@@ -50,6 +50,7 @@
 #![cfg_attr(not(test), forbid(unsafe_code))]
 
 mod backup;
+mod bulk;
 pub mod driver;
 pub mod host;
 #[doc(hidden)]

@@ -1,7 +1,7 @@
 //! [`Node::migrate`] and [`Migrator`], which apply pending migrations.
 //!
 //! The lock avoids duplicate work and keeps the order. Safety does not depend on it: a migration,
-//! its history row and the lock's guard are one write.
+//! its history row and the lock's guard are one transaction.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,12 +13,13 @@ use quorumlite_sqlite::{ASSERT_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON};
 
 use super::definition::{Migration, Migrations, Work, invalid_migration};
 use super::history::{History, MigrationReport};
-use super::text::{Origin, Statements, on_line};
-use crate::local::{ReadOptions, WriteOptions};
+use super::text::Statements;
+use crate::bulk;
+use crate::local::ReadOptions;
 use crate::lock::{Lock, LockOptions};
 use crate::node::Node;
 use crate::session::CONTENT_FOREIGN_KEYS;
-use crate::transaction::{Attempts, Transaction, TransactionOptions};
+use crate::transaction::{Attempts, Transaction, TransactionMode, TransactionOptions};
 
 const LOCK: &str = "quorumlite_migrations";
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -30,7 +31,8 @@ const MAX_LOCK_LOSSES: u32 = 3;
 pub struct MigrateOptions {
     /// Runs all pending migrations in one transaction on this node, then rolls back.
     pub dry_run: bool,
-    /// The limit for each migration, and for waiting on another migrator; 10 minutes if unset.
+    /// The limit for each migration, and for waiting on another migrator. If unset, a migration
+    /// runs for as long as it makes progress, and the wait ends after 10 minutes.
     pub timeout: Option<Duration>,
 }
 
@@ -38,6 +40,9 @@ impl Node {
     /// Applies the pending migrations in version order. Each is atomic and is applied once in the
     /// cluster, even with concurrent callers. On return, this node reads the new schema. If none is
     /// pending, nothing is written.
+    ///
+    /// A migration may have any size. It holds the write lock, so a function must write only through
+    /// its transaction.
     ///
     /// A database that a newer application has migrated further is not an error: see
     /// [`MigrationReport::newer`].
@@ -57,11 +62,22 @@ impl Node {
 
     /// See [`Migrator`]. Does nothing before its first step.
     pub fn migrator(&self, migrations: Migrations, options: MigrateOptions) -> Migrator {
+        let timeout = options.timeout.unwrap_or(TIMEOUT);
+        let mut transaction_options = bulk::transaction_options(Some(timeout));
+        if let Some(limit) = options.timeout {
+            transaction_options.idle_timeout = limit;
+            transaction_options.total_timeout = limit;
+        }
+        if options.dry_run {
+            // It never commits, so it need not block other writers.
+            transaction_options.mode = TransactionMode::Optimistic;
+        }
         let run = Run {
             node: self.clone(),
             migrations,
             dry_run: options.dry_run,
-            timeout: options.timeout.unwrap_or(TIMEOUT),
+            timeout,
+            transaction_options,
             all: Vec::new(),
             lock: None,
             losses: 0,
@@ -174,6 +190,7 @@ struct Run {
     migrations: Migrations,
     dry_run: bool,
     timeout: Duration,
+    transaction_options: TransactionOptions,
     /// Sorted by version; empty until loaded.
     all: Vec<Migration>,
     lock: Option<Lock>,
@@ -184,7 +201,7 @@ struct Run {
     /// The versions applied so far, or executed in a dry run.
     done: Vec<u64>,
     attempts: Option<Attempts>,
-    /// Spans one function, or a whole dry run.
+    /// Spans one migration, or a whole dry run.
     transaction: Option<Transaction>,
     /// The migration whose function the caller is running.
     called: Option<Migration>,
@@ -198,7 +215,7 @@ impl Run {
             self.node.wait_for_leader(None).await?;
         }
         if let Some(migration) = self.called.take() {
-            let finished = self.finish(&migration).await;
+            let finished = self.finish(migration.keys_off).await;
             self.handle_result(&migration, finished).await?;
         }
         loop {
@@ -226,16 +243,15 @@ impl Run {
             };
             let statements = Statements::of(&migration, lock.guard());
             let statements = statements.map_err(|e| e.context(migration.title()))?;
-            let result = match migration.work {
-                Work::Sql(_) => self.apply(statements).await,
-                Work::Function(_) => match self.run_in_transaction(statements).await {
-                    Ok(transaction) => {
-                        let version = migration.version;
-                        self.called = Some(migration);
-                        return Ok(MigrationStep::Call { version, transaction });
-                    }
-                    Err(error) => Err(error),
-                },
+            let keys_off = statements.keys_off;
+            let result = match self.run_in_transaction(statements).await {
+                Ok(transaction) if matches!(migration.work, Work::Function(_)) => {
+                    let version = migration.version;
+                    self.called = Some(migration);
+                    return Ok(MigrationStep::Call { version, transaction });
+                }
+                Ok(_) => self.finish(keys_off).await,
+                Err(error) => Err(error),
             };
             self.handle_result(&migration, result).await?;
         }
@@ -260,20 +276,6 @@ impl Run {
         Ok(())
     }
 
-    /// Applies SQL as one write, which avoids conflicts and a transaction's memory limit.
-    async fn apply(&mut self, mut statements: Statements) -> Result<()> {
-        if statements.keys_off && self.checks_keys {
-            statements.all.push((ASSERT_FOREIGN_KEYS.into(), Origin::Internal));
-        }
-        if self.dry_run {
-            return self.run_in_transaction(statements).await.map(drop);
-        }
-        let (statements, origins): (Vec<_>, Vec<_>) = statements.all.into_iter().unzip();
-        let options = WriteOptions { timeout: Some(self.timeout), key: None };
-        let written = self.node.execute_batch_with(statements, options).await;
-        written.map(drop).map_err(|e| on_line(e, &origins))
-    }
-
     /// Runs `statements` in the transaction, beginning one if needed.
     async fn run_in_transaction(&mut self, statements: Statements) -> Result<Transaction> {
         let transaction = match self.transaction.clone() {
@@ -284,13 +286,7 @@ impl Run {
                 transaction
             }
             None => {
-                let options = TransactionOptions {
-                    consistency: Some(Consistency::Session),
-                    timeout: Some(self.timeout),
-                    idle_timeout: self.timeout,
-                    total_timeout: self.timeout,
-                    ..TransactionOptions::default()
-                };
+                let options = self.transaction_options.clone();
                 let attempts = self.attempts.get_or_insert_with(|| self.node.attempts(options));
                 self.transaction.insert(attempts.begin()?.managed()).clone()
             }
@@ -301,11 +297,11 @@ impl Run {
         Ok(transaction)
     }
 
-    /// Ends a migration whose function has returned.
-    async fn finish(&self, migration: &Migration) -> Result<()> {
+    /// Ends a migration whose statements have run.
+    async fn finish(&self, keys_off: bool) -> Result<()> {
         let transaction = self.transaction.as_ref().ok_or_else(Error::closed)?;
         transaction.check()?;
-        if migration.keys_off && self.checks_keys {
+        if keys_off && self.checks_keys {
             transaction.execute(ASSERT_FOREIGN_KEYS, ()).await?;
         }
         if self.dry_run { Ok(()) } else { transaction.commit_managed().await.map(drop) }

@@ -3,7 +3,7 @@
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{
-    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, after_blanks, location, split_first,
+    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, after_blanks, split_first,
 };
 
 use super::definition::{Migration, Work, invalid_migration};
@@ -11,10 +11,8 @@ use super::history::record;
 use crate::session::{Control, PragmaAction, Settings, control, pragma};
 
 /// Where a statement comes from.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(super) enum Origin {
-    /// A foreign key setting. Statement numbers in errors skip these.
-    Switch,
     Internal,
     /// A line of the migration's SQL, counted from 1.
     Line(usize),
@@ -30,7 +28,7 @@ impl Statements {
     /// The history row comes first, so a duplicate attempt fails before it runs anything else.
     ///
     /// # Errors
-    /// If the SQL contains a statement that cannot be part of one write.
+    /// If the SQL contains a statement that cannot be part of a migration.
     pub(super) fn of(migration: &Migration, guard: String) -> Result<Statements> {
         let ours = [guard.into()].into_iter().chain(record(migration));
         let all = ours.map(|statement| (statement, Origin::Internal)).collect();
@@ -76,7 +74,7 @@ impl Statements {
             }
             let answer = settings.apply(&pragma, false)?;
             if std::mem::take(&mut settings.defer_foreign_keys) {
-                self.all.push((DEFER_FOREIGN_KEYS.into(), Origin::Switch));
+                self.all.push((DEFER_FOREIGN_KEYS.into(), Origin::Internal));
             }
             if answer != PragmaAction::Write {
                 return Ok(());
@@ -92,7 +90,7 @@ impl Statements {
         if !self.keys_off {
             self.keys_off = !on;
             let switch = if on { FOREIGN_KEYS_ON } else { FOREIGN_KEYS_OFF };
-            self.all.push((switch.into(), Origin::Switch));
+            self.all.push((switch.into(), Origin::Internal));
         }
     }
 }
@@ -108,15 +106,7 @@ impl Origin {
     pub(super) fn of(self, error: Error) -> Error {
         match self {
             Origin::Line(line) => error.context(format_args!("line {line}")),
-            Origin::Switch | Origin::Internal => error,
+            Origin::Internal => error,
         }
     }
-}
-
-/// Replaces the statement number in a write's error with its line number.
-pub(super) fn on_line(error: Error, origins: &[Origin]) -> Error {
-    let Some((number, message)) = location(&error) else { return error };
-    let mut counted = origins.iter().filter(|origin| **origin != Origin::Switch);
-    let (origin, message) = (counted.nth(number.saturating_sub(1)), message.to_owned());
-    origin.unwrap_or(&Origin::Internal).of(error.with_message(message))
 }

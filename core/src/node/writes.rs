@@ -9,8 +9,10 @@ use std::time::Duration;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Params, Statement};
+use quorumlite_cluster::check_size;
 
 use super::Node;
+use crate::bulk;
 use crate::local::WriteOptions;
 use crate::script::{ScriptSummary, run_script, unreadable};
 use crate::write_queue::QueuedWrite;
@@ -42,8 +44,13 @@ impl Node {
 
     /// Runs several statements as one atomic write, and returns a result for each.
     ///
+    /// A batch may have any size. Beyond 16 MiB or 100,000 statements it runs as a transaction that
+    /// holds the write lock, and has no default time limit. Repeating such a batch with its
+    /// idempotency key fails with `CONFIG_KEY_COMMITTED` instead of returning the first results.
+    ///
     /// # Errors
     /// As [`Node::execute`]; the message names the statement that failed, counted from 1.
+    /// `Conflict` if a large batch lost the write lock, in which case nothing was applied.
     pub async fn execute_batch<S: Into<Statement>>(
         &self,
         statements: impl IntoIterator<Item = S>,
@@ -58,6 +65,10 @@ impl Node {
         statements: Vec<Statement>,
         options: WriteOptions,
     ) -> Result<Vec<ExecuteResult>> {
+        let bytes = statements.iter().map(Statement::size).sum();
+        if statements.len() > 1 && check_size(bytes, statements.len()).is_err() {
+            return bulk::execute_batch(&self.local, statements, options).await;
+        }
         self.local.write(statements.into(), options).await
     }
 
@@ -105,8 +116,8 @@ impl Node {
     /// Runs a SQL script, such as a `.dump`. Unless it has its own BEGIN and COMMIT, it is one
     /// transaction.
     ///
-    /// A transaction of more than 16 MB or 100,000 statements is split into atomic chunks: readers
-    /// can see the chunks so far, and they remain after an error. PRAGMAs behave as in a
+    /// Each transaction is atomic at any size. One that is too large or too long for a single write
+    /// holds the write lock, and runs for as long as it makes progress. PRAGMAs behave as in a
     /// [`Session`](crate::Session). A dump's full-text indexes are rebuilt from their documents.
     ///
     /// # Errors

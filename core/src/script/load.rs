@@ -1,159 +1,48 @@
-//! [`Node::execute_script`](crate::Node::execute_script) and [`Loader`], which groups a script's
-//! statements into commands.
+//! [`Loader`]: groups a script's statements into transactions, and large transactions into parts.
 
 use std::io::Read;
-use std::time::Duration;
+use std::mem;
 
-use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
-use quorumlite_base::value::Value;
-use quorumlite_cluster::backup_file::AutoDecompress;
-use quorumlite_cluster::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
+use quorumlite_cluster::check_size;
 use quorumlite_sqlite::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, first_keyword, identifier,
-    last_insert_rowid_directive, location, parameterized, tokens, unquote,
+    parameterized, tokens, unquote,
 };
 
 use super::statements::{ScriptStatement, Statements};
 use super::temporary::TemporaryTables;
 use super::virtual_tables::VirtualTables;
-use crate::local::{LocalNode, ReadOptions, WriteOptions};
 use crate::session::{
-    CASCADING_TABLES, Control, PRAGMA_PREFIX, PragmaAction, Settings, Verb, cascading_drop,
-    control, dropped_table, pragma,
+    Control, PRAGMA_PREFIX, PragmaAction, Settings, Verb, cascading_drop, control, dropped_table,
+    pragma,
 };
 
-/// The default timeout for each of a script's commands, which may be large.
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The result of a script.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ScriptSummary {
-    /// The statements that were run.
-    pub statements: u64,
-    /// The rows that they inserted, updated or deleted.
-    pub rows_affected: u64,
-    /// The log index of the last write.
-    pub index: u64,
-    /// The number of writes: one per transaction, or more if a transaction had to be split.
-    pub commands: u64,
-}
-
-/// See [`Node::execute_script`](crate::Node::execute_script). The text may be compressed with gzip.
-pub(crate) fn run_script(
-    node: &LocalNode,
-    script: Box<dyn Read + Send>,
-    options: WriteOptions,
-) -> Boxed<'_, Result<ScriptSummary>> {
-    boxed(async move {
-        if options.key.is_some() {
-            return Err(self::script("a script takes no key: it may be more than one write"));
-        }
-        let timeout = Some(options.timeout.unwrap_or(TIMEOUT));
-        let options = WriteOptions { timeout, ..options };
-        let mut loader = Loader::new(Box::new(AutoDecompress::new(script)));
-        loader.checks_keys = node.checks_foreign_keys();
-        let mut summary = ScriptSummary::default();
-        let mut last_rowid = 0;
-        loop {
-            let read = blocking::run(move || {
-                let part = loader.next();
-                (loader, part)
-            });
-            let part;
-            (loader, part) = read.await.map_err(|e| Error::closed().with_source(e))?;
-            let applied = summary.commands;
-            let Some(next) = part.map_err(|e| note_applied(e, applied))? else {
-                return Ok(summary);
-            };
-            let part = match next {
-                Next::Write(part) => part,
-                Next::Read(ScriptStatement { sql, line }) => {
-                    let read = run_read(node, sql, &options).await;
-                    read.map_err(|e| note_applied(on_line(e, &[line]), applied))?;
-                    summary.statements += 1;
-                    continue;
-                }
-            };
-            let Part { mut statements, lines, mut setup_count, drops } = part;
-            for (table, line, gone) in drops {
-                let checked = check_drop(node, &table, &gone, &options).await;
-                checked.map_err(|e| note_applied(on_line(e, &[line]), applied))?;
-            }
-            if last_rowid != 0 && uses_last_rowid(&statements) {
-                statements.insert(0, last_insert_rowid_directive(last_rowid).into());
-                setup_count += 1;
-            }
-            let results = node.write(statements.into(), options.clone()).await;
-            let results = results.map_err(|e| note_applied(on_line(e, &lines), applied))?;
-            let own = results.iter().skip(setup_count);
-            let mut inserted = own.clone().map(|result| result.last_insert_rowid);
-            last_rowid = inserted.rfind(|rowid| *rowid != 0).unwrap_or(last_rowid);
-            summary.statements += lines.len() as u64;
-            summary.rows_affected += own.clone().map(|result| result.rows_affected).sum::<u64>();
-            summary.index = own.last().map_or(summary.index, |result| result.index);
-            summary.commands += 1;
-        }
-    })
-}
-
-/// Runs a read to check that it succeeds, and discards the rows. It sees what a write would see.
-async fn run_read(node: &LocalNode, sql: String, options: &WriteOptions) -> Result<()> {
-    let read = ReadOptions {
-        consistency: Some(Consistency::Linearizable),
-        timeout: options.timeout,
-        ..ReadOptions::default()
-    };
-    let rows = node.query_stream(sql.into(), read).await?;
-    while rows.next_batch().await?.is_some() {}
-    Ok(())
-}
-
-/// See [`cascading_drop`]. `gone` lists the tables that the script has already dropped.
-async fn check_drop(
-    node: &LocalNode,
-    table: &str,
-    gone: &[String],
-    options: &WriteOptions,
-) -> Result<()> {
-    let read = ReadOptions { timeout: options.timeout, ..ReadOptions::default() };
-    let referring = Statement::new(CASCADING_TABLES, [Value::from(table)]);
-    let rows = node.query_with(referring, read).await?;
-    let mut children = rows.iter().filter_map(|row| row[0].as_str().map(String::from));
-    let is_gone = |child: &str| gone.iter().any(|table| table.eq_ignore_ascii_case(child));
-    children
-        .find(|child| !is_gone(child))
-        .map_or(Ok(()), |child| Err(cascading_drop(table, &child)))
-}
-
-/// Whether the statements may need the rowid that an earlier command inserted.
-fn uses_last_rowid(statements: &[Statement]) -> bool {
-    let asks = |sql: &str| tokens(sql).any(|t| t.eq_ignore_ascii_case("last_insert_rowid"));
-    statements.iter().any(|statement| asks(&statement.sql))
-}
-
-enum Next {
+pub(super) enum Next {
     /// A read that precedes the first write of its transaction.
     Read(ScriptStatement),
     Write(Part),
+    /// Discards the parts since the last commit.
+    Rollback,
 }
 
-/// One command.
-struct Part {
-    statements: Vec<Statement>,
-    /// The line of each statement, except the generated ones at the start.
-    lines: Vec<u64>,
-    setup_count: usize,
-    drops: Vec<Dropped>,
+/// Consecutive statements of one transaction.
+pub(super) struct Part {
+    /// The directives with which the transaction begins.
+    pub(super) setup: Vec<Statement>,
+    pub(super) statements: Vec<Statement>,
+    /// The line of each statement, or 0 for a generated one.
+    pub(super) lines: Vec<u64>,
+    pub(super) drops: Vec<Dropped>,
+    /// This is the transaction's last part.
+    pub(super) commits: bool,
 }
 
 /// A table dropped after an ineffective `foreign_keys = OFF`, its line, and earlier dropped tables.
 type Dropped = (String, u64, Vec<String>);
 
-struct Loader<R> {
+pub(super) struct Loader<R> {
     source: Statements<R>,
     settings: Settings,
     virtual_tables: VirtualTables,
@@ -166,7 +55,7 @@ struct Loader<R> {
     /// Between BEGIN and COMMIT.
     in_transaction: bool,
     /// Whether the database enforces foreign keys.
-    checks_keys: bool,
+    pub(super) checks_keys: bool,
     /// Foreign keys were disabled after BEGIN, which has no effect.
     foreign_keys_off_ignored: bool,
     drops: Vec<Dropped>,
@@ -174,7 +63,7 @@ struct Loader<R> {
     gone: Vec<String>,
     /// The (child, parent) tables of the ON DELETE actions that the transaction has defined.
     referring: Vec<(String, String)>,
-    /// Part of the transaction is already applied.
+    /// A part of the current transaction has been returned.
     is_split: bool,
     /// The script contains planner statistics, which ANALYZE will recreate.
     analyzes: bool,
@@ -184,7 +73,7 @@ struct Loader<R> {
 }
 
 impl<R: Read> Loader<R> {
-    fn new(script: R) -> Loader<R> {
+    pub(super) fn new(script: R) -> Loader<R> {
         Loader {
             source: Statements::new(script),
             settings: Settings::new(false),
@@ -207,17 +96,15 @@ impl<R: Read> Loader<R> {
         }
     }
 
-    /// The next read or command, or `None` at the end.
-    fn next(&mut self) -> Result<Option<Next>> {
+    /// The next step, or `None` at the end.
+    pub(super) fn next(&mut self) -> Result<Option<Next>> {
         while !self.ended {
             let Some(ScriptStatement { sql, line }) = self.source.next()? else {
                 self.ended = true;
                 if self.in_transaction {
-                    return Err(script(if self.is_split {
-                        "the script ends before its COMMIT, and was too large for one write: most of it is applied"
-                    } else {
-                        "the script ends before its COMMIT: nothing after BEGIN is applied"
-                    }));
+                    return Err(invalid_script(
+                        "the script ends before its COMMIT: nothing after BEGIN is applied",
+                    ));
                 }
                 self.temporary.end()?;
                 let mut last = self.virtual_tables.finish();
@@ -227,29 +114,24 @@ impl<R: Read> Loader<R> {
                 last.into_iter().for_each(|statement| self.push(statement, 0));
                 break;
             };
-            if self.statements.is_empty() && reads(&sql) {
+            if !self.has_writes() && reads(&sql) {
                 return Ok(Some(Next::Read(ScriptStatement { sql, line })));
             }
+            let was_split = self.is_split;
             let ends = self.take(sql, line).map_err(|e| e.context(format_args!("line {line}")))?;
-            if ends && !self.statements.is_empty() {
-                return Ok(Some(Next::Write(self.part(self.statements.len()))));
+            if was_split && !self.is_split {
+                return Ok(Some(Next::Rollback));
             }
-            // If the last statement does not fit, it goes into the next command.
-            let most = MAX_COMMAND_BYTES - RESERVED;
-            if self.bytes > most || self.statements.len() >= MAX_STATEMENTS - 8 {
-                // A temporary table committed with this chunk would remain if a later one failed.
-                self.temporary.end()?;
-                self.is_split = true;
-                let all = self.statements.len();
-                let fits = if self.bytes > most && all > 1 { all - 1 } else { all };
-                return Ok(Some(Next::Write(self.part(fits))));
+            if ends && self.has_writes() || check_size(self.bytes, self.statements.len()).is_err() {
+                return Ok(Some(Next::Write(self.part(ends))));
             }
         }
-        if self.statements.is_empty() {
-            Ok(None)
-        } else {
-            Ok(Some(Next::Write(self.part(self.statements.len()))))
-        }
+        Ok(self.has_writes().then(|| Next::Write(self.part(true))))
+    }
+
+    /// Whether the current transaction has anything to commit.
+    fn has_writes(&self) -> bool {
+        self.is_split || !self.statements.is_empty()
     }
 
     /// Adds a statement. Returns whether a transaction ends with it or before it.
@@ -257,7 +139,7 @@ impl<R: Read> Loader<R> {
         if let Some(control) = control(&sql) {
             return match control? {
                 Control::Begin { .. } if self.in_transaction => {
-                    Err(script("cannot start a transaction within a transaction"))
+                    Err(invalid_script("cannot start a transaction within a transaction"))
                 }
                 Control::Begin { .. } => {
                     self.temporary.end()?;
@@ -266,11 +148,10 @@ impl<R: Read> Loader<R> {
                     self.gone.clear();
                     self.referring.clear();
                     self.at_begin = (self.virtual_tables.clone(), self.analyzes);
-                    self.is_split = false;
                     Ok(true)
                 }
                 Control::Commit if !self.in_transaction => {
-                    Err(script("cannot commit - no transaction is active"))
+                    Err(invalid_script("cannot commit - no transaction is active"))
                 }
                 Control::Commit => {
                     self.temporary.end()?;
@@ -278,7 +159,8 @@ impl<R: Read> Loader<R> {
                     self.foreign_keys_off_ignored = false;
                     Ok(true)
                 }
-                Control::Rollback if self.in_transaction && !self.is_split => {
+                Control::Rollback if self.in_transaction => {
+                    self.is_split = false;
                     self.in_transaction = false;
                     self.foreign_keys_off_ignored = false;
                     self.drops.clear();
@@ -286,14 +168,16 @@ impl<R: Read> Loader<R> {
                     self.lines.clear();
                     self.bytes = 0;
                     self.temporary = TemporaryTables::default();
-                    (self.virtual_tables, self.analyzes) = std::mem::take(&mut self.at_begin);
+                    (self.virtual_tables, self.analyzes) = mem::take(&mut self.at_begin);
                     Ok(false)
                 }
-                Control::Rollback => Err(script(
-                    "cannot roll back: no transaction is active, or it is partly applied",
-                )),
+                Control::Rollback => {
+                    Err(invalid_script("cannot roll back: no transaction is active"))
+                }
                 Control::Savepoint(_) | Control::RollbackTo(_) | Control::Release(_) => {
-                    Err(script("a script cannot use savepoints: run its statements in a session"))
+                    Err(invalid_script(
+                        "a script cannot use savepoints: run its statements in a session",
+                    ))
                 }
             };
         }
@@ -315,7 +199,7 @@ impl<R: Read> Loader<R> {
             };
             let others = foreign_keys(&self.before) != foreign_keys(&self.setup_statements());
             let ends = ends || (others && !self.in_transaction);
-            if ends && !self.statements.is_empty() {
+            if ends && self.has_writes() {
                 self.temporary.end()?;
             }
             return Ok(ends);
@@ -357,7 +241,7 @@ impl<R: Read> Loader<R> {
     }
 
     fn push(&mut self, statement: Statement, line: u64) {
-        if self.statements.is_empty() {
+        if !self.has_writes() {
             self.before = self.setup_statements();
             self.settings.defer_foreign_keys = false;
         }
@@ -372,22 +256,18 @@ impl<R: Read> Loader<R> {
         keys.into_iter().chain(defer_foreign_keys.then_some(DEFER_FOREIGN_KEYS)).collect()
     }
 
-    /// The first `count` statements as a command.
-    fn part(&mut self, count: usize) -> Part {
-        let rest = self.statements.split_off(count);
-        let lines = self.lines.split_off(count);
-        self.bytes = rest.iter().map(Statement::size).sum();
-        let own = std::mem::replace(&mut self.statements, rest);
-        let lines = std::mem::replace(&mut self.lines, lines);
-        let setup_count = self.before.len();
-        let before = self.before.iter().map(|sql| Statement::from(*sql));
-        let statements = before.chain(own).collect();
-        Part { statements, lines, setup_count, drops: std::mem::take(&mut self.drops) }
+    /// Takes the pending statements.
+    fn part(&mut self, commits: bool) -> Part {
+        (self.bytes, self.is_split) = (0, !commits);
+        Part {
+            setup: self.before.iter().map(|sql| Statement::from(*sql)).collect(),
+            statements: mem::take(&mut self.statements),
+            lines: mem::take(&mut self.lines),
+            drops: mem::take(&mut self.drops),
+            commits,
+        }
     }
 }
-
-/// Bytes reserved for a command's overhead.
-const RESERVED: usize = 1 << 10;
 
 /// The (child, parent) tables in `sql`, if it has an ON DELETE action that changes rows.
 fn references(sql: &str) -> Vec<(String, String)> {
@@ -420,30 +300,8 @@ fn restores_statistics(sql: &str) -> bool {
             && tokens.any(|t| names(t, "sqlite_schema") || names(t, "sqlite_master")))
 }
 
-fn script(message: &str) -> Error {
+pub(super) fn invalid_script(message: &str) -> Error {
     Error::new(ErrorKind::Sql, "SQL_SCRIPT", message)
-}
-
-/// Adds the failed statement's line number to `error`.
-fn on_line(error: Error, lines: &[u64]) -> Error {
-    let found = match lines {
-        [line] => Some((*line, error.message().to_string())),
-        lines => location(&error).and_then(|(number, message)| {
-            Some((*lines.get(number.checked_sub(1)?)?, message.to_string()))
-        }),
-    };
-    match found {
-        Some((line, message)) if line > 0 => error.with_message(format!("line {line}: {message}")),
-        // A deferred foreign key, or the deadline.
-        _ => error,
-    }
-}
-
-fn note_applied(error: Error, applied: u64) -> Error {
-    match applied {
-        0 => error,
-        _ => error.with_advice("the transactions before it are applied"),
-    }
 }
 
 #[cfg(test)]
@@ -458,7 +316,10 @@ mod tests {
         while let Some(next) = loader.next()? {
             parts.push(match next {
                 Next::Read(ScriptStatement { sql, line }) => vec![format!("{line}: {sql}")],
-                Next::Write(part) => part.statements.into_iter().map(|s| s.sql).collect(),
+                Next::Write(part) => {
+                    part.setup.into_iter().chain(part.statements).map(|s| s.sql).collect()
+                }
+                Next::Rollback => vec!["ROLLBACK".into()],
             });
         }
         Ok(parts)
@@ -531,15 +392,21 @@ mod tests {
     #[test]
     fn a_large_transaction_is_split() {
         let row = format!("INSERT INTO t VALUES (x'{}');\n", "00".repeat(1 << 20));
-        let text = format!("BEGIN;\n{}COMMIT;", row.repeat(18));
-        let mut loader = Loader::new(Cursor::new(text));
-        let mut rows = 0;
-        while let Some(next) = loader.next().expect("a part") {
-            let Next::Write(part) = next else { panic!("nothing is read") };
-            let bytes: usize = part.statements.iter().map(Statement::size).sum();
-            assert!(bytes <= MAX_COMMAND_BYTES, "{bytes}");
-            rows += part.statements.len();
+        // The last row completes a part, so no statement is pending after it.
+        for (begin, end, last) in [
+            ("", "", "0 and commit"),
+            ("", "BEGIN; ROLLBACK", "0 and commit"),
+            ("BEGIN;", "SELECT 1; COMMIT", "1 and commit"),
+            ("BEGIN;", "ROLLBACK", "rollback"),
+        ] {
+            let mut loader = Loader::new(Cursor::new(format!("{begin}{}{end}", row.repeat(16))));
+            let steps = std::iter::from_fn(|| loader.next().expect(end)).map(|next| match next {
+                Next::Write(part) if part.commits => format!("{} and commit", part.lines.len()),
+                Next::Write(part) => part.lines.len().to_string(),
+                Next::Read(_) => "read".into(),
+                Next::Rollback => "rollback".into(),
+            });
+            assert_eq!(steps.collect::<Vec<_>>(), ["16", last], "{end}");
         }
-        assert_eq!(rows, 18);
     }
 }

@@ -1,13 +1,14 @@
 //! SQL scripts, such as the output of the `sqlite3` shell's `.dump`.
 //!
 //! [`statements`] splits the text, [`virtual_tables`] and [`temporary`] rewrite statements that
-//! cannot be replicated, and [`load`] sends the result in as few commands as possible.
+//! cannot be replicated, [`load`] groups them into transactions, and [`run`] executes those.
 
 mod load;
+mod run;
 mod statements;
 mod temporary;
 mod virtual_tables;
 
-pub use load::ScriptSummary;
-pub(crate) use load::run_script;
+pub use run::ScriptSummary;
+pub(crate) use run::run_script;
 pub(crate) use statements::unreadable;

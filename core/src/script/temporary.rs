@@ -27,15 +27,15 @@ impl TemporaryTables {
         sql
     }
 
-    /// Call this before committing a transaction or a chunk of one.
+    /// Call this before committing a transaction.
     ///
     /// # Errors
     /// `Forbidden` (`FORBIDDEN_TEMP`) if a table still exists: it would persist on every node.
     pub(super) fn end(&self) -> Result<()> {
         let Some(name) = self.0.first() else { return Ok(()) };
         let message = format!(
-            "the temporary table {name} is not replicated: drop it before its transaction ends, which must not be too \
-             large for one write, or create an ordinary one"
+            "the temporary table {name} is not replicated: drop it before its transaction ends, \
+             or create an ordinary one"
         );
         Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_TEMP", message))
     }
