@@ -17,7 +17,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::testing::free_address;
-use quorumlite_cluster::consensus::MAX_RESERVATION;
 
 use crate::{
     Config, Consistency, ErrorKind, Node, ReadOptions, Statement, TransactionMode,
@@ -196,39 +195,24 @@ async fn max_staleness_measures_data_age_not_last_contact() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reservation_starts_after_earlier_writes_are_applied() {
+async fn the_write_lock_passes_on_before_a_commit_is_applied() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let core = node.core_for_test();
-    let began = Instant::now();
-    let (reservation, released) = loop {
-        let held = core.consensus.database().pause_apply();
-        let release = async {
-            tokio::time::sleep(MAX_RESERVATION * 2).await;
-            let released = Instant::now();
-            drop(held);
-            released
-        };
-        match tokio::join!(core.consensus.proposer.reserve_writes(7), release) {
-            (Ok((_, reservation)), released) => break (reservation, released),
-            // On a busy machine the stall can outlast the reservation's timeout.
-            (Err(e), _) => assert!(e.code() == "TIMEOUT" && began.elapsed() < TEST_TIMEOUT, "{e}"),
-        }
+    let options = TransactionOptions { mode: TransactionMode::Immediate, ..Default::default() };
+    let [first, second] = [(); 2].map(|()| node.begin(options.clone()).unwrap());
+    first.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+    let paused = node.core_for_test().consensus.database().pause_apply();
+    let successor = async {
+        assert_eq!(second.query("SELECT a FROM t", ()).await.unwrap().len(), 1);
+        assert!(node.query("SELECT a FROM t", ()).await.unwrap().is_empty());
+        // It wrote nothing, but has read a row that may not commit.
+        let mut commit = std::pin::pin!(second.commit());
+        assert!(tokio::time::timeout(Duration::from_millis(200), &mut commit).await.is_err());
+        drop(paused);
+        commit.await
     };
-    node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    assert!(released.elapsed() >= MAX_RESERVATION, "the other write came in the middle of it");
-    drop(reservation);
-
-    // If that takes too long, the transaction continues without a write reservation.
-    let held = core.consensus.database().pause_apply();
-    let mode = TransactionMode::Immediate;
-    let options = TransactionOptions { mode, ..TransactionOptions::default() };
-    let transaction = node.begin(options).unwrap();
-    assert_eq!(transaction.query("SELECT a FROM t", ()).await.unwrap().len(), 1);
-    drop(held);
-    transaction.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
-    transaction.commit().await.unwrap();
+    tokio::try_join!(successor, first.commit()).unwrap();
     node.close().await.unwrap();
 }
 

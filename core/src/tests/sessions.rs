@@ -1,11 +1,5 @@
 //! Features that SQLite tools rely on: scripts, PRAGMAs and declared types.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
-
 use super::{TEST_TIMEOUT, at, close, cluster};
 use crate::{Config, Consistency, Node, Rows, SessionOptions, WriteOptions};
 
@@ -41,40 +35,6 @@ async fn script_reads_before_a_write_bypass_the_log() {
     let error = error.unwrap_err();
     let message = "line 2: integer overflow: the transactions before it are applied";
     assert_eq!(error.message(), message);
-    node.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn busy_timeout_bounds_the_wait_for_a_reservation() {
-    let node = single_node(":memory:").await;
-    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    // Each lasts 250 ms, so a request behind all of them waits three seconds.
-    const RESERVATIONS: usize = 12;
-    let take = |reservation| {
-        let core = node.core_for_test().clone();
-        async move { core.consensus.proposer.reserve_writes(reservation).await.unwrap() }
-    };
-    let mut reservations: FuturesUnordered<_> = (1..=RESERVATIONS as u64).map(take).collect();
-    assert!(reservations.next().now_or_never().is_none(), "they stand in line");
-    let given = Arc::new(AtomicUsize::new(0));
-    let others = tokio::spawn({
-        let given = given.clone();
-        async move {
-            let mut held = Vec::new();
-            while let Some(reservation) = reservations.next().await {
-                held.push(reservation);
-                given.fetch_add(1, Ordering::SeqCst);
-            }
-        }
-    });
-    let session = node.session(SessionOptions::default()).unwrap();
-    for sql in ["PRAGMA busy_timeout = 200", "BEGIN IMMEDIATE", "SELECT * FROM t"] {
-        session.execute(sql, ()).await.unwrap();
-    }
-    assert!(given.load(Ordering::SeqCst) < RESERVATIONS, "it has waited for all of them");
-    session.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    session.execute("COMMIT", ()).await.expect("it goes on without a write reservation");
-    others.abort();
     node.close().await.unwrap();
 }
 

@@ -109,8 +109,10 @@ async fn a_stream_ends_with_its_transaction() {
     let error = transaction.query_stream("SELECT 1", ()).await.unwrap_err();
     assert_eq!(error.code(), "CONFIG_TRANSACTION_OVER");
     let writes = node.begin(TransactionOptions::default()).unwrap();
-    let error = writes.query_stream("SELECT 1", ()).await.unwrap_err();
-    assert_eq!(error.code(), "CONFIG_TRANSACTION_STREAM");
+    writes.execute("UPDATE t SET v = 7 WHERE id = 1", ()).await.unwrap();
+    let stream = writes.query_stream("SELECT v FROM t WHERE id < 3", ()).await.unwrap();
+    assert_eq!(sum(&stream.next_batch().await.unwrap().expect("rows")), 8);
+    writes.rollback().await;
     let transaction = reading(&node, TEST_TIMEOUT);
     let error = transaction.query_stream("DELETE FROM t", ()).await.unwrap_err();
     assert_eq!(error.code(), "FORBIDDEN_WRITE_IN_QUERY");

@@ -11,3 +11,5 @@ mod suspended_learner;
 #[cfg(unix)]
 mod transactions;
 mod unauthenticated;
+#[cfg(unix)]
+mod write_lock;

@@ -125,6 +125,7 @@ async fn call(
             return;
         }
         let mode = match number % 4 {
+            2 => TransactionMode::Deferred,
             3 => TransactionMode::Immediate,
             _ => TransactionMode::Optimistic,
         };

@@ -1,13 +1,11 @@
 //! Each migration is applied once and atomically, despite concurrent starts and failures.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-
 use quorumlite::{
     BackupOptions, Config, Consistency, LoadOptions, MigrateOptions, Migration, MigrationReport,
     MigrationStep, Node, Result, params,
 };
 
+use crate::support::sessions::{assert_waits, spawn_waiter};
 use crate::support::{Cluster, TEST_TIMEOUT, equal_content, integer, query};
 
 const DRY: MigrateOptions = MigrateOptions { dry_run: true, timeout: None };
@@ -78,29 +76,35 @@ async fn a_migrator_that_lost_the_lock_applies_nothing_twice() {
     let holder = lease.as_str().and_then(|text| text.split(' ').nth(1)?.parse::<i64>().ok());
     let claim = params!["quorumlite_migrations", holder, 1, ""];
     node.execute("PRAGMA quorumlite_lock_release", claim).await.expect("it is free");
-    call(&other).await;
-    for (migrator, applied) in [(other, [2]), (slow, [1])] {
-        let Ok(MigrationStep::Done(report)) = migrator.next().await else { panic!("no end") };
+    // The other migrator takes the lock, then waits for the write lock until the slow one fails.
+    let mut second = std::pin::pin!(async {
+        call(&other).await;
+        other.next().await
+    });
+    while node.lock_holder("quorumlite_migrations").await.expect("an answer").is_none() {
+        assert_waits(&mut second).await;
+    }
+    let (first, second) = tokio::join!(slow.next(), second);
+    for (step, applied) in [(first, [1]), (second, [2])] {
+        let Ok(MigrationStep::Done(report)) = &step else { panic!("{step:?}") };
         assert_eq!(report.applied, applied);
     }
     assert_eq!(number(&node, "SELECT n FROM counter").await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_migration_function_is_retried_on_conflict() {
+async fn other_writes_wait_for_a_migration_function() {
     let node = standalone().await;
-    let (calls, other) = (Arc::new(AtomicU32::new(0)), node.clone());
-    let disturbed = Migration::function(2, "disturbed", move |tx| {
-        let (is_first, other) = (calls.fetch_add(1, Ordering::SeqCst) == 0, other.clone());
-        async move {
-            let n = integer(&tx.query("SELECT n FROM counter", ()).await?);
-            if is_first {
-                other.execute("UPDATE counter SET n = 10", ()).await?;
-            }
-            tx.execute("UPDATE counter SET n = ?", params![n + 1]).await.map(drop)
-        }
-    });
-    assert_eq!(migrate(&node, &[counter(), disturbed]).await.expect("it migrates").applied, [1, 2]);
+    let all = vec![counter(), Migration::external(2, "slow")];
+    let migrator = node.migrator(all.into(), Default::default());
+    let Ok(MigrationStep::Call { transaction, .. }) = migrator.next().await else {
+        panic!("no call")
+    };
+    let n = integer(&transaction.query("SELECT n FROM counter", ()).await.expect("a read"));
+    let waiter = spawn_waiter(&node, "UPDATE counter SET n = n + 10").await;
+    transaction.execute("UPDATE counter SET n = ?", params![n + 1]).await.expect("a write");
+    assert!(matches!(migrator.next().await, Ok(MigrationStep::Done(_))));
+    waiter.await.expect("the other write");
     assert_eq!(number(&node, "SELECT n FROM counter").await, 11);
 }
 

@@ -1,6 +1,7 @@
 //! SQL tests: statements, scripts, sessions, transactions and reads.
 
 mod conformance;
+mod large_transactions;
 mod reads;
 mod scripts;
 mod serializable_checker;
@@ -10,3 +11,4 @@ mod sql_logic;
 mod support;
 mod temporary;
 mod transactions;
+mod write_lock;

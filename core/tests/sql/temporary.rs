@@ -190,7 +190,7 @@ async fn temporary_tables_roll_back_with_the_transaction() {
     assert!(!session.in_transaction());
     assert_eq!(all(&session, "SELECT count(*) FROM x, t").await, "12");
 
-    run(&session, "BEGIN; DROP TABLE x; SELECT count(*) FROM t; DELETE FROM t").await;
+    run(&session, "BEGIN CONCURRENT; DROP TABLE x; SELECT count(*) FROM t; DELETE FROM t").await;
     node.execute("INSERT INTO t VALUES (9)", ()).await.unwrap();
     assert_eq!(code(&session, "COMMIT").await, "CONFLICT");
     assert_eq!(all(&session, "SELECT a FROM x").await, "1 4 5");
@@ -203,7 +203,7 @@ async fn reads_into_temporary_tables_are_validated_at_commit() {
     run(&session, "CREATE TRIGGER g AFTER DELETE ON u BEGIN DELETE FROM t;END").await;
     run(&session, "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('word')").await;
 
-    run(&session, "BEGIN; INSERT INTO x SELECT a FROM t").await;
+    run(&session, "BEGIN CONCURRENT; INSERT INTO x SELECT a FROM t").await;
     node.execute("INSERT INTO t VALUES (3)", ()).await.unwrap();
     // It sees its own snapshot, even if the connection used another in between.
     assert_eq!(all(&session, "SELECT count(*) FROM x").await, "2");
@@ -212,7 +212,7 @@ async fn reads_into_temporary_tables_are_validated_at_commit() {
     assert_eq!(code(&session, "COMMIT").await, "CONFLICT");
     assert_eq!(all(&session, "SELECT count(*) FROM x").await, "0");
 
-    run(&session, "BEGIN; INSERT INTO u VALUES (3)").await;
+    run(&session, "BEGIN CONCURRENT; INSERT INTO u VALUES (3)").await;
     run(
         &session,
         "INSERT INTO x SELECT a FROM t WHERE a IN (SELECT value FROM json_each('[1, 3]'))",

@@ -9,6 +9,7 @@ pub mod no_files;
 pub mod process;
 pub mod proxy;
 pub mod serializable;
+pub mod sessions;
 #[cfg(target_os = "linux")]
 pub mod small_disk;
 pub mod subprocess;

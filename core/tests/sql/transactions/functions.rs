@@ -81,17 +81,17 @@ async fn changed_arguments_conflict_at_commit_but_changed_rows_do_not() {
     let (_dir, node) =
         standalone(&["CREATE TABLE t(k, v)", "INSERT INTO t VALUES (1, 1), (2, 2)"]).await;
     let session = calling(&node);
-    run(&session, &["BEGIN", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
+    run(&session, &["BEGIN CONCURRENT", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
     node.execute("UPDATE t SET v = 3 WHERE k = 1", ()).await.unwrap();
     let detail = conflict(session.execute("COMMIT", ()).await.map(|_| 0));
     assert!(detail.contains("call a user-defined function with other values"), "{detail}");
 
-    run(&session, &["BEGIN", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
+    run(&session, &["BEGIN CONCURRENT", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
     node.execute("UPDATE t SET v = 5 WHERE k = 2", ()).await.unwrap();
     run(&session, &["COMMIT"]).await;
     assert_eq!(text(&node, "SELECT group_concat(v) FROM t").await, "6,5");
 
-    // Outside a transaction, each write is retried on conflict.
+    // Outside a transaction, concurrent writes do not conflict.
     let doubling = (0..4).map(|_| {
         let session = calling(&node);
         tokio::spawn(
@@ -137,7 +137,7 @@ async fn failed_calls_have_no_effect_and_virtual_tables_release_functions() {
     // Speculative execution succeeds. Applying then fails midway, or rolls back the writer's transaction.
     for (how, n) in [("ABORT", 20), ("ROLLBACK", 30)] {
         let sql = format!("INSERT OR {how} INTO t VALUES (twice({n})), (twice({n} + 1))");
-        run(&session, &["BEGIN", &sql]).await;
+        run(&session, &["BEGIN CONCURRENT", &sql]).await;
         node.execute("INSERT INTO t VALUES (?)", params![2 * n + 2]).await.unwrap();
         conflict(session.execute("COMMIT", ()).await.map(|_| 0));
     }
@@ -201,7 +201,11 @@ async fn an_index_that_another_function_has_filled_stops_no_node() {
     new.set_callbacks(
         Callbacks::default().function("twice", Some(1), true, |_| Ok("other".into())),
     );
-    run(&old, &["CREATE INDEX doubled ON t(twice(a))", "BEGIN", "DELETE FROM t WHERE a = 1"]).await;
+    run(
+        &old,
+        &["CREATE INDEX doubled ON t(twice(a))", "BEGIN CONCURRENT", "DELETE FROM t WHERE a = 1"],
+    )
+    .await;
     run(&new, &["REINDEX doubled"]).await;
     // SQLite may or may not find the index entry.
     _ = old.execute("COMMIT", ()).await;

@@ -13,6 +13,7 @@ use quorumlite::{
     Value, params,
 };
 
+use crate::support::sessions::spawn_waiter;
 use crate::support::{self, Cluster, equal_content, eventually, integer, query};
 
 async fn standalone(schema: &[&str]) -> (tempfile::TempDir, Node) {
@@ -174,7 +175,7 @@ async fn concurrent_increments_lose_no_update() {
         let node = cluster.nodes[i as usize % 3].clone();
         callers.push(tokio::spawn(async move {
             for _ in 0..EACH {
-                // Write reservations make the default number of retries sufficient.
+                // The write lock makes the default number of retries sufficient.
                 node.transaction(|tx| async move {
                     let n = read(&tx, "SELECT n FROM counter").await;
                     tx.execute("UPDATE counter SET n = ?", params![n + 1]).await?;
@@ -196,96 +197,29 @@ async fn concurrent_increments_lose_no_update() {
     cluster.close().await;
 }
 
-fn immediate(node: &Node) -> Transaction {
-    let mode = TransactionMode::Immediate;
-    node.begin(TransactionOptions { mode, ..TransactionOptions::default() }).unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_reservation_prevents_conflicts_on_any_node() {
+async fn an_immediate_transaction_holds_the_write_lock_until_it_ends() {
     let cluster = Cluster::start().await;
     let schema = ["CREATE TABLE t(n INTEGER)", "INSERT INTO t VALUES (0)"];
     cluster.nodes[0].execute_batch(schema).await.unwrap();
+    let (mode, idle_timeout) = (TransactionMode::Immediate, 10 * support::TEST_TIMEOUT);
     let mut expected = 0;
-    for (i, node) in cluster.nodes.iter().enumerate() {
-        loop {
-            let begun = Instant::now();
-            let transaction = immediate(node);
-            let n = read(&transaction, "SELECT n FROM t").await;
-            assert_eq!(n, expected);
-            let other = cluster.nodes[(i + 1) % 3].clone();
-            let writes =
-                tokio::spawn(async move { other.execute("UPDATE t SET n = n + 1", ()).await });
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            let waits = !writes.is_finished();
-            transaction.execute("UPDATE t SET n = ?", params![n + 1]).await.unwrap();
-            let committed = transaction.commit().await;
-            // On a busy machine the reservation may expire first.
-            let in_time = begun.elapsed() < Duration::from_millis(200);
-            writes.await.unwrap().unwrap();
-            expected += 1 + i64::from(committed.is_ok());
-            if in_time {
-                assert!(waits);
-                committed.unwrap();
-                break;
-            }
+    for (i, commits) in [(0, true), (1, true), (2, false), (0, false)] {
+        let options = TransactionOptions { mode, idle_timeout, ..TransactionOptions::default() };
+        let transaction = cluster.nodes[i].begin(options).unwrap();
+        assert_eq!(read(&transaction, "SELECT n FROM t").await, expected);
+        let waiter = spawn_waiter(&cluster.nodes[(i + 1) % 3], "UPDATE t SET n = n + 1").await;
+        transaction.execute("UPDATE t SET n = ?", params![expected + 1]).await.unwrap();
+        if commits {
+            transaction.commit().await.unwrap();
         }
+        drop(transaction);
+        waiter.await.unwrap();
+        expected += 1 + i64::from(commits);
     }
     let n = query(&cluster.nodes[0], "SELECT n FROM t", Consistency::Linearizable).await.unwrap();
     assert_eq!(integer(&n), expected);
     cluster.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_write_reservation_ends_with_its_transaction_or_expires() {
-    let cluster = Cluster::start().await;
-    cluster.nodes[0].execute("CREATE TABLE t(n INTEGER)", ()).await.unwrap();
-    for node in &cluster.nodes {
-        let mut fastest = Duration::MAX;
-        for _ in 0..20 {
-            let begun = Instant::now();
-            let transaction = immediate(node);
-            read(&transaction, "SELECT count(*) FROM t").await;
-            drop(transaction);
-            cluster.nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-            fastest = fastest.min(begun.elapsed());
-        }
-        assert!(fastest < Duration::from_millis(200), "it has its turn to the end: {fastest:?}");
-        let transaction = immediate(node);
-        let n = read(&transaction, "SELECT count(*) FROM t").await;
-        cluster.nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-        // It then continues as a normal transaction.
-        transaction.execute("INSERT INTO t VALUES (?)", params![n]).await.unwrap();
-        conflict(transaction.commit().await);
-    }
-    cluster.close().await;
-}
-
-/// Each transaction holds its reservation until it expires.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_write_waits_for_at_most_one_reservation() {
-    const WANTED: usize = 24;
-    let (_dir, node) = standalone(&["CREATE TABLE t(n INTEGER)"]).await;
-    let (has_turn, mut turns) = tokio::sync::mpsc::unbounded_channel();
-    let (end, written) = tokio::sync::watch::channel(false);
-    let transactions: Vec<_> = (0..WANTED)
-        .map(|_| {
-            let (node, has_turn, mut written) = (node.clone(), has_turn.clone(), written.clone());
-            tokio::spawn(async move {
-                let transaction = immediate(&node);
-                read(&transaction, "SELECT count(*) FROM t").await;
-                has_turn.send(()).unwrap();
-                written.wait_for(|written| *written).await.unwrap();
-            })
-        })
-        .collect();
-    turns.recv().await.unwrap();
-    node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    assert!(turns.len() < WANTED / 2, "{} have had their turns meanwhile", turns.len());
-    end.send(true).unwrap();
-    for transaction in transactions {
-        transaction.await.unwrap();
-    }
 }
 
 /// Random values, timestamps and the effects of triggers and indexes are equal on all replicas.

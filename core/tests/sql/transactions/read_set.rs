@@ -1,9 +1,13 @@
-//! Reads are not repeated at commit if their tables are unchanged. The tests detect this with a
-//! user-defined function, which no replica could run.
+//! Replicas cannot repeat a read that calls a user-defined function. The transaction's own node
+//! repeats it at commit if its tables were written.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use quorumlite::{Callbacks, Session};
 
 use super::*;
+use crate::support::sessions::{connect, run};
 
 const SCHEMA: &[&str] = &[
     "CREATE TABLE parent(id INTEGER PRIMARY KEY)",
@@ -24,14 +28,16 @@ async fn begin_with(node: &Node, statements: &str) -> Session {
     let session = node.session(Default::default()).unwrap();
     let own = |mut arguments: Vec<Value>| Ok(arguments.remove(0));
     session.set_callbacks(Callbacks::default().function("own", Some(1), false, own));
-    for sql in format!("BEGIN; {statements}; INSERT INTO other VALUES ('ours')").split(';') {
+    for sql in
+        format!("BEGIN CONCURRENT; {statements}; INSERT INTO other VALUES ('ours')").split(';')
+    {
         session.execute(sql, ()).await.unwrap();
     }
     session
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_read_set_has_exactly_the_tables_that_were_accessed() {
+async fn a_read_with_a_function_conflicts_only_if_its_value_changed() {
     let long = format!("UPDATE t SET v = 2 /*{}*/", " ".repeat(20_000));
     for (ours, theirs, commits) in [
         ("SELECT own(v) FROM t", "INSERT INTO other VALUES (1)", true),
@@ -47,6 +53,8 @@ async fn the_read_set_has_exactly_the_tables_that_were_accessed() {
             "INSERT INTO copy VALUES (2)",
             false,
         ),
+        ("SELECT own(v) FROM t", "UPDATE t SET p = NULL", true),
+        ("SELECT own(v) FROM t WHERE k = 1", "INSERT INTO t VALUES (2, 2, 1)", true),
         ("SELECT own(v) FROM t", &long, false),
         ("SELECT own(v) FROM t", "INSERT INTO fires VALUES (1)", false),
         ("SELECT own(v) FROM t", "DELETE FROM parent", false),
@@ -80,4 +88,23 @@ async fn a_concurrent_load_invalidates_every_table() {
     node.load(&file, Default::default()).await.unwrap();
     assert_eq!(session.execute("COMMIT", ()).await.unwrap_err().kind(), ErrorKind::Conflict);
     node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_is_repeated_only_if_its_tables_were_written() {
+    let (_dir, node) = standalone(SCHEMA).await;
+    for (theirs, expected) in
+        [("INSERT INTO copy SELECT v FROM t", 1), ("UPDATE t SET p = NULL", 2)]
+    {
+        let (session, calls) = (connect(&node).await, Arc::new(AtomicU32::new(0)));
+        let counter = calls.clone();
+        session.set_callbacks(Callbacks::default().function("own", Some(1), false, move |_| {
+            counter.fetch_add(1, Ordering::SeqCst);
+            Ok(Value::Null)
+        }));
+        run(&session, "BEGIN CONCURRENT; SELECT own(v) FROM t; INSERT INTO other VALUES (1)").await;
+        node.execute(theirs, ()).await.unwrap();
+        run(&session, "COMMIT").await;
+        assert_eq!(calls.load(Ordering::SeqCst), expected, "{theirs}");
+    }
 }
