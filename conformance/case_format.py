@@ -21,7 +21,7 @@ Value = int | float | str | bytes | None
 Params = list[Value] | dict[str, Value] | None
 Block = list[Any]
 
-KINDS = {"Sql", "Constraint", "Forbidden", "Busy", "Config"}
+KINDS = {"Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config"}
 VERBS = ("execute", "execute_batch", "query", "session", "script", "transaction")
 RUNNERS = {"sqlite3", "python", "rust", "node", "kotlin", "swift"}
 

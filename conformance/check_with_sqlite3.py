@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 import sqlite3
 import sys
+import tempfile
 import warnings
 
 import case_format
@@ -17,6 +18,7 @@ from case_format import Block, Call, Case, Step
 
 MISUSE = {"SQL_PARAMETERS", "SQL_MULTIPLE_STATEMENTS"}
 NAMES_UNKNOWN_TO_PYTHON = {3091: "SQLITE_CONSTRAINT_DATATYPE"}
+SQLITE_NAMES = {"CONFLICT": "SQLITE_BUSY_SNAPSHOT"}
 NUMBERED = re.compile(r"\?[0-9]")
 
 # From 3.14 on this is an error, and reason_to_skip knows it.
@@ -24,17 +26,19 @@ warnings.filterwarnings("ignore", ".*named parameter", DeprecationWarning)
 
 
 class Oracle:
-    """An in-memory database with Quorumlite's counter semantics."""
+    """A temporary database in WAL mode with Quorumlite's counter semantics."""
 
     def __init__(self) -> None:
+        self.folder = tempfile.TemporaryDirectory()
         self.db = self.connect()
         self.db.execute("CREATE TEMP TABLE _oracle(x)")
         self.connection = self.connect()
 
     def connect(self) -> sqlite3.Connection:
         """Opens one more connection to the same database."""
-        name = f"file:oracle{id(self)}?mode=memory&cache=shared"
-        db = sqlite3.connect(name, uri=True, isolation_level=None)
+        db = sqlite3.connect(f"{self.folder.name}/oracle.db", isolation_level=None)
+        db.execute("PRAGMA synchronous = OFF")
+        db.execute("PRAGMA journal_mode = WAL")
         db.execute("PRAGMA foreign_keys = ON")
         if sys.version_info >= (3, 12):
             db.setconfig(sqlite3.SQLITE_DBCONFIG_DQS_DML, False)
@@ -110,6 +114,7 @@ class Oracle:
         """Discards the database."""
         self.connection.close()
         self.db.close()
+        self.folder.cleanup()
 
 
 def check_step(oracle: Oracle, step: Step) -> str | None:
@@ -155,7 +160,7 @@ def check_error(step: Step, error: Exception) -> str | None:
         if name is None and isinstance(error, (sqlite3.ProgrammingError, sqlite3.Warning)):
             return None
         return f"failed with {error!r} instead of {code}"
-    if name is not None and name != code:
+    if name is not None and name != SQLITE_NAMES.get(code, code):
         return f"failed with {name} ({error}) instead of {code}"
     integrity = isinstance(error, sqlite3.IntegrityError)
     # Python files SQLITE_MISMATCH under IntegrityError too.

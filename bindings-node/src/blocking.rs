@@ -12,7 +12,7 @@ use crate::node::NativeNode;
 use crate::operation::{ended, wait};
 use crate::outcome::{Success, given};
 use crate::runtime::unregister;
-use crate::session::SessionOptions;
+use crate::session::{SessionOptions, open_session};
 
 /// Opens a node.
 #[napi]
@@ -47,7 +47,7 @@ pub fn load_blocking<'e>(env: &'e Env, node: &NativeNode, path: String) -> Resul
 /// Opens a blocking session.
 #[napi]
 pub fn connect<'e>(env: &'e Env, node: &NativeNode, options: SessionOptions) -> Result<Object<'e>> {
-    match quorumlite::SessionOptions::try_from(options).and_then(|o| node.node.session(o)) {
+    match open_session(&node.node, options) {
         Ok(session) => given(env, NativeConnection::new(session)),
         Err(e) => ended(env, e),
     }

@@ -9,11 +9,11 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
-use napi::bindgen_prelude::{BigInt64Array, Either, FromNapiValue, Null, Object, Unknown};
+use napi::bindgen_prelude::{Either, FromNapiValue, Null, Object, Unknown};
 use napi::{Env, Result, ValueType};
 use napi_derive::napi;
 use quorumlite::driver::CallbackRelay;
-use quorumlite::{Callbacks, Cancel, Rows, Session, Statement, TransactionResult};
+use quorumlite::{Callbacks, Cancel, RowStream, Rows, Session, Statement, TransactionResult};
 
 use crate::convert::{Plain, plain_statement};
 use crate::operation::{Blocked, block, ended, guarded, wait};
@@ -22,8 +22,12 @@ use crate::rows::add_rows;
 use crate::runtime::runtime;
 use crate::stream::NativeStream;
 
-/// Null on success; otherwise `{ failure }`, or `{ call }` for a user-defined function to run.
+/// Null on success; otherwise `{ failure }`, `{ call }` for a user-defined function to run, or
+/// `{ rest }` for success with a stream of further rows.
 type Step<'e> = Result<Option<Object<'e>>>;
+
+/// A result with the first rows, and a stream of any others.
+type Executed = (TransactionResult, Option<RowStream>);
 
 /// Rows that were not taken yet.
 enum PendingRows {
@@ -42,8 +46,7 @@ struct CachedQuery {
 /// A statement that waits for the answer of a function.
 struct Waiting {
     relay: Rc<CallbackRelay>,
-    result: Receiver<Blocked<TransactionResult>>,
-    writes: bool,
+    result: Receiver<Blocked<Executed>>,
 }
 
 /// Rolls back when it is garbage collected.
@@ -58,10 +61,6 @@ pub struct NativeConnection {
     waiting: Cell<Option<Waiting>>,
     held: Cell<Option<PendingRows>>,
     cached: RefCell<Vec<CachedQuery>>,
-    /// The results of the current or last transaction's writes.
-    written: RefCell<Vec<TransactionResult>>,
-    /// The last inserted rowid before those writes.
-    rowid_before: Cell<i64>,
 }
 
 impl NativeConnection {
@@ -74,20 +73,14 @@ impl NativeConnection {
             waiting: Cell::default(),
             held: Cell::default(),
             cached: RefCell::default(),
-            written: RefCell::default(),
-            rowid_before: Cell::default(),
         }
     }
 
-    fn execute<'e>(&self, env: &'e Env, statement: Statement, writes: bool) -> Step<'e> {
-        if !self.session.in_transaction() {
-            self.written.take();
-            self.rowid_before.set(self.session.last_insert_rowid());
-        }
+    fn execute<'e>(&self, env: &'e Env, statement: Statement) -> Step<'e> {
         let session = self.session.clone();
-        let work = async move { session.execute(statement.sql, statement.params).await };
+        let work = async move { session.execute_streaming(statement.sql, statement.params).await };
         let Some(relay) = self.relay.borrow().clone() else {
-            return self.end(env, block(work), writes);
+            return self.end(env, block(work));
         };
         let runtime = match runtime() {
             Ok(runtime) => runtime,
@@ -100,10 +93,10 @@ impl NativeConnection {
             _ = sender.send(running.await.map_or(Err(Failure::Panic), |result| Ok(result?)));
             wake();
         });
-        self.follow(env, Waiting { relay, result, writes })
+        self.follow(env, Waiting { relay, result })
     }
 
-    /// Waits until the statement ends or calls a function. The statement's deadline bounds the wait.
+    /// Waits until the statement ends or calls a function.
     fn follow<'e>(&self, env: &'e Env, waiting: Waiting) -> Step<'e> {
         let call = loop {
             if let Some(call) = waiting.relay.next_call() {
@@ -112,7 +105,7 @@ impl NativeConnection {
             match waiting.result.try_recv() {
                 Err(TryRecvError::Empty) => {}
                 result => {
-                    return self.end(env, result.unwrap_or(Err(Failure::Panic)), waiting.writes);
+                    return self.end(env, result.unwrap_or(Err(Failure::Panic)));
                 }
             }
         };
@@ -124,14 +117,14 @@ impl NativeConnection {
         Ok(Some(step))
     }
 
-    fn end<'e>(&self, env: &'e Env, result: Blocked<TransactionResult>, writes: bool) -> Step<'e> {
+    fn end<'e>(&self, env: &'e Env, result: Blocked<Executed>) -> Step<'e> {
         match result {
-            Ok(result) => {
-                if writes {
-                    self.written.borrow_mut().push(result.clone());
-                }
+            Ok((result, rest)) => {
                 self.held.set(Some(PendingRows::Result(result)));
-                Ok(None)
+                let Some(rest) = rest else { return Ok(None) };
+                let mut step = Object::new(env)?;
+                step.set("rest", NativeStream::new(rest, false))?;
+                Ok(Some(step))
             }
             Err(failure) => ended(env, failure).map(Some),
         }
@@ -140,7 +133,7 @@ impl NativeConnection {
 
 #[napi]
 impl NativeConnection {
-    /// Runs a statement. A read that needs no waiting runs on this thread.
+    /// Runs a statement. With `inline`, a read that needs no waiting runs on this thread.
     #[napi]
     pub fn start<'e>(
         &self,
@@ -148,16 +141,18 @@ impl NativeConnection {
         sql: String,
         names: Option<Vec<String>>,
         values: Vec<Plain>,
-        writes: bool,
+        inline: bool,
     ) -> Step<'e> {
         let statement = plain_statement(sql, names, values);
-        if !writes {
-            let now = guarded(|| self.session.try_query_blocking(&statement, self.never.clone()));
-            if let Some(result) = now.transpose() {
-                return self.end(env, result, false);
+        if inline {
+            match guarded(|| self.session.try_query_blocking(&statement, self.never.clone())) {
+                Ok(Some(result)) => return self.end(env, Ok((result, None))),
+                Ok(None) => {}
+                Err(Failure::Core(e)) if e.code() == "BUSY_RESULT_TOO_LARGE" => {}
+                Err(failure) => return self.end(env, Err(failure)),
             }
         }
-        self.execute(env, statement, writes)
+        self.execute(env, statement)
     }
 
     /// Stores a query for `read`. `expected` is as for `rows`.
@@ -315,38 +310,18 @@ impl NativeConnection {
         self.session.in_transaction()
     }
 
-    /// The number of writes whose counters are available.
+    /// Discards the pending result and returns the number of rows that its statement changed.
     #[napi]
-    pub fn written(&self) -> f64 {
-        self.written.borrow().len() as f64
+    pub fn take_changes(&self) -> f64 {
+        match self.held.take() {
+            Some(PendingRows::Result(result)) => result.rows_affected() as f64,
+            _ => 0.0,
+        }
     }
 
-    /// The rows that a write changed. Reading this before COMMIT can cause a conflict.
     #[napi]
-    pub fn changes(&self, index: u32) -> f64 {
-        self.written.borrow().get(index as usize).map_or(0, TransactionResult::rows_affected) as f64
-    }
-
-    /// The last rowid after a write, likewise.
-    #[napi]
-    pub fn rowid(&self, index: u32) -> Integer {
-        let written = self.written.borrow();
-        let up_to = written.iter().take(index as usize + 1);
-        let last = up_to.rev().map(TransactionResult::last_insert_rowid).find(|rowid| *rowid != 0);
-        Integer(last.unwrap_or(self.rowid_before.get()), false)
-    }
-
-    /// The change count and rowid of each write, interleaved. Call it after the transaction ends.
-    #[napi]
-    pub fn numbers(&self) -> BigInt64Array {
-        let mut last = self.rowid_before.get();
-        let of = |result: &TransactionResult| {
-            last = Some(result.last_insert_rowid()).filter(|rowid| *rowid != 0).unwrap_or(last);
-            [i64::try_from(result.rows_affected()).unwrap_or(i64::MAX), last]
-        };
-        BigInt64Array::with_data_copied(
-            self.written.borrow().iter().flat_map(of).collect::<Vec<_>>(),
-        )
+    pub fn last_insert_rowid(&self) -> Integer {
+        Integer(self.session.last_insert_rowid(), false)
     }
 
     /// Rolls back any open transaction.

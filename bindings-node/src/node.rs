@@ -14,7 +14,7 @@ use crate::generated::Status;
 use crate::operation::{Cancel, OnCancel, block, ended, guarded, outcome, start};
 use crate::outcome::{Success, given};
 use crate::runtime::{register, runtime, unregister};
-use crate::session::{NativeSession, SessionOptions};
+use crate::session::{NativeSession, SessionOptions, open_session};
 use crate::transaction::{NativeAttempts, TransactionOptions};
 
 /// Starts to open a node.
@@ -266,8 +266,7 @@ impl NativeNode {
     /// `{ value }` or `{ failure }`, not a promise.
     #[napi]
     pub fn session<'e>(&self, env: &'e Env, options: SessionOptions) -> Result<Object<'e>> {
-        let options = quorumlite::SessionOptions::try_from(options);
-        match options.and_then(|options| self.node.session(options)) {
+        match open_session(&self.node, options) {
             Ok(session) => given(env, NativeSession::new(session, self.bigint)),
             Err(e) => ended(env, e),
         }

@@ -29,6 +29,7 @@ pub(crate) enum Success {
     Rows(Rows),
     Stream(RowStream),
     Statement(TransactionResult),
+    Streaming((TransactionResult, Option<RowStream>)),
     Queued(QueuedWrite),
     Statements(Vec<TransactionResult>),
     Bool(bool),
@@ -215,6 +216,10 @@ fn success<'e>(env: &'e Env, s: Success, bigint: bool) -> Result<Object<'e>> {
         Success::Stream(rows) => o.set(value, NativeStream::new(rows, bigint))?,
         Success::Queued(write) => o.set(value, NativeQueuedWrite::new(write, bigint))?,
         Success::Statement(r) => o.set(value, NativeTransactionResult::new(r, bigint))?,
+        Success::Streaming((first, rest)) => {
+            let rest = rest.map(|rows| NativeStream::new(rows, bigint));
+            o.set(value, (NativeTransactionResult::new(first, bigint), rest))?
+        }
         Success::Statements(results) => {
             let mut array = env.create_array(0)?;
             for r in results {

@@ -3,11 +3,11 @@
 use napi::bindgen_prelude::Object;
 use napi::{Env, Result};
 use napi_derive::napi;
-use quorumlite::Session;
+use quorumlite::{Node, Session};
 
 use crate::config::seconds;
 use crate::convert::{Parameters, statement};
-use crate::operation::{Cancel, OnCancel, guarded, outcome, start};
+use crate::operation::{Blocked, Cancel, OnCancel, block, guarded, outcome, start};
 use crate::outcome::{Integer, Success};
 
 /// The options of `session`, described in `ts/types.ts`.
@@ -19,6 +19,8 @@ pub struct SessionOptions {
     pub total_timeout: Option<f64>,
     pub after: Option<f64>,
     pub lossy_text: Option<bool>,
+    pub transaction_mode: Option<String>,
+    pub busy_timeout: Option<f64>,
 }
 
 impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
@@ -34,8 +36,22 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
                 .unwrap_or(default.total_timeout),
             after: o.after.map_or(default.after, |index| index as u64),
             lossy_text: o.lossy_text.unwrap_or(default.lossy_text),
+            transaction_mode: o
+                .transaction_mode
+                .map_or(Ok(default.transaction_mode), |mode| mode.parse())?,
         })
     }
+}
+
+/// Opens a session without waiting: the PRAGMA only stores a number.
+pub(crate) fn open_session(node: &Node, options: SessionOptions) -> Blocked<Session> {
+    let busy_timeout = seconds("busyTimeout", options.busy_timeout)?;
+    let session = node.session(options.try_into()?)?;
+    if let Some(timeout) = busy_timeout {
+        let ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+        block(session.execute(format!("PRAGMA busy_timeout = {ms}"), ()))?;
+    }
+    Ok(session)
 }
 
 /// The native side of a session. When garbage collected, it rolls back.
@@ -78,6 +94,40 @@ impl NativeSession {
         }
         self.run(env, cancel, async move {
             session.execute(statement.sql, statement.params).await.map(Success::Statement)
+        })
+    }
+
+    /// Returns `[result, stream]`: the first rows, and the remaining ones or null.
+    #[napi]
+    pub fn execute_streaming<'e>(
+        &self,
+        env: &'e Env,
+        sql: String,
+        params: Parameters,
+        inline: bool,
+        cancel: Cancel<'_>,
+    ) -> Result<Object<'e>> {
+        let (session, statement) = (self.session.clone(), statement(sql, params));
+        if inline && let Ok(Some(result)) = guarded(|| session.try_query_inline(&statement)) {
+            return outcome(env, self.bigint, Ok(Success::Streaming((result, None))));
+        }
+        self.run(env, cancel, async move {
+            session.execute_streaming(statement.sql, statement.params).await.map(Success::Streaming)
+        })
+    }
+
+    /// Returns a stream that computes rows on demand, or null if the query needs session state.
+    #[napi]
+    pub fn query_stream<'e>(
+        &self,
+        env: &'e Env,
+        sql: String,
+        params: Parameters,
+        cancel: Cancel<'_>,
+    ) -> Result<Object<'e>> {
+        let (session, statement) = (self.session.clone(), statement(sql, params));
+        self.run(env, cancel, async move {
+            Ok(session.query_stream(&statement).await?.map_or(Success::Done, Success::Stream))
         })
     }
 
@@ -128,7 +178,6 @@ impl NativeSession {
         self.session.has_temporary()
     }
 
-    /// Reading a counter before COMMIT can cause a conflict.
     #[napi]
     pub fn last_insert_rowid(&self) -> Integer {
         Integer(self.session.last_insert_rowid(), self.bigint)

@@ -42,6 +42,7 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
             total_timeout: seconds("totalTimeout", o.total_timeout)?
                 .unwrap_or(default.total_timeout),
             key: o.key,
+            ..default
         })
     }
 }

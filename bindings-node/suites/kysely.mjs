@@ -8,14 +8,13 @@ const IMPORTS = `
 `;
 const DIALECT = 'new QuorumliteDialect({ node: () => open(":memory:", { timeoutMs: 120_000 }) })';
 
-/** Patches for the dialect's class names and its BEGIN statement. */
+/** Patches for the dialect's class names. */
 const CHANGES = {
   "test-setup.js": [[/new SqliteDialect\(\{[^]*?\n *\}\)/, DIALECT]],
   "transaction.test.js": [
     ["instanceOf(SqliteError)", "instanceOf(QuorumliteError)"],
     ["sqlite: SqliteDriver", "sqlite: QuorumliteDriver"],
   ],
-  "controlled-transaction.test.js": [[/['"]begin['"]/g, "'begin immediate'"]],
 };
 
 function adapted(name, source) {

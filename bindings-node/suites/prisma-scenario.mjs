@@ -118,13 +118,16 @@ it("nothing is written after an error rolls the transaction back", async () => {
 
 it("a conflict is P2034, and nothing of it is applied", async () => {
   const where = { id: (await prisma.person.create({ data: { email: "ann", balance: 1 } })).id };
-  const overtaken = prisma.$transaction(async (tx) => {
+  const session = { transactionMode: "deferred" };
+  const deferred = new PrismaClient({
+    adapter: new PrismaQuorumlite({ dir, node: { timeoutMs: 60_000 }, session }),
+  });
+  const overtaken = deferred.$transaction(async (tx) => {
     const { balance } = await tx.person.findUniqueOrThrow({ where });
-    // This waits until the write reservation ends.
     await prisma.person.update({ where, data: { balance: 10 } });
     await tx.person.update({ where, data: { balance: 2 * balance } });
   });
-  await assert.rejects(overtaken, { code: "P2034" });
+  await assert.rejects(overtaken, { code: "P2034" }).finally(() => deferred.$disconnect());
   assert.equal((await prisma.person.findUnique({ where })).balance, 10);
 });
 

@@ -25,6 +25,7 @@ const SUITES = [
   "typeorm",
   "prisma-adapter",
   "prisma",
+  "concurrency",
   "next",
   "runtimes",
   "tarball",

@@ -6,10 +6,9 @@ import { createRequire } from "node:module";
 import { cpus } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { inspect } from "node:util";
 import { QuorumliteError } from "quorumlite";
 import Database, { SqliteError } from "quorumlite/compat";
-import { cluster, directory, freeAddresses, run, standalone } from "./support.mjs";
+import { SLOW, cluster, directory, freeAddresses, run, standalone } from "./support.mjs";
 
 const PATIENT = { node: { timeoutMs: 60_000 } };
 
@@ -20,9 +19,9 @@ function database(t, source = ":memory:", options = PATIENT) {
 }
 
 /** Two connections to one node. */
-async function pair(t, schema) {
+async function pair(t, schema, options) {
   const node = await standalone(t);
-  const both = [new Database(node), new Database(node)];
+  const both = [new Database(node, options), new Database(node, options)];
   both[0].exec(schema);
   return both;
 }
@@ -103,30 +102,75 @@ test("results beyond the limit of one read come as a stream", (t) => {
   assert.equal(endless.busy, false);
 });
 
-test("insert-only transactions do not conflict, and report rowids after commit", async (t) => {
-  const [db, other] = await pair(t, "CREATE TABLE t(id INTEGER PRIMARY KEY)");
-  const insert = (on) => on.prepare("INSERT INTO t DEFAULT VALUES").run();
-  const result = db.transaction(() => {
-    const own = insert(db);
-    insert(other);
-    return own;
+test("a transaction reads 70 MiB, also through a user-defined function", SLOW, (t) => {
+  const db = database(t)
+    .exec("CREATE TABLE t(i)")
+    .function("twice", (i) => 2 * i);
+  const expected = Array.from({ length: 70 }, (_, i) => 2 * i + 2);
+  db.transaction(() => {
+    db.exec(`INSERT INTO t ${numbers(70)} SELECT i FROM n`);
+    const large = db.prepare("SELECT twice(i), zeroblob(1 << 20) FROM t LIMIT 100").pluck();
+    assert.deepEqual([large.get(), large.all(), [...large.iterate()]], [2, expected, expected]);
   })();
-  insert(db);
-  assert.equal(inspect(result), "{ changes: 1, lastInsertRowid: 2 }");
-  const relying = db.transaction(() => [insert(db).lastInsertRowid, insert(other)]);
-  assert.throws(relying, { code: "SQLITE_BUSY" });
 });
 
-test("a conflict is SQLITE_BUSY, and nothing of it is applied", async (t) => {
+test("the first write takes the lock, and another writer gets SQLITE_BUSY", async (t) => {
+  const [db, other] = await pair(t, "CREATE TABLE t(id INTEGER PRIMARY KEY)", { timeout: 10 });
+  const insert = (on) => on.prepare("INSERT INTO t DEFAULT VALUES").run();
+  const locked = { name: "SqliteError", code: "SQLITE_BUSY", message: /^database is locked/ };
+  db.transaction(() => {
+    insert(other);
+    assert.deepEqual(insert(db), { changes: 1, lastInsertRowid: 2 });
+    assert.throws(() => insert(other), locked);
+    assert.throws(() => other.exec("BEGIN EXCLUSIVE"), locked);
+  })();
+  assert.equal(insert(other).lastInsertRowid, 3);
+});
+
+test("the option timeout does not limit a running statement", (t) => {
+  const db = database(t, ":memory:", { ...PATIENT, timeout: 1 });
+  db.exec(`CREATE TABLE t AS ${numbers(100_000)} SELECT max(i) FROM n`);
+  assert.equal(db.prepare("SELECT * FROM t").pluck().get(), 100_000);
+});
+
+test("in a cluster a plain BEGIN takes the lock, unless an option prevents it", async (t) => {
+  const node = (await cluster(t)).get("n2");
+  const begin = (options) => new Database(node, { timeout: 0, ...options }).exec("BEGIN");
+  const holder = begin();
+  assert.throws(begin, { code: "SQLITE_BUSY" });
+  begin({ transactionMode: "deferred" }).close();
+  begin({ readonly: true }).close();
+  holder.close();
+});
+
+test("an idle holder loses the lock and commits nothing", async (t) => {
+  const node = await standalone(t);
+  const db = new Database(node, { idleTimeoutMs: 200 });
+  db.exec("CREATE TABLE t(n); BEGIN; INSERT INTO t VALUES (1)");
+  await node.execute("INSERT INTO t VALUES (2)");
+  for (const sql of ["INSERT INTO t VALUES (3)", "COMMIT"]) {
+    assert.throws(
+      () => db.exec(sql),
+      (e) => e.cause.code === "BUSY_WRITE_LOCK_LOST",
+    );
+  }
+  assert.deepEqual(db.prepare("SELECT n FROM t").pluck().all(), [2]);
+});
+
+test("a write after a stale read is SQLITE_BUSY_SNAPSHOT", async (t) => {
   const [db, other] = await pair(t, "CREATE TABLE t(n); INSERT INTO t VALUES (1)");
   const read = db.prepare("SELECT n FROM t").pluck();
   const double = db.transaction(() => {
-    db.prepare("UPDATE t SET n = ?").run(read.get() * 2);
+    const n = read.get();
     other.exec("UPDATE t SET n = 10");
+    db.prepare("UPDATE t SET n = ?").run(n * 2);
   });
   assert.throws(double, (e) => {
     assert.ok(e instanceof SqliteError && e.cause instanceof QuorumliteError);
-    assert.deepEqual([e.code, e.cause.kind, e.cause.retryable], ["SQLITE_BUSY", "Conflict", true]);
+    assert.deepEqual(
+      [e.code, e.cause.kind, e.cause.retryable],
+      ["SQLITE_BUSY_SNAPSHOT", "Conflict", true],
+    );
     return true;
   });
   assert.deepEqual([db.inTransaction, read.get()], [false, 10]);
@@ -134,9 +178,9 @@ test("a conflict is SQLITE_BUSY, and nothing of it is applied", async (t) => {
 
 test("one ROLLBACK may follow a COMMIT that failed, as libraries send it", async (t) => {
   const [db, other] = await pair(t, "CREATE TABLE t(n); INSERT INTO t VALUES (1)");
-  db.exec("BEGIN; SELECT n FROM t; UPDATE t SET n = 2");
+  db.exec("BEGIN CONCURRENT; SELECT n FROM t; UPDATE t SET n = 2");
   other.exec("UPDATE t SET n = 10");
-  assert.throws(() => db.prepare("commit").run(), { code: "SQLITE_BUSY" });
+  assert.throws(() => db.prepare("commit").run(), { code: /^SQLITE_BUSY/ });
   assert.equal(db.prepare("rollback").run().changes, 0);
   assert.throws(() => db.exec("COMMIT"), /no transaction is active/);
   assert.throws(() => db.exec("ROLLBACK"), /no transaction is active/);

@@ -8,7 +8,7 @@ import { PACKAGE } from "./support.mjs";
 
 const CASES = join(dirname(PACKAGE), "conformance", "cases");
 const RUNNERS = ["sqlite3", "python", "rust", "node", "kotlin", "swift"];
-const KINDS = ["Sql", "Constraint", "Forbidden", "Busy", "Config"];
+const KINDS = ["Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config"];
 const VERBS = ["execute", "execute_batch", "query", "session", "script", "transaction"];
 
 function only(table, allowed, where) {

@@ -9,22 +9,22 @@ import { open } from "quorumlite";
 import { drizzle } from "quorumlite/drizzle";
 import { QuorumliteDialect } from "quorumlite/kysely";
 import { PrismaQuorumlite } from "quorumlite/prisma";
-import { directory } from "./support.mjs";
+import { SLOW, directory } from "./support.mjs";
 
 /** Each returns `transaction(work)`. `work` receives a function from SQL to its first row. */
 const DRIVERS = {
-  Kysely(node) {
-    const db = new Kysely({ dialect: new QuorumliteDialect({ node }) });
+  Kysely(node, session) {
+    const db = new Kysely({ dialect: new QuorumliteDialect({ node, session }) });
     const run = (tx) => async (sql) =>
       Object.values((await tx.executeQuery(CompiledQuery.raw(sql))).rows[0] ?? {});
     return (work) => db.transaction().execute((tx) => work(run(tx)));
   },
-  Drizzle(node) {
-    const db = drizzle(node);
+  Drizzle(node, session) {
+    const db = drizzle(node, { session });
     return (work) => db.transaction((tx) => work(async (sql) => (await tx.values(sql))[0]));
   },
-  async Prisma(_node, dir, t) {
-    const adapter = await new PrismaQuorumlite({ dir, node: PATIENT }).connect();
+  async Prisma(_node, session, dir, t) {
+    const adapter = await new PrismaQuorumlite({ dir, node: PATIENT, session }).connect();
     t.after(() => adapter.dispose());
     return async (work) => {
       const tx = await adapter.startTransaction();
@@ -40,35 +40,62 @@ const DRIVERS = {
 };
 const PATIENT = { timeoutMs: 60_000 };
 
-async function counter(t, driver) {
+/** Prisma wraps the node's error. */
+const hasCode = (code) => (e) => (e.cause?.originalCode ?? e.code) === code;
+
+async function counter(t, driver, session) {
   const dir = join(directory(t), "n");
   const node = await open(dir, PATIENT);
   t.after(() => node.close());
   await node.executeScript("CREATE TABLE t(n UNIQUE); INSERT INTO t VALUES (0)");
   const all = async () => (await node.query("SELECT n FROM t")).arrays.flat();
-  return { node, all, transaction: await driver(node, dir, t) };
+  return { node, all, transaction: await driver(node, session, dir, t) };
 }
 
 describe("transactions", { concurrency: true }, () => {
   for (const [name, driver] of Object.entries(DRIVERS)) {
-    test(`${name}: a burst on one row succeeds beyond the reservation timeout`, async (t) => {
+    test(`${name}: a burst that outlasts SQLite's usual busy timeout succeeds`, SLOW, async (t) => {
       const { all, transaction } = await counter(t, driver);
       const raise = async (run) => {
         const [n] = await run("SELECT n FROM t");
-        await sleep(50);
+        await sleep(20);
         await run(`UPDATE t SET n = ${n + 1}`);
       };
-      const ends = await Promise.allSettled(Array.from({ length: 100 }, () => transaction(raise)));
-      const done = ends.filter(({ status }) => status === "fulfilled").length;
-      assert.deepEqual(await all(), [done]);
-      // A transaction stalled for a second lets the next one start, and may conflict with it.
-      assert.ok(done >= 95, `${done} of 100`);
+      await Promise.all(Array.from({ length: 300 }, () => transaction(raise)));
+      assert.deepEqual(await all(), [300]);
     });
 
-    test(`${name}: a transaction that awaits another does not deadlock`, async (t) => {
-      const { all, transaction } = await counter(t, driver);
-      await transaction(() => transaction((run) => run("UPDATE t SET n = 1")));
+    test(`${name}: a transaction that awaits another loses the lock after its idle timeout`, async (t) => {
+      const { node, all, transaction } = await counter(t, driver, { idleTimeoutMs: 1000 });
+      const outer = async (run) => {
+        await run("INSERT INTO t VALUES (7)");
+        await node.transaction((tx) => tx.execute("UPDATE t SET n = n + 1"), { mode: "immediate" });
+      };
+      await assert.rejects(transaction(outer), hasCode("BUSY_WRITE_LOCK_LOST"));
       assert.deepEqual(await all(), [1]);
+    });
+
+    test(`${name}: a transaction fails after the busy timeout`, async (t) => {
+      const { all, transaction } = await counter(t, driver, { busyTimeoutMs: 10 });
+      await transaction(async (run) => {
+        await assert.rejects(
+          transaction(async () => {}),
+          hasCode("SQLITE_BUSY"),
+        );
+        await run("UPDATE t SET n = 1");
+      });
+      assert.deepEqual(await all(), [1]);
+    });
+
+    test(`${name}: a deferred foreign key violation rolls back and releases the lock`, async (t) => {
+      const { node, all, transaction } = await counter(t, driver);
+      await node.execute("CREATE TABLE child(n REFERENCES t(n) DEFERRABLE INITIALLY DEFERRED)");
+      await assert.rejects(
+        transaction((run) => run("INSERT INTO child VALUES (1)")),
+        hasCode("SQLITE_CONSTRAINT_FOREIGNKEY"),
+      );
+      await transaction((run) => run("INSERT INTO t SELECT count(*) + 1 FROM child"));
+      assert.deepEqual(await all(), [0, 1]);
     });
 
     test(`${name}: nothing is written after an error rolls the transaction back`, async (t) => {
@@ -79,7 +106,9 @@ describe("transactions", { concurrency: true }, () => {
     });
 
     test(`${name}: a failed commit does not affect the next transaction`, async (t) => {
-      const { node, all, transaction } = await counter(t, driver);
+      const { node, all, transaction } = await counter(t, driver, {
+        transactionMode: "optimistic",
+      });
       const overtaken = async (run) => {
         await run("UPDATE t SET n = n + 10 RETURNING n");
         await node.execute("UPDATE t SET n = 1");

@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Kysely, Migrator, SqliteDialect, sql } from "kysely";
 import Database from "quorumlite/compat";
 import { QuorumliteDialect } from "quorumlite/kysely";
-import { cluster, standalone } from "./support.mjs";
+import { SLOW, cluster, standalone } from "./support.mjs";
 
 function kysely(t, node, config = {}) {
   const db = new Kysely({ dialect: new QuorumliteDialect({ node, ...config }) });
@@ -31,8 +32,9 @@ test("members migrate concurrently, and each migration runs once", async (t) => 
   for (const { error } of results) assert.ifError(error);
   assert.deepEqual(ran, ["a", "b"]);
 
-  // The lease of a process that has died.
-  await nodes[0].execute("UPDATE kysely_migration_lock SET is_locked = unixepoch() - 1");
+  // A node that closes while it has the lock does not block the others.
+  await nodes[2].lock("kysely_migration_lock", { ttlMs: 1000 });
+  await nodes[2].close();
   const more = {
     getMigrations: async () => ({ ...(await provider.getMigrations()), c: migration("c") }),
   };
@@ -42,11 +44,12 @@ test("members migrate concurrently, and each migration runs once", async (t) => 
   assert.deepEqual(ran, ["a", "b", "c"]);
 });
 
-test("an open transaction blocks no other caller, and throws on conflict", async (t) => {
+test("an optimistic transaction blocks no other caller, and throws on conflict", async (t) => {
   const node = await standalone(t);
   await node.executeScript(COUNTER);
   const own = kysely(t, node, { transactionMode: "optimistic" });
-  const theirs = new Kysely({ dialect: new SqliteDialect({ database: new Database(node) }) });
+  const database = new Database(node, { transactionMode: "optimistic" });
+  const theirs = new Kysely({ dialect: new SqliteDialect({ database }) });
   const overtaken = (db) =>
     db.transaction().execute(async (tx) => {
       const { n } = await tx.selectFrom("t").select("n").executeTakeFirstOrThrow();
@@ -57,8 +60,81 @@ test("an open transaction blocks no other caller, and throws on conflict", async
         .execute();
     });
   await assert.rejects(overtaken(own), { kind: "Conflict" });
-  await assert.rejects(overtaken(theirs), { code: "SQLITE_BUSY" });
+  await assert.rejects(overtaken(theirs), { code: /^SQLITE_BUSY/ });
   assert.deepEqual(await own.selectFrom("t").selectAll().execute(), [{ n: 3 }]);
+});
+
+test("six clients on three nodes commit every transaction without retries", async (t) => {
+  const nodes = [...(await cluster(t)).values()];
+  await nodes[0].executeScript(`${COUNTER}; CREATE TABLE seen(id INTEGER PRIMARY KEY, n)`);
+  const clients = [...nodes, ...nodes].map((node) => kysely(t, node));
+  const increment = async (tx) => {
+    const { n } = await tx.selectFrom("t").select("n").executeTakeFirstOrThrow();
+    const { insertId } = await tx.insertInto("seen").values({ n }).executeTakeFirstOrThrow();
+    assert.equal(insertId, BigInt(n));
+    await tx
+      .updateTable("t")
+      .set({ n: n + 1 })
+      .execute();
+  };
+  await Promise.all(
+    clients.map(async (db) => {
+      for (let i = 0; i < 10; i++) await db.transaction().execute(increment);
+    }),
+  );
+  for (const db of clients)
+    assert.deepEqual(await db.selectFrom("t").selectAll().execute(), [{ n: 61 }]);
+});
+
+test("a read sees a write that another node has acknowledged", async (t) => {
+  const nodes = [...(await cluster(t)).values()];
+  await nodes[0].executeScript(COUNTER);
+  const clients = nodes.map((node) => kysely(t, node));
+  for (let n = 0; n < 30; n++) {
+    await clients[n % 3].updateTable("t").set({ n }).execute();
+    assert.deepEqual(await clients[(n + 1) % 3].selectFrom("t").selectAll().execute(), [{ n }]);
+  }
+});
+
+test("a read-only transaction does not wait for the write lock, and destroy() cancels a wait", async (t) => {
+  const node = await standalone(t);
+  const holder = node.session();
+  await holder.execute("BEGIN IMMEDIATE");
+  const db = kysely(t, node);
+  await db
+    .transaction()
+    .setAccessMode("read only")
+    .execute((tx) => sql`SELECT 1`.execute(tx));
+  const waiting = assert.rejects(
+    db.transaction().execute(async () => {}),
+    { name: "AbortError" },
+  );
+  await sleep(20);
+  await db.destroy();
+  await waiting;
+  await holder.execute("COMMIT");
+});
+
+test("a transaction reads and streams 70 MiB, and writes while streaming", SLOW, async (t) => {
+  const node = await standalone(t);
+  await node.executeScript("CREATE TABLE t(n)");
+  const numbers = Array.from({ length: 70 }, (_, n) => n);
+  await kysely(t, node)
+    .transaction()
+    .execute(async (tx) => {
+      await tx
+        .insertInto("t")
+        .values(numbers.map((n) => ({ n })))
+        .execute();
+      const large = tx.selectFrom("t").select(["n", sql`zeroblob(1 << 20)`.as("blob")]);
+      assert.deepEqual(
+        (await large.execute()).map(({ n }) => n),
+        numbers,
+      );
+      for await (const { n } of large.stream(3))
+        await tx.deleteFrom("t").where("n", "=", n).execute();
+      assert.deepEqual(await large.execute(), []);
+    });
 });
 
 test("an abandoned transaction does not capture later writes", async (t) => {

@@ -98,6 +98,35 @@ test("a session sees what another one has written, and its options are checked",
   assert.throws(() => node.session({ after: -1 }), RangeError);
 });
 
+test("waiting for the write lock times out, can be aborted, and leaves timers running", async (t) => {
+  const node = await withTable(t, { nodeId: "a" });
+  const holder = node.session({ transactionMode: "immediate" });
+  await holder.execute("BEGIN");
+  await assert.rejects(node.session({ busyTimeoutMs: 0 }).execute("BEGIN EXCLUSIVE"), {
+    kind: "Busy",
+    code: "SQLITE_BUSY",
+    message: /^database is locked: node "a"/,
+  });
+  const [aborted, next] = [1, 2].map(() => node.session({ busyTimeoutMs: 30_000 }));
+  const signal = AbortSignal.timeout(50);
+  await assert.rejects(
+    aborted.execute("INSERT INTO t(v) VALUES ('aborted')", [], { signal }),
+    AbortError,
+  );
+  await aborted.close();
+  const waiting = next.execute("INSERT INTO t(v) VALUES ('next')");
+  await holder.execute("INSERT INTO t(v) VALUES ('holder')");
+  await holder.execute("COMMIT");
+  await waiting;
+  assert.deepEqual((await node.query("SELECT v FROM t ORDER BY id")).arrays, [
+    ["holder"],
+    ["next"],
+  ]);
+  assert.throws(() => node.session({ transactionMode: "soon" }), {
+    code: "CONFIG_TRANSACTION_MODE",
+  });
+});
+
 test("statements are described", async (t) => {
   const node = await withTable(t);
   const session = node.session();

@@ -132,6 +132,21 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
       });
     });
 
+    test("a second writer gets SQLITE_BUSY, and a stale reader SQLITE_BUSY_SNAPSHOT", (t) => {
+      const path = join(directory(t), "db");
+      const [db, other] = [new DatabaseSync(path, PATIENT), new DatabaseSync(path, PATIENT)];
+      const locked = { code: "ERR_SQLITE_ERROR", errstr: "database is locked" };
+      db.exec("PRAGMA journal_mode = WAL; CREATE TABLE t(n); BEGIN; INSERT INTO t VALUES (1)");
+      assert.throws(() => other.exec("BEGIN IMMEDIATE"), { ...locked, errcode: 5 });
+      other.exec("BEGIN");
+      assert.deepEqual(other.prepare("SELECT n FROM t").all(), []);
+      db.exec("COMMIT");
+      assert.throws(() => other.exec("DELETE FROM t"), { ...locked, errcode: 517 });
+      assert.equal(other.isTransaction, true);
+      other.close();
+      db.close();
+    });
+
     test("iterators", (t) => {
       const db = database(t);
       const names = db.prepare("SELECT name FROM t ORDER BY id");

@@ -206,7 +206,7 @@ test("options are validated and applied", async (t) => {
   assert.throws(() => new Transaction(), TypeError);
 });
 
-test("a read-only transaction streams from its snapshot", async (t) => {
+test("a transaction streams its snapshot and its own writes", async (t) => {
   const node = await counter(t);
   const seen = [];
   const read = async (tx) => {
@@ -218,7 +218,11 @@ test("a read-only transaction streams from its snapshot", async (t) => {
   };
   await node.transaction(read, { readOnly: true });
   assert.deepEqual(seen, [0]);
-  await assert.rejects(node.transaction(read), { code: "CONFIG_TRANSACTION_STREAM" });
+  await node.transaction(async (tx) => {
+    await add(tx);
+    for await (const row of await tx.queryStream("SELECT v FROM t")) seen.push(row.v);
+  });
+  assert.deepEqual(seen, [0, 2]);
 });
 
 test("rows carry the declared types of their columns, those of RETURNING too", async (t) => {

@@ -1,30 +1,29 @@
 /** Transaction support for Kysely, Drizzle and Prisma, none of which retries after a conflict. */
 
 import { QuorumliteError } from "./errors.js";
-import type { Node } from "./node.js";
+import { type Node, nativeOf } from "./node.js";
 import type { Session } from "./session.js";
+import { isClustered, withSqliteDefaults } from "./session-options.js";
+import type { SessionOptions } from "./types.js";
 
-/** The longest a transaction blocks the next one, which it may itself be awaiting. */
-const HOLD_MS = 1000;
-
-/** The tail of each node's transaction queue. */
-const queues = new WeakMap<Node, Promise<void>>();
+/** A day, the longest duration that an option accepts. */
+const STANDALONE_BUSY_TIMEOUT_MS = 86_400_000;
+/** In a cluster the wait is shorter, because it can depend on nodes that are unreachable. */
+const CLUSTER_BUSY_TIMEOUT_MS = 60_000;
 
 /**
- * Waits for this node's earlier transactions, like a single-connection driver, and returns the
- * release function. Otherwise a burst would exceed the core's write reservation timeout, and the
- * remaining transactions would start together and conflict.
+ * Adds the defaults of the asynchronous drivers. On SQLite these libraries queue transactions for
+ * one connection, so a burst neither conflicts nor times out. Here they queue for the write lock.
  */
-export async function acquireTransactionLock(node: Node): Promise<() => void> {
-  const before = queues.get(node);
-  let leave = () => {};
-  queues.set(node, new Promise((resolve) => (leave = resolve)));
-  await before;
-  const timer = setTimeout(leave, HOLD_MS);
-  return () => {
-    clearTimeout(timer);
-    leave();
-  };
+export function driverOptions(node: Node, options: SessionOptions = {}): SessionOptions {
+  const native = nativeOf(node);
+  return withSqliteDefaults(native, {
+    ...options,
+    transactionMode: options.transactionMode ?? "immediate",
+    busyTimeoutMs:
+      options.busyTimeoutMs ??
+      (isClustered(native) ? CLUSTER_BUSY_TIMEOUT_MS : STANDALONE_BUSY_TIMEOUT_MS),
+  });
 }
 
 /** Some errors end the transaction. If the application catches one, later statements must not autocommit. */

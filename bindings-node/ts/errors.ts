@@ -40,7 +40,7 @@ export function registerNames(names: readonly string[]): void {
 
 registerNames(OPTIONS.Config.map(([name]) => name));
 registerNames(["recoverLostQuorum", "readOnly", "maxStalenessMs", "idleTimeoutMs"]);
-registerNames(["totalTimeoutMs", "replaceAfterMs", "removeAfterMs"]);
+registerNames(["transactionMode", "totalTimeoutMs", "replaceAfterMs", "removeAfterMs"]);
 
 /** These messages name the user's tables, columns and parameters, which must not be renamed. */
 const ABOUT_USERS_NAMES = /^(SQLITE_|SQL_PARAMETERS$)/;

@@ -69,7 +69,7 @@ export interface NativeStream {
   close(): void;
 }
 
-/** Reading a counter before COMMIT can cause a conflict. `rows` can be called only once. */
+/** An optimistic commit verifies the counters that were read. `rows` can be called only once. */
 export interface NativeTransactionResult {
   rowsAffected(): number;
   lastInsertRowid(): number | bigint;
@@ -147,6 +147,13 @@ export interface NativeSession {
     params: NativeParams[],
     cancel: Cancel,
   ): Pending<NativeTransactionResult[]>;
+  executeStreaming(
+    sql: string,
+    params: NativeParams,
+    inline: boolean,
+    cancel: Cancel,
+  ): Pending<[first: NativeTransactionResult, rest: NativeStream | null]>;
+  queryStream(sql: string, params: NativeParams, cancel: Cancel): Pending<NativeStream | null>;
   describe(sql: string, cancel: Cancel): Pending<StatementInfo>;
   close(): Pending<null>;
   readonly inTransaction: boolean;
@@ -164,6 +171,8 @@ export interface NativeSessionOptions {
   totalTimeout: Seconds;
   after: number | undefined;
   lossyText: boolean | undefined;
+  transactionMode: string | undefined;
+  busyTimeout: Seconds;
 }
 
 export interface NativeBackup {
@@ -298,15 +307,15 @@ export type NativePrepared = [
   tail: string,
 ];
 
-/** The state of a running statement; null on success. */
-export type Step = null | { failure?: Failure; call?: NativeCall };
+/** The state of a running statement; null on success, unless further rows follow in `rest`. */
+export type Step = null | { failure?: Failure; call?: NativeCall; rest?: NativeStream };
 
 /** Adds a row to an array. */
 export type AddRow = (this: unknown[], ...values: Value[]) => void;
 
 /** Described in `src/connection.rs`. */
 export interface NativeConnection {
-  start(sql: string, names: string[] | null, values: Plain[], writes: boolean): Step;
+  start(sql: string, names: string[] | null, values: Plain[], inline: boolean): Step;
   keep(index: number, sql: string, names: string[] | null, expected: string): void;
   read(
     index: number,
@@ -330,10 +339,8 @@ export interface NativeConnection {
   prepare(sql: string): Outcome<NativePrepared>;
   define(definitions: NativeDefinition[], bigints: boolean[]): void;
   inTransaction(): boolean;
-  written(): number;
-  changes(index: number): number;
-  rowid(index: number): number | bigint;
-  numbers(): BigInt64Array;
+  takeChanges(): number;
+  lastInsertRowid(): number | bigint;
   close(): Outcome<null>;
 }
 
@@ -342,7 +349,7 @@ interface Native {
   closeBlocking(node: NativeNode): Outcome<null>;
   backupBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;
   loadBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;
-  connect(node: NativeNode, options: Partial<NativeSessionOptions>): Outcome<NativeConnection>;
+  connect(node: NativeNode, options: NativeSessionOptions): Outcome<NativeConnection>;
   firstRowOnly(sql: string): string | null;
   isBlank(sql: string): boolean;
   splitAtParameters(sql: string): (string | number)[];

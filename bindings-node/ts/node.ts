@@ -14,6 +14,7 @@ import { call, unwrap } from "./outcome.js";
 import { type QueuedWrite, toQueuedWrite } from "./queue.js";
 import { toResult, toRows, toRowsSync } from "./rows.js";
 import { type Session, toSession } from "./session.js";
+import { chosenConsistency, sessionOptions } from "./session-options.js";
 import { type RowStream, toStream } from "./stream.js";
 import { type Transaction, runTransaction } from "./transaction.js";
 import type {
@@ -120,6 +121,7 @@ export async function open(dir: string | URL, options?: OpenOptions): Promise<No
     (cancel) => native.open(checked, cancel),
     (late) => void late.close(),
   );
+  chosenConsistency.set(opened, options?.consistency);
   return make(opened, dates);
 }
 
@@ -324,29 +326,12 @@ export class Node {
    * `transaction` is simpler.
    */
   session(options?: SessionOptions): Session {
-    const names = [
-      "consistency",
-      "timeoutMs",
-      "idleTimeoutMs",
-      "totalTimeoutMs",
-      "after",
-      "lossyText",
-    ] as const;
-    const o = check.options(options, "session", names);
-    const given = {
-      consistency: check.optional(o.consistency, "consistency", check.text),
-      timeout: check.duration(o.timeoutMs, "timeoutMs"),
-      idleTimeout: check.duration(o.idleTimeoutMs, "idleTimeoutMs"),
-      totalTimeout: check.duration(o.totalTimeoutMs, "totalTimeoutMs"),
-      after: check.optional(o.after, "after", check.logIndex),
-      lossyText: check.optional(o.lossyText, "lossyText", check.boolean),
-    };
-    return toSession(unwrap(this.#native.session(given)), this.#dates);
+    return toSession(unwrap(this.#native.session(sessionOptions(options))), this.#dates);
   }
 
   /**
    * Runs a SQL script, such as the output of `.dump`. A script without BEGIN and COMMIT is one
-   * transaction. A transaction over 16 MB or 100,000 statements is split into atomic chunks.
+   * transaction, whatever its size.
    * `timeoutMs` applies to each write, 60 seconds by default.
    *
    * @throws {QuorumliteError} As for `execute`; the message names the line.

@@ -2,10 +2,11 @@
 
 import * as check from "./arguments.js";
 import { maybeInline } from "./inline.js";
-import type { NativeSession } from "./native.js";
+import type { NativeParams, NativeSession } from "./native.js";
 import { inOrder } from "./order.js";
 import { call, unwrap } from "./outcome.js";
-import { toTransactionResult } from "./rows.js";
+import { toRows, toTransactionResult } from "./rows.js";
+import { batches } from "./stream.js";
 import type {
   Bindable,
   Dates,
@@ -15,6 +16,7 @@ import type {
   Statement,
   StatementInfo,
   TransactionResult,
+  Value,
 } from "./types.js";
 
 // Only this package can make a Session.
@@ -22,6 +24,17 @@ const MADE_BY_NODE = Symbol("made by session");
 
 /** Makes the public form of a session. */
 export let toSession: (from: NativeSession, dates: Dates | undefined) => Session;
+
+type DriverCall = [sql: string, params: unknown, signal?: AbortSignal | undefined];
+
+/** For drivers: `session.execute` without a limit on the size of the result. */
+export let executeUnlimited: <R = Row>(
+  session: Session,
+  ...args: DriverCall
+) => Promise<TransactionResult<R>>;
+
+/** For drivers: yields a result of any size in batches, inside or outside a transaction. */
+export let queryBatches: <R>(session: Session, ...args: DriverCall) => AsyncGenerator<R[]>;
 
 function signalOption(options: unknown, name: string) {
   return check.signal(check.options(options, name, ["signal"]).signal);
@@ -31,8 +44,9 @@ function signalOption(options: unknown, name: string) {
  * A SQLite-style connection, created by `node.session`.
  *
  * It accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE as SQL. Outside a transaction, each
- * statement commits by itself. Transactions use optimistic concurrency: COMMIT may fail with
- * `Conflict`; retry from BEGIN.
+ * statement commits by itself. A transaction takes the cluster-wide write lock at its first write
+ * or at BEGIN IMMEDIATE. Writers wait for it in order, without blocking the event loop, and a
+ * `signal` cancels the wait. BEGIN CONCURRENT starts an optimistic transaction instead.
  *
  * `last_insert_rowid()`, `changes()` and `total_changes()` are per session. Statements run in call
  * order. Aborting one rolls the open transaction back.
@@ -45,6 +59,8 @@ export class Session {
 
   static {
     toSession = (from, dates) => new Session(MADE_BY_NODE, from, dates);
+    executeUnlimited = (session, ...args) => session.#executeUnlimited(...args);
+    queryBatches = (session, ...args) => session.#queryBatches(...args);
   }
 
   private constructor(token: symbol, from: NativeSession, dates: Dates | undefined) {
@@ -59,7 +75,8 @@ export class Session {
    * Runs one statement of any kind. A query's result is in `rows`. Most errors leave the
    * transaction open; check `inTransaction`.
    *
-   * @throws {QuorumliteError} `Sql`, `Constraint`, or `Conflict` for a COMMIT.
+   * @throws {QuorumliteError} `Sql`; `Constraint`; `Busy` (`SQLITE_BUSY`) after the busy timeout;
+   * `Conflict` if what the transaction read has changed: roll back and retry from BEGIN.
    */
   async execute<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -74,6 +91,47 @@ export class Session {
       ),
     );
     return toTransactionResult<R>(result);
+  }
+
+  #executeStreaming(sql: string, params: NativeParams, signal: AbortSignal | undefined) {
+    return call(
+      signal,
+      (cancel) => maybeInline((may) => this.#native.executeStreaming(sql, params, may, cancel)),
+      ([, late]) => late?.close(),
+    );
+  }
+
+  async #executeUnlimited<R>(...[sql, params, signal]: DriverCall): Promise<TransactionResult<R>> {
+    const [statement, bound] = check.statement(sql, params, this.#dates);
+    // A later `close` must wait for the last batch.
+    return this.#inOrder(async () => {
+      const [first, rest] = await this.#executeStreaming(statement, bound, signal);
+      const result = await toTransactionResult<R>(first);
+      if (rest === null) return result;
+      for await (const rows of batches<R>(rest, signal)) {
+        result.rows.push(...rows);
+        (result.rows.arrays as (readonly Value[])[]).push(...rows.arrays);
+      }
+      return result;
+    });
+  }
+
+  async *#queryBatches<R>(...[sql, params, signal]: DriverCall): AsyncGenerator<R[]> {
+    const [statement, bound] = check.statement(sql, params, this.#dates);
+    const [first, rest] = await this.#inOrder(async () => {
+      const lazy = await call(
+        signal,
+        (cancel) => this.#native.queryStream(statement, bound, cancel),
+        (late) => late?.close(),
+      );
+      return lazy ? ([null, lazy] as const) : this.#executeStreaming(statement, bound, signal);
+    });
+    try {
+      if (first !== null) yield await toRows<R>(first.rows());
+      if (rest !== null) yield* batches<R>(rest, signal);
+    } finally {
+      rest?.close();
+    }
   }
 
   /** Runs several writes atomically, with one result each. */
@@ -107,8 +165,8 @@ export class Session {
   }
 
   /**
-   * The rowid of the last row that this session inserted, or 0. Reading this before COMMIT can
-   * cause a conflict.
+   * The rowid of the last row that this session inserted, or 0. In an optimistic transaction,
+   * reading it can cause a conflict.
    */
   get lastInsertRowid(): number | bigint {
     return this.#native.lastInsertRowid();

@@ -3,10 +3,26 @@
 import type { NativeStream } from "./native.js";
 import { call, onAbort } from "./outcome.js";
 import { toRowsSync } from "./rows.js";
-import type { Row } from "./types.js";
+import type { Row, Rows } from "./types.js";
 
 /** The number of rows per fetch. */
 const BATCH = 500;
+
+/** Yields the rows of a native stream in batches, and closes it. */
+export async function* batches<R>(
+  from: NativeStream,
+  signal?: AbortSignal,
+): AsyncGenerator<Rows<R>> {
+  try {
+    for (;;) {
+      const rows = await call(signal, (cancel) => from.nextRows(BATCH, cancel));
+      if (rows === null) return;
+      yield toRowsSync<R>(rows);
+    }
+  } finally {
+    from.close();
+  }
+}
 
 // Only this package can make a RowStream.
 const MADE_BY_QUERY = Symbol("made by queryStream");

@@ -21,8 +21,9 @@ let make: (
 /**
  * An interactive transaction, passed to the callback of `node.transaction`.
  *
- * It runs on a local snapshot taken at its first statement, sees its own writes, and blocks no
- * other writer. Statements run in call order. A failed statement leaves the transaction unchanged.
+ * It runs on a local snapshot taken at its first statement and sees its own writes. Other writers
+ * wait only if it holds the write lock (`TransactionMode`). Statements run in call order. A failed
+ * statement leaves the transaction unchanged.
  */
 export class Transaction {
   readonly #native: NativeTransaction;
@@ -65,10 +66,7 @@ export class Transaction {
     return toRows<R>(rows);
   }
 
-  /**
-   * Streams a result of any size from the snapshot of a `readOnly` transaction. The stream ends
-   * with the transaction.
-   */
+  /** Streams a result of any size. Read it before the transaction ends. */
   async queryStream<R = Row, P extends object = object>(
     sql: string | Sql,
     params?: Bindable<P> | null,

@@ -82,9 +82,8 @@ export interface ExecuteResult<R = Row> {
 }
 
 /**
- * The result of a write in a transaction. **Counters read before the commit** must be unchanged at
- * commit, or it conflicts. Concurrent inserts into one table do not conflict unless they read their
- * rowids.
+ * The result of a write in a transaction. In an optimistic one, **counters read before the commit**
+ * must be unchanged at commit, or it conflicts. Under the write lock they are final at once.
  */
 export interface TransactionResult<R = Row> {
   /** Rows that the statement itself inserted, updated or deleted. */
@@ -223,11 +222,14 @@ export interface WriteOptions extends CallOptions {
 }
 
 /**
- * How a transaction handles concurrent writers. `optimistic`: nothing waits, and the commit fails
- * if another write changed what it read. `immediate`: the first statement waits for a write
- * reservation, which holds other writers back for up to 250 ms.
+ * When a transaction takes the cluster-wide write lock, for which other writers wait.
+ *
+ * - `optimistic`: it runs without the lock. The commit fails with `Conflict` if another write
+ *   changed what it read.
+ * - `deferred`: at its first write, which fails with `Conflict` if its earlier reads have changed.
+ * - `immediate`: before its first statement.
  */
-export type TransactionMode = "optimistic" | "immediate";
+export type TransactionMode = "optimistic" | "deferred" | "immediate";
 
 /** Options of `transaction`; `timeoutMs` is for each of its calls, and an aborted `signal` rolls it back. */
 export interface TransactionOptions extends CallOptions {
@@ -235,11 +237,11 @@ export interface TransactionOptions extends CallOptions {
   retries?: number | undefined;
   /** Allows only reads, all from one snapshot. */
   readOnly?: boolean | undefined;
-  /** `"optimistic"` by default. After two conflicts it is `"immediate"` by itself. */
+  /** `"optimistic"` by default. It takes the write lock after two conflicts, or if it grows large. */
   mode?: TransactionMode | undefined;
   /** How fresh the state is that it reads; by default the node's level. */
   consistency?: Consistency | undefined;
-  /** Milliseconds without a statement before the snapshot is released; 5,000 by default. */
+  /** Milliseconds without a statement before it can lose its snapshot or the write lock; 5,000 by default. */
   idleTimeoutMs?: number | undefined;
   /** Milliseconds in total before the snapshot is released; 60,000 by default. */
   totalTimeoutMs?: number | undefined;
@@ -254,11 +256,21 @@ export interface TransactionOptions extends CallOptions {
 export interface SessionOptions {
   /** How fresh its reads are, and the state at which a transaction begins; by default the node's level. */
   consistency?: Consistency | undefined;
-  /** Milliseconds for each statement; by default the node's. */
+  /**
+   * Milliseconds for each statement. By default, writes and transactions run as long as they make
+   * progress, and the node's timeout applies to other reads and to waiting for the cluster.
+   */
   timeoutMs?: number | undefined;
-  /** Milliseconds that a transaction may pause between statements; 60,000 by default. */
+  /** The mode of a plain BEGIN; `"deferred"` by default. */
+  transactionMode?: TransactionMode | undefined;
+  /**
+   * Milliseconds to wait for the write lock before `SQLITE_BUSY` (`PRAGMA busy_timeout`); 5,000 by
+   * default. A wait for another node lasts at least as long as the node's timeout.
+   */
+  busyTimeoutMs?: number | undefined;
+  /** Milliseconds without a statement before a transaction can lose its snapshot or the write lock; 60,000 by default. */
   idleTimeoutMs?: number | undefined;
-  /** Milliseconds that a transaction may last; 300,000 by default. */
+  /** Milliseconds that a transaction may last; unlimited by default. */
   totalTimeoutMs?: number | undefined;
   /** It sees at least this log index: the `index` of another session, on any node. */
   after?: number | undefined;

@@ -9,7 +9,7 @@ use crate::config::seconds;
 use crate::generated::Consistency;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
-use crate::transaction::NativeTransactionResult;
+use crate::transaction::{NativeTransactionResult, TransactionMode};
 use crate::value::Statement;
 
 /// The options of `session`. Durations are in seconds.
@@ -18,7 +18,7 @@ pub struct SessionOptions {
     /// The read consistency level; by default the node's.
     #[uniffi(default = None)]
     pub consistency: Option<Consistency>,
-    /// The deadline of each statement; by default the node's.
+    /// The deadline of each statement. By default, writes that make progress have none.
     #[uniffi(default = None)]
     pub timeout: Option<f64>,
     /// How long a transaction may wait between two statements.
@@ -30,6 +30,9 @@ pub struct SessionOptions {
     /// The lowest log index that the session must see.
     #[uniffi(default = 0)]
     pub after: u64,
+    /// The mode of a plain BEGIN; deferred by default.
+    #[uniffi(default = None)]
+    pub transaction_mode: Option<TransactionMode>,
 }
 
 impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
@@ -44,6 +47,7 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
             total_timeout: seconds("total_timeout", o.total_timeout)?
                 .unwrap_or(default.total_timeout),
             after: o.after,
+            transaction_mode: o.transaction_mode.map_or(default.transaction_mode, Into::into),
             ..default
         })
     }

@@ -18,8 +18,20 @@ use crate::value::{Rows, Statement};
 pub enum TransactionMode {
     /// Blocks no one. The commit fails if a concurrent write changed what was read.
     Optimistic,
-    /// Takes a write reservation, which holds back other writes.
+    /// Takes the write lock before the first statement. Other writers wait until it ends.
     Immediate,
+    /// Takes the write lock at the first write, which fails if earlier reads have changed.
+    Deferred,
+}
+
+impl From<TransactionMode> for quorumlite::TransactionMode {
+    fn from(mode: TransactionMode) -> Self {
+        match mode {
+            TransactionMode::Optimistic => Self::Optimistic,
+            TransactionMode::Immediate => Self::Immediate,
+            TransactionMode::Deferred => Self::Deferred,
+        }
+    }
 }
 
 /// The options of `attempts`. Durations are in seconds.
@@ -58,11 +70,7 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
         let default = quorumlite::TransactionOptions::default();
         Ok(quorumlite::TransactionOptions {
             retries: o.retries.unwrap_or(default.retries),
-            mode: match o.mode {
-                None => default.mode,
-                Some(TransactionMode::Optimistic) => quorumlite::TransactionMode::Optimistic,
-                Some(TransactionMode::Immediate) => quorumlite::TransactionMode::Immediate,
-            },
+            mode: o.mode.map_or(default.mode, Into::into),
             read_only: o.read_only,
             consistency: o.consistency.map(Into::into),
             timeout: seconds("timeout", o.timeout)?,
@@ -70,6 +78,7 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
             total_timeout: seconds("total_timeout", o.total_timeout)?
                 .unwrap_or(default.total_timeout),
             key: o.key,
+            ..default
         })
     }
 }
@@ -122,7 +131,7 @@ impl NativeTransaction {
         Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
     }
 
-    /// Streams a result of any size, in a read-only transaction.
+    /// Streams a result of any size.
     pub async fn query_stream(
         &self,
         statement: Statement,

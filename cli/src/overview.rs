@@ -55,6 +55,9 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     line("serves", status.not_serving.as_deref().map_or("yes", |_| "no"))?;
     line("log", &format!("index {}, {} bytes", status.last_log_index, status.log_bytes))?;
     line("applied", &format!("index {}", status.applied_index))?;
+    if let Some(holder) = &status.write_lock_holder {
+        line("writer", &format!("{holder} holds the write lock"))?;
+    }
     line("version", &format!("{}, SQLite {}", status.version, status.sqlite_version))?;
     let halted = status.halted.as_ref().map(|halted| &halted.reason);
     let warnings =

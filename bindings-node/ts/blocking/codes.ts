@@ -2,17 +2,20 @@
 
 import type { QuorumliteError } from "../errors.js";
 
+const SQLITE_BUSY_SNAPSHOT = 517;
+
 /** A result code by its name and its number. */
 export type ResultCode = readonly [name: string, number: number];
 
 /**
- * Retryable errors, including conflicts, map to `SQLITE_BUSY`, which programs retry. A write that
- * may have been applied, or is too large, must not.
+ * A write after a stale read is `SQLITE_BUSY_SNAPSHOT`. Other retryable errors map to `SQLITE_BUSY`,
+ * which programs retry. A write that may have been applied, or is too large, must not.
  */
 export function resultCode(error: QuorumliteError): ResultCode {
   if (error.sqliteCode !== null && error.code.startsWith("SQLITE_")) {
     return [error.code, error.sqliteCode];
   }
+  if (error.sqliteCode === SQLITE_BUSY_SNAPSHOT) return ["SQLITE_BUSY_SNAPSHOT", error.sqliteCode];
   if (error.retryable) return ["SQLITE_BUSY", 5];
   switch (error.kind) {
     case "Config":

@@ -9,15 +9,22 @@ import { type Failure, QuorumliteError } from "../errors.js";
 import {
   type NativeConnection,
   type NativeNode,
+  type NativeStream,
   type Outcome,
   type Plain,
   type Step,
   native,
 } from "../native.js";
 import { type Node, nativeOf } from "../node.js";
-import type { StatementInfo } from "../types.js";
+import {
+  chosenConsistency,
+  isClustered,
+  sessionOptions,
+  withSqliteDefaults,
+} from "../session-options.js";
+import type { NodeOptions, StatementInfo } from "../types.js";
 import { Functions, type UserFunction } from "./functions.js";
-import { WriteCounters, type RunResult } from "./write-counters.js";
+import type { ConnectionOptions } from "./options.js";
 import { QueryCache } from "./query-cache.js";
 
 /** Makes the error that the users of a driver expect. */
@@ -47,21 +54,34 @@ export class Connection {
   isBusy = false;
   readonly #ownsNode: boolean;
   readonly #functions = new Functions();
-  #counters: WriteCounters | undefined;
 
-  /** Borrows an open node, or opens and owns one in a directory, with the options of `open`. */
-  constructor(source: string | Node, options: unknown, translate: Translate) {
+  /** Borrows an open node, or opens and owns one in a directory. */
+  constructor(
+    source: string | Node,
+    options: ConnectionOptions,
+    readOnly: boolean,
+    translate: Translate,
+  ) {
     this.translate = translate;
     this.#ownsNode = typeof source === "string";
-    if (typeof source !== "string" && options !== undefined) {
+    if (typeof source !== "string" && options.node !== undefined) {
       throw new TypeError("the node is open already: leave the option 'node' out");
     }
-    this.node = typeof source === "string" ? this.#open(source, options) : nativeOf(source);
-    this.native = this.unwrap(native.connect(this.node, { lossyText: true }));
+    this.node = typeof source === "string" ? this.#open(source, options.node) : nativeOf(source);
+    // A program with one connection meets no other writer on SQLite, so it does not retry.
+    const mode = isClustered(this.node) && !readOnly ? "immediate" : "deferred";
+    const { consistency, idleTimeoutMs, transactionMode = mode } = options;
+    const session = withSqliteDefaults(this.node, { consistency, idleTimeoutMs, transactionMode });
+    try {
+      this.native = this.unwrap(native.connect(this.node, sessionOptions(session)));
+    } catch (e) {
+      if (this.#ownsNode) native.closeBlocking(this.node);
+      throw e;
+    }
     this.queries = new QueryCache(this.native);
   }
 
-  #open(dir: string, options: unknown): NativeNode {
+  #open(dir: string, options: NodeOptions | undefined): NativeNode {
     if (statSync(dir, { throwIfNoEntry: false })?.isFile()) {
       throw this.translate(
         cannotOpen(
@@ -76,7 +96,9 @@ export class Connection {
         "'signal', 'dates' and 'bigint' are options of open(), not of a synchronous driver",
       );
     }
-    return this.unwrap(native.openBlocking(checked.native));
+    const node = this.unwrap(native.openBlocking(checked.native));
+    chosenConsistency.set(node, options?.consistency);
+    return node;
   }
 
   /** The value, or the driver's error thrown. */
@@ -97,21 +119,32 @@ export class Connection {
     return this.unwrap(this.native.describe(sql));
   }
 
-  /** Runs a statement. Its rows stay in the native connection. */
-  execute(sql: string, names: string[] | null = null, values: Plain[] = [], writes = false): void {
-    const step = this.native.start(sql, names, values, writes);
-    if (step === null && this.#counters === undefined) return;
-    let failure: Failure | undefined;
-    try {
-      failure = this.#follow(step);
-    } finally {
-      this.#settle();
-    }
-    if (failure !== undefined) throw this.#error(failure);
+  /**
+   * Runs a statement. Its first rows stay in the native connection; if there are more, it returns a
+   * stream that the caller must close. With `inline`, a read is first tried on this thread.
+   */
+  execute(
+    sql: string,
+    names: string[] | null = null,
+    values: Plain[] = [],
+    inline = false,
+  ): NativeStream | undefined {
+    const started = this.native.start(sql, names, values, inline);
+    const step = started && this.#follow(started);
+    if (step?.failure !== undefined) throw this.#error(step.failure);
+    return step?.rest;
+  }
+
+  /** Runs a statement to its end and discards its rows. Returns the number of changed rows. */
+  run(sql: string, names: string[] | null = null, values: Plain[] = []): number {
+    const rest = this.execute(sql, names, values);
+    const changes = this.native.takeChanges();
+    while (rest !== undefined && this.unwrap(this.native.advance(rest)));
+    return changes;
   }
 
   /** Runs user-defined functions until the statement ends, then rethrows their first exception. */
-  #follow(step: Step): Failure | undefined {
+  #follow(step: Step): Step {
     let thrown: { error: unknown } | undefined;
     while (step?.call !== undefined) {
       let value: Plain = null;
@@ -126,33 +159,14 @@ export class Connection {
     }
     this.#functions.forgetGroups();
     if (thrown !== undefined) throw thrown.error;
-    return step?.failure;
-  }
-
-  #settle(): void {
-    if (this.#counters === undefined || this.native.inTransaction()) return;
-    this.#counters.settle();
-    this.#counters = undefined;
-  }
-
-  /** The counters of the write that just ran. */
-  result(changes: Count, rowid: Count): RunResult {
-    const index = this.native.written() - 1;
-    if (this.native.inTransaction()) {
-      return (this.#counters ??= new WriteCounters(this.native)).result(index, changes, rowid);
-    }
-    return {
-      changes: changes(this.native.changes(index)),
-      lastInsertRowid: rowid(this.native.rowid(index)),
-    };
+    return step;
   }
 
   /** Runs statements in order until one fails, calling `before` with each. */
   script(text: string, before?: (sql: string) => void): void {
     for (const sql of native.splitScript(text)) {
       before?.(sql);
-      // Treated as a write, because it may change the last rowid.
-      this.execute(sql, null, [], true);
+      this.run(sql);
     }
   }
 
@@ -166,10 +180,6 @@ export class Connection {
     if (!this.isOpen) return;
     this.isOpen = false;
     this.unwrap(this.native.close());
-    this.#settle();
     if (this.#ownsNode) this.unwrap(native.closeBlocking(this.node));
   }
 }
-
-/** Converts an integer: `Number` or `BigInt`. */
-export type Count = (integer: number | bigint) => number | bigint;

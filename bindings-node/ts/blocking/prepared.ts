@@ -1,11 +1,9 @@
 /** `Prepared`: a statement's parameters and columns. The core owns the compiled statement. */
 
-import { QuorumliteError } from "../errors.js";
 import { type AddRow, type NativeStream, type Plain, native } from "../native.js";
 import type { StatementInfo } from "../types.js";
-import type { Connection, Count } from "./connection.js";
+import type { Connection } from "./connection.js";
 import type { Column, RowFormat } from "./row-format.js";
-import type { RunResult } from "./write-counters.js";
 import type { CachedQuery } from "./query-cache.js";
 import { literal, withParameters } from "./text.js";
 
@@ -25,6 +23,15 @@ export interface ColumnDefinition {
   database: string | null;
   /** The type as written in CREATE TABLE. */
   type: string | null;
+}
+
+/** Converts an integer: `Number` or `BigInt`. */
+type Count = (integer: number | bigint) => number | bigint;
+
+/** The result of `run()`. */
+export interface RunResult {
+  changes: number | bigint;
+  lastInsertRowid: number | bigint;
 }
 
 /** Rows that are fetched on demand. */
@@ -85,8 +92,10 @@ export class Prepared {
   }
 
   run(values: Plain[], changes: Count, rowid: Count): RunResult {
-    this.#connection.execute(this.#text, this.#names, values, true);
-    return this.#connection.result(changes, rowid);
+    return {
+      changes: changes(this.#connection.run(this.#text, this.#names, values)),
+      lastInsertRowid: rowid(this.#connection.native.lastInsertRowid()),
+    };
   }
 
   /** The first row; undefined if there is none. */
@@ -96,7 +105,7 @@ export class Prepared {
     const cursor = this.#read(this.#first, values, form, rows, 1);
     if (cursor === undefined) return rows[0];
     try {
-      return cursor.next();
+      return rows.length > 0 ? rows[0] : cursor.next();
     } finally {
       cursor.close();
     }
@@ -114,16 +123,17 @@ export class Prepared {
     }
   }
 
-  /** In bounded memory, where the session streams; otherwise all rows are read now. */
+  /** Iterates over a result of any size in bounded memory. */
   cursor(values: Plain[], form: RowFormat): Cursor {
-    const running = this.#connection.node.status().value?.runningReads ?? 0;
-    const stream = running < MAX_RUNNING_READS ? this.#stream(values) : null;
-    if (stream !== null) return this.#streamed(stream, form);
-    const rows = this.all(values, form).values();
-    return { next: () => rows.next().value, close() {} };
+    const lazy = this.#lazyStream(values);
+    if (lazy !== null) return this.#streamed([], lazy, form);
+    const rows: unknown[] = [];
+    const rest = this.#connection.execute(this.#text, this.#names, values);
+    this.#takeFirst(form, rows, ALL, rest);
+    return this.#streamed(rows, rest, form);
   }
 
-  /** Appends up to `limit` rows, or returns a cursor if the result is too large. */
+  /** Appends up to `limit` of the first rows. If the result is large, returns a cursor over the rest. */
   #read(
     read: CachedQuery,
     values: Plain[],
@@ -139,36 +149,40 @@ export class Prepared {
       if (connection.native.read(read.slot, given, this.#add(form), into, limit, form.bigint))
         return undefined;
     }
+    const rest = connection.execute(read.text, this.#names, values, readOnly);
+    this.#takeFirst(form, into, limit, rest);
+    return rest && this.#streamed([], rest, form);
+  }
+
+  /** Like `#take`, but closes `rest` if a value cannot be converted. */
+  #takeFirst(form: RowFormat, into: unknown[], limit: number, rest?: NativeStream): void {
     try {
-      connection.execute(read.text, this.#names, values, !readOnly);
+      this.#take(form, into, limit);
     } catch (e) {
-      const cause = e instanceof Error ? e.cause : undefined;
-      const isLarge = cause instanceof QuorumliteError && cause.code === "BUSY_RESULT_TOO_LARGE";
-      const stream = isLarge ? this.#stream(values) : null;
-      if (stream === null) throw e;
-      return this.#streamed(stream, form);
+      rest?.close();
+      throw e;
     }
-    this.#take(form, into, limit);
-    return undefined;
   }
 
-  #stream(values: Plain[]): NativeStream | null {
-    return this.#connection.unwrap(this.#connection.native.stream(this.#text, this.#names, values));
-  }
-
-  #streamed(stream: NativeStream, form: RowFormat): Cursor {
+  #lazyStream(values: Plain[]): NativeStream | null {
     const connection = this.#connection;
-    let rows: unknown[] = [];
+    if ((connection.node.status().value?.runningReads ?? 0) >= MAX_RUNNING_READS) return null;
+    return connection.unwrap(connection.native.stream(this.#text, this.#names, values));
+  }
+
+  /** A cursor over `rows` and then `stream`. */
+  #streamed(rows: unknown[], stream: NativeStream | undefined, form: RowFormat): Cursor {
+    const connection = this.#connection;
     let at = 0;
     const next = () => {
       if (at === rows.length) {
-        if (connection.unwrap(connection.native.advance(stream)) === null) return undefined;
+        if (!stream || !connection.unwrap(connection.native.advance(stream))) return undefined;
         [rows, at] = [[], 0];
         this.#take(form, rows, ALL);
       }
       return rows[at++];
     };
-    return { next, close: () => stream.close() };
+    return { next, close: () => stream?.close() };
   }
 
   #kept(text: string): CachedQuery {

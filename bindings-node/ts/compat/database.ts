@@ -89,7 +89,7 @@ export class Database {
     }
 
     const where = isNode ? source : this.memory ? ":memory:" : path;
-    const connection = new Connection(where, o.node, translate);
+    const connection = new Connection(where, o, this.readonly, translate);
     try {
       if (isImage) deserialize(connection, source);
       connection.script(
@@ -120,7 +120,7 @@ export class Database {
 
   /**
    * Wraps `work` in a transaction that commits on return and rolls back on an exception. It is not
-   * retried: on a conflict the commit throws `SQLITE_BUSY` and nothing is applied.
+   * retried: after `SQLITE_BUSY` or `SQLITE_BUSY_SNAPSHOT`, nothing is applied.
    */
   transaction<F extends (...args: any[]) => unknown>(work: F): Transaction<F> {
     if (typeof work !== "function") {

@@ -67,10 +67,7 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     return this.#isIterating;
   }
 
-  /**
-   * Runs the statement and returns its counters. Reading `lastInsertRowid` before COMMIT conflicts
-   * with concurrent inserts into the same table.
-   */
+  /** Runs the statement and returns its counters. */
   run(...params: Parameters): RunResult {
     const values = this.#values(params);
     this.#log(values);

@@ -21,7 +21,7 @@ function wrapped(state: State, begin: string, work: Callable): Callable {
   const send = (sql: string) => {
     state.checkMayRead();
     state.log?.call(undefined, sql);
-    connection.execute(sql);
+    connection.run(sql);
   };
   return function (this: unknown, ...args: unknown[]) {
     const isNested = connection.inTransaction;

@@ -1,14 +1,18 @@
 /** The options and results of `quorumlite/compat`. */
 
-import type { Dates, NodeOptions } from "../types.js";
+import type { ConnectionOptions } from "../blocking/options.js";
+import type { Dates } from "../types.js";
 
 /** The options of `new Database`. */
-export interface Options {
+export interface Options extends ConnectionOptions {
   /** Refuses writes; the directory must exist. */
   readonly?: boolean;
   /** The directory must exist. */
   fileMustExist?: boolean;
-  /** Milliseconds that `BEGIN IMMEDIATE` waits for its write reservation (`PRAGMA busy_timeout`). */
+  /**
+   * Milliseconds to wait for the write lock (`PRAGMA busy_timeout`); 5,000 by default. A wait for
+   * another node lasts at least the node's `timeoutMs`. This does not limit a running statement.
+   */
   timeout?: number;
   /** Called with each statement before it runs. */
   verbose?: ((sql: string) => unknown) | null | undefined;
@@ -18,8 +22,6 @@ export interface Options {
   dates?: Dates;
   /** Has no effect. */
   nativeBinding?: unknown;
-  /** The options of `open`, such as those for joining a cluster. */
-  node?: NodeOptions;
 }
 
 /** The result of `statement.run`. */
@@ -35,7 +37,7 @@ export interface Transaction<F extends (...args: any[]) => unknown = (...args: a
   (...args: Parameters<F>): ReturnType<F>;
   default(...args: Parameters<F>): ReturnType<F>;
   deferred(...args: Parameters<F>): ReturnType<F>;
-  /** Takes a write reservation, which holds other writers back and makes conflicts rare. */
+  /** Takes the write lock before the function runs. */
   immediate(...args: Parameters<F>): ReturnType<F>;
   /** The same as `immediate`. */
   exclusive(...args: Parameters<F>): ReturnType<F>;

@@ -3,10 +3,10 @@
  * run concurrently.
  */
 
-import { checkInTransaction, refuseTemporary, acquireTransactionLock } from "../driven.js";
+import { checkInTransaction, refuseTemporary } from "../driven.js";
 import type { Node } from "../node.js";
 import { inOrder } from "../order.js";
-import type { Session } from "../session.js";
+import { type Session, executeUnlimited } from "../session.js";
 import type { Param, SessionOptions, Sql, TransactionResult } from "../types.js";
 
 export type Executed = TransactionResult;
@@ -26,7 +26,7 @@ export class Connection {
   }
 
   execute(sql: string, params?: readonly Param[]): Promise<Executed> {
-    return this.#within((session) => session.execute(sql, params));
+    return this.#within((session) => executeUnlimited(session, sql, params));
   }
 
   /** As one write. */
@@ -40,18 +40,20 @@ export class Connection {
     });
   }
 
-  /** Commits unless `work` throws. With `waits`, it takes a write reservation. */
-  async transaction<T>(waits: boolean, work: (connection: Connection) => Promise<T>): Promise<T> {
+  /** Commits unless `work` throws. `behavior` is the keyword after BEGIN, if any. */
+  async transaction<T>(
+    behavior: string | undefined,
+    work: (connection: Connection) => Promise<T>,
+  ): Promise<T> {
     const session = this.#node.session(this.#options);
     const inside = new Connection(this.#node, this.#options, session);
-    const leave = waits ? await acquireTransactionLock(this.#node) : undefined;
     try {
-      await session.execute(waits ? "begin immediate" : "begin");
+      await session.execute(`begin ${behavior ?? ""}`);
       const result = await work(inside);
       await inside.execute("commit");
       return result;
     } finally {
-      await session.close().finally(leave);
+      await session.close();
     }
   }
 

@@ -8,6 +8,7 @@ import {
 } from "drizzle-orm";
 import type { BatchItem, BatchResponse } from "drizzle-orm/batch";
 import { BaseSQLiteDatabase, SQLiteAsyncDialect } from "drizzle-orm/sqlite-core";
+import { driverOptions } from "../driven.js";
 import type { Node } from "../node.js";
 import type { SessionOptions } from "../types.js";
 import { Connection } from "./connection.mjs";
@@ -51,7 +52,7 @@ export class QuorumliteDatabase<
       schema: found.tables,
       tableNamesMap: found.tableNamesMap,
     };
-    const connection = new Connection(node, { lossyText: true, ...config.session });
+    const connection = new Connection(node, driverOptions(node, config.session));
     const session = new QuorumliteSession<S, ExtractTablesWithRelations<S>>(connection, {
       dialect,
       schema,

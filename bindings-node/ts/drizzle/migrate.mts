@@ -28,13 +28,12 @@ export async function migrate(db: { $client: Node }, config: MigrationConfig): P
   const migrations = readMigrationFiles(config);
   const history = sql.identifier(config.migrationsTable ?? "__drizzle_migrations");
   await using _lock = await node.lock("drizzle migrations", { timeoutMs: WAIT_MS });
-  await using session = node.session({ consistency: "linearizable" });
+  await using session = node.session({ consistency: "linearizable", busyTimeoutMs: WAIT_MS });
   await session.execute("PRAGMA foreign_keys = OFF");
   await session.execute("BEGIN IMMEDIATE");
   await session.execute(
     sql`CREATE TABLE IF NOT EXISTS ${history} (id SERIAL PRIMARY KEY, hash text NOT NULL, created_at numeric)`,
   );
-  // If the lock is lost, this read ensures that only one of two runs commits.
   const { rows } = await session.execute(sql`SELECT max(created_at) AS last FROM ${history}`);
   const due = migrations.filter(({ folderMillis }) => folderMillis > Number(rows[0]?.last ?? -1));
   if (due.length === 0) return;

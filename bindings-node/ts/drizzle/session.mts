@@ -49,12 +49,12 @@ export class QuorumliteSession<
     return new Query(this.#connection, this.#setting, args);
   }
 
-  /** Drizzle does not retry, so this takes a write reservation unless `behavior` is `deferred`. */
+  /** Drizzle does not retry, so by default this waits for the write lock before `work` starts. */
   transaction<R>(
     work: (tx: QuorumliteTransaction<S, T>) => Promise<R>,
     config?: SQLiteTransactionConfig,
   ): Promise<R> {
-    return this.#connection.transaction(config?.behavior !== "deferred", (connection) =>
+    return this.#connection.transaction(config?.behavior, (connection) =>
       work(new QuorumliteTransaction(connection, this.#setting, 0)),
     );
   }

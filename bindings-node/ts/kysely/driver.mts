@@ -7,11 +7,11 @@ import {
   type QueryResult,
   type TransactionSettings,
 } from "kysely";
-import { checkInTransaction, refuseTemporary, acquireTransactionLock } from "../driven.js";
+import { checkInTransaction, driverOptions, refuseTemporary } from "../driven.js";
 import { QuorumliteError } from "../errors.js";
 import type { Node } from "../node.js";
-import type { Session } from "../session.js";
-import type { Params, SessionOptions, SignalOptions, TransactionMode } from "../types.js";
+import { type Session, executeUnlimited, queryBatches } from "../session.js";
+import type { SessionOptions, SignalOptions, TransactionMode } from "../types.js";
 
 /** The options of `QuorumliteDialect`. */
 export interface QuorumliteDialectConfig {
@@ -20,57 +20,55 @@ export interface QuorumliteDialectConfig {
    * only the latter.
    */
   node: Node | (() => Promise<Node>);
-  /** The options of each session. */
+  /** The options of each session. docs/node.md lists the defaults that differ. */
   session?: SessionOptions;
   /**
    * Kysely does not retry after a `Conflict`, so the default is `"immediate"`: a transaction that
-   * is not `read only` takes a write reservation, which holds other writers back for up to 250 ms.
+   * is not `read only` waits for the write lock before it starts.
    */
   transactionMode?: TransactionMode;
   /** Called with each new connection, for its PRAGMAs. */
   onCreateConnection?: (connection: DatabaseConnection) => Promise<void>;
 }
 
-export function quoted(name: string): string {
+function quoted(name: string): string {
   return `"${name.replaceAll('"', '""')}"`;
 }
 
 class Connection implements DatabaseConnection {
   readonly session: Session;
-  /** Set while Kysely has a transaction open. Calling it admits the next transaction. */
-  #leave: (() => void) | undefined;
-  readonly #node: Node;
-  readonly #options: SessionOptions | undefined;
+  /** Kysely's view of the transaction. An error may have ended it in the session. */
+  #state: "none" | "beginning" | "open" = "none";
+  /** Cancels a BEGIN that waits for the write lock. */
+  readonly #destroyed: AbortSignal;
 
-  constructor(node: Node, options: SessionOptions | undefined) {
-    this.session = node.session({ lossyText: true, ...options });
-    this.#node = node;
-    this.#options = options;
+  constructor(session: Session, destroyed: AbortSignal) {
+    this.session = session;
+    this.#destroyed = destroyed;
   }
 
-  async begin(waits: boolean): Promise<void> {
-    const leave = waits ? await acquireTransactionLock(this.#node) : () => {};
+  async begin(readOnly: boolean): Promise<void> {
+    this.#state = "beginning";
     try {
-      await send(this, waits ? "begin immediate" : "begin");
+      await send(this, readOnly ? "begin deferred" : "begin");
+      this.#state = "open";
     } catch (e) {
-      leave();
+      this.ended();
       throw e;
     }
-    this.#leave = leave;
   }
 
   /** Kysely knows that its transaction is over. */
   ended(): void {
-    this.#leave?.();
-    this.#leave = undefined;
+    this.#state = "none";
   }
 
   async executeQuery<R>(query: CompiledQuery, options?: SignalOptions): Promise<QueryResult<R>> {
-    const { signal } = options ?? {};
+    const signal = this.#state === "beginning" ? this.#destroyed : options?.signal;
     let result;
     try {
-      if (this.#leave !== undefined) checkInTransaction(this.session);
-      result = await this.session.execute<R>(query.sql, query.parameters as Params, { signal });
+      if (this.#state === "open") checkInTransaction(this.session);
+      result = await executeUnlimited<R>(this.session, query.sql, query.parameters, signal);
     } catch (e) {
       // Only here does the async stack trace reach the application.
       if (e instanceof QuorumliteError) Error.captureStackTrace(e);
@@ -90,29 +88,12 @@ class Connection implements DatabaseConnection {
     chunkSize = 100,
     options?: SignalOptions,
   ): AsyncIterableIterator<QueryResult<R>> {
-    // Uncommitted writes, temporary tables and RETURNING rows cannot be streamed.
-    if (
-      this.#leave !== undefined ||
-      this.session.inTransaction ||
-      this.session.hasTemporary ||
-      query.query.kind !== "SelectQueryNode"
-    ) {
-      yield await this.executeQuery<R>(query, options);
-      return;
+    if (this.#state === "open") checkInTransaction(this.session);
+    const { sql, parameters } = query;
+    const size = Math.max(1, chunkSize);
+    for await (const rows of queryBatches<R>(this.session, sql, parameters, options?.signal)) {
+      for (let i = 0; i < rows.length; i += size) yield { rows: rows.slice(i, i + size) };
     }
-    const { consistency, timeoutMs } = this.#options ?? {};
-    const read = { consistency, timeoutMs, signal: options?.signal };
-    let rows: R[] = [];
-    for await (const row of await this.#node.queryStream<R>(
-      query.sql,
-      query.parameters as Params,
-      read,
-    )) {
-      if (rows.push(row) < chunkSize) continue;
-      yield { rows };
-      rows = [];
-    }
-    if (rows.length > 0) yield { rows };
   }
 }
 
@@ -125,6 +106,7 @@ export class QuorumliteDriver implements Driver {
   readonly #config: QuorumliteDialectConfig;
   readonly #all = new Set<Connection>();
   readonly #idle: Connection[] = [];
+  readonly #destroyed = new AbortController();
   #node: Node | undefined;
   /**
    * The connection that has temporary tables. While it exists, all statements use it: elsewhere, a
@@ -151,7 +133,9 @@ export class QuorumliteDriver implements Driver {
     const idle = this.#idle.pop();
     if (idle !== undefined) return idle;
     if (this.#node === undefined) throw new TypeError("call init() of the driver first");
-    const connection = new Connection(this.#node, this.#config.session);
+    const { session, transactionMode = session?.transactionMode } = this.#config;
+    const options = driverOptions(this.#node, { ...session, transactionMode });
+    const connection = new Connection(this.#node.session(options), this.#destroyed.signal);
     await this.#config.onCreateConnection?.(connection);
     this.#all.add(connection);
     return connection;
@@ -159,9 +143,7 @@ export class QuorumliteDriver implements Driver {
 
   /** Every level of isolation is met: a transaction is serializable. */
   beginTransaction(connection: DatabaseConnection, settings: TransactionSettings): Promise<void> {
-    const waits =
-      this.#config.transactionMode !== "optimistic" && settings.accessMode !== "read only";
-    return (connection as Connection).begin(waits);
+    return (connection as Connection).begin(settings.accessMode === "read only");
   }
 
   async commitTransaction(connection: DatabaseConnection): Promise<void> {
@@ -170,7 +152,7 @@ export class QuorumliteDriver implements Driver {
   }
 
   async rollbackTransaction(connection: DatabaseConnection): Promise<void> {
-    // An error that has ended the transaction, as a conflict does, must not be hidden by that of this statement.
+    // If an error has ended the transaction, ROLLBACK could fail and hide that error.
     if ((connection as Connection).session.inTransaction) await send(connection, "rollback");
     (connection as Connection).ended();
   }
@@ -203,6 +185,7 @@ export class QuorumliteDriver implements Driver {
   }
 
   async destroy(): Promise<void> {
+    this.#destroyed.abort();
     await Promise.all([...this.#all].map(({ session }) => session.close()));
     if (typeof this.#config.node === "function") await this.#node?.close();
   }

@@ -29,8 +29,8 @@ export class QuorumliteDialect implements Dialect {
         "QuorumliteDialect takes { node }: an open node, or a function that opens one",
       );
     }
-    if (transactionMode !== "immediate" && transactionMode !== "optimistic") {
-      throw new TypeError('transactionMode must be "immediate" or "optimistic"');
+    if (!["immediate", "deferred", "optimistic"].includes(transactionMode)) {
+      throw new TypeError('transactionMode must be "immediate", "deferred" or "optimistic"');
     }
     if (typeof node === "function") {
       this.#config = { ...config, node: async () => (this.#node = await node()) };

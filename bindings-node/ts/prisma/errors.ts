@@ -28,11 +28,11 @@ function meaning(error: QuorumliteError): object {
   if (kind === "Constraint" && message.startsWith("FOREIGN KEY")) {
     return { kind: "ForeignKeyConstraintViolation", constraint: { foreignKey: {} } };
   }
-  if (code === "CONFIG_TRANSACTION_OVER")
+  if (code === "CONFIG_TRANSACTION_OVER" || code === "BUSY_WRITE_LOCK_LOST")
     return { kind: "TransactionAlreadyClosed", cause: message };
   if (kind === "Conflict") return { kind: "TransactionWriteConflict" };
   if (kind === "Closed") return { kind: "ConnectionClosed" };
-  if (kind === "Timeout") return { kind: "SocketTimeout" };
+  if (kind === "Timeout" || code === "SQLITE_BUSY") return { kind: "SocketTimeout" };
   if (kind === "Unavailable" && error.retryable) return { kind: "DatabaseNotReachable" };
   const table = /^no such table: (.*)/.exec(message)?.[1];
   if (table !== undefined) return { kind: "TableDoesNotExist", table };

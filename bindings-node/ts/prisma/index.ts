@@ -1,12 +1,12 @@
 /** `quorumlite/prisma`: a driver adapter for Prisma 7, whose calls leave the event loop free. */
 
 import * as check from "../arguments.js";
-import { checkInTransaction, refuseTemporary, acquireTransactionLock } from "../driven.js";
+import { checkInTransaction, driverOptions, refuseTemporary } from "../driven.js";
 import { native } from "../native.js";
 import { type Node, open } from "../node.js";
 import { inOrder } from "../order.js";
-import type { Session } from "../session.js";
-import type { NodeOptions } from "../types.js";
+import { type Session, executeUnlimited } from "../session.js";
+import type { NodeOptions, SessionOptions } from "../types.js";
 import { adapterError, rethrow } from "./errors.js";
 import type {
   Adapter,
@@ -26,9 +26,9 @@ type Within = <T>(work: (session: Session) => Promise<T>) => Promise<T>;
 
 function queryable(within: Within, timesAsNumbers: boolean): Queryable {
   const execute = (query: SqlQuery) =>
-    within((session) => session.execute(query.sql, parameters(query, timesAsNumbers))).catch(
-      rethrow,
-    );
+    within((session) =>
+      executeUnlimited(session, query.sql, parameters(query, timesAsNumbers)),
+    ).catch(rethrow);
   return {
     ...NAMES,
     queryRaw: async (query) => resultSet((await execute(query)).rows),
@@ -36,12 +36,14 @@ function queryable(within: Within, timesAsNumbers: boolean): Queryable {
   };
 }
 
-async function transaction(node: Node, timesAsNumbers: boolean): Promise<AdapterTransaction> {
-  const session = node.session();
-  // Prisma opens a transaction for every nested write.
-  const leave = await acquireTransactionLock(node);
-  const close = () => session.close().finally(leave);
-  await session.execute("BEGIN IMMEDIATE").catch(async (e: unknown) => {
+async function transaction(
+  node: Node,
+  options: SessionOptions,
+  timesAsNumbers: boolean,
+): Promise<AdapterTransaction> {
+  const session = node.session(options);
+  const close = () => session.close();
+  await session.execute("BEGIN").catch(async (e: unknown) => {
     await close();
     throw e;
   });
@@ -64,10 +66,11 @@ async function transaction(node: Node, timesAsNumbers: boolean): Promise<Adapter
   };
 }
 
-function adapter(node: Node, timesAsNumbers: boolean): Adapter {
+function adapter(node: Node, timesAsNumbers: boolean, given?: SessionOptions): Adapter {
+  const options = driverOptions(node, given);
   // A session for each call: they do not wait for each other.
   const within: Within = async (work) => {
-    const session = node.session({ lossyText: true });
+    const session = node.session(options);
     try {
       return await work(session);
     } finally {
@@ -88,8 +91,13 @@ function adapter(node: Node, timesAsNumbers: boolean): Adapter {
         for (const sql of native.splitScript(script)) await session.execute(sql);
       }).catch(rethrow),
     async startTransaction(level = "SERIALIZABLE") {
-      if (level === "SERIALIZABLE") return transaction(node, timesAsNumbers).catch(rethrow);
-      throw adapterError("transactions are serializable", { kind: "InvalidIsolationLevel", level });
+      if (level !== "SERIALIZABLE") {
+        throw adapterError("transactions are serializable", {
+          kind: "InvalidIsolationLevel",
+          level,
+        });
+      }
+      return transaction(node, options, timesAsNumbers).catch(rethrow);
     },
     dispose: () => node.close(),
   };
@@ -101,23 +109,30 @@ export class PrismaQuorumlite {
   readonly adapterName = NAMES.adapterName;
   readonly #dir: string;
   readonly #options: NodeOptions | undefined;
+  readonly #session: SessionOptions | undefined;
   readonly #timesAsNumbers: boolean;
 
   constructor(config: PrismaQuorumliteConfig) {
-    const o = check.options(config, "PrismaQuorumlite", ["dir", "node", "timestampFormat"]);
+    const o = check.options(config, "PrismaQuorumlite", [
+      "dir",
+      "node",
+      "session",
+      "timestampFormat",
+    ]);
     const format = o.timestampFormat ?? "iso8601";
     if (format !== "iso8601" && format !== "unixepoch-ms") {
       throw new TypeError('timestampFormat must be "iso8601" or "unixepoch-ms"');
     }
     this.#dir = check.directory(o.dir);
     this.#options = config.node;
+    this.#session = config.session;
     this.#timesAsNumbers = format === "unixepoch-ms";
   }
 
   /** Opens the node. The adapter's `dispose()` closes it. */
   async connect(): Promise<Adapter> {
     const node = await open(this.#dir, { ...this.#options, bigint: true });
-    return adapter(node, this.#timesAsNumbers);
+    return adapter(node, this.#timesAsNumbers, this.#session);
   }
 
   /** An empty database in memory. */

@@ -1,6 +1,6 @@
 /** Our options and Prisma 7's driver adapter types, declared here to avoid a dependency. */
 
-import type { NodeOptions } from "../types.js";
+import type { NodeOptions, SessionOptions } from "../types.js";
 
 /** The configuration of `PrismaQuorumlite`. */
 export interface PrismaQuorumliteConfig {
@@ -8,6 +8,8 @@ export interface PrismaQuorumliteConfig {
   dir: string | URL;
   /** The options of `open`, such as those for joining a cluster. */
   node?: NodeOptions;
+  /** The options of each session. docs/node.md lists the defaults that differ. */
+  session?: SessionOptions;
   /** How a `DateTime` is stored: as text by default, as Prisma's adapters do; as milliseconds, as its engine did before. */
   timestampFormat?: "iso8601" | "unixepoch-ms";
 }

@@ -5,6 +5,7 @@ import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Connection, cannotOpen } from "../blocking/connection.js";
 import * as image from "../blocking/image.js";
+import type { ConnectionOptions } from "../blocking/options.js";
 import { Node } from "../node.js";
 import { invalidState, invalidType, translate, unsupported } from "./errors.js";
 import { aggregate, scalar } from "./functions.js";
@@ -50,7 +51,7 @@ function checkMain(name: unknown = "main"): void {
  */
 export class DatabaseSync {
   readonly #source: string | Node;
-  readonly #node: unknown;
+  readonly #options: ConnectionOptions;
   readonly #readOnly: boolean;
   /** The PRAGMAs to run on each new connection. */
   readonly #pragmas: string;
@@ -68,7 +69,7 @@ export class DatabaseSync {
     const timeout = o.timeout ?? 0;
     if (!Number.isInteger(timeout)) throw invalidType("options.timeout", "an integer", timeout);
     const keys = check.flag(o, "enableForeignKeyConstraints", true);
-    this.#node = o.node;
+    this.#options = { ...o };
     this.#readOnly = check.flag(o, "readOnly");
     this.#pragmas =
       `PRAGMA busy_timeout = ${Math.max(0, Number(timeout))}; ` +
@@ -92,7 +93,7 @@ export class DatabaseSync {
     const needed = dir === null || this.#readOnly ? dir : dirname(dir);
     if (needed !== null && !existsSync(needed))
       throw translate(cannotOpen(`there is no ${needed}`));
-    const connection = new Connection(this.#source, this.#node, translate);
+    const connection = new Connection(this.#source, this.#options, this.#readOnly, translate);
     try {
       connection.script(this.#pragmas);
     } catch (e) {

@@ -65,10 +65,7 @@ export class StatementSync {
     return this.#prepared.expanded(this.#values);
   }
 
-  /**
-   * Runs the statement and returns its counters. Reading `lastInsertRowid` before COMMIT conflicts
-   * with concurrent inserts into the same table.
-   */
+  /** Runs the statement and returns its counters. */
   run(...params: SQLParameters): StatementResultingChanges {
     const count = this.#settings.readBigInts ? BigInt : Number;
     return this.#prepared.run(this.#begin(params), count, count);

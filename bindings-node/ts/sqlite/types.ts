@@ -1,6 +1,6 @@
 /** The options and results of `quorumlite/sqlite`. */
 
-import type { NodeOptions } from "../types.js";
+import type { ConnectionOptions } from "../blocking/options.js";
 
 /** A bindable value. A boolean is 0 or 1, and every number a REAL. */
 export type SQLInputValue =
@@ -26,14 +26,17 @@ export interface PrepareOptions {
 }
 
 /** The options of `new DatabaseSync`. */
-export interface DatabaseSyncOptions extends PrepareOptions {
+export interface DatabaseSyncOptions extends PrepareOptions, ConnectionOptions {
   /** False: not before `open()`. */
   open?: boolean | undefined;
   /** Refuses writes; the directory must exist. */
   readOnly?: boolean | undefined;
   /** `PRAGMA foreign_keys` of this connection; true by default. */
   enableForeignKeyConstraints?: boolean | undefined;
-  /** Milliseconds that `BEGIN IMMEDIATE` waits for its write reservation (`PRAGMA busy_timeout`). */
+  /**
+   * Milliseconds to wait for the write lock (`PRAGMA busy_timeout`); 0 by default. A wait for
+   * another node lasts at least the node's `timeoutMs`. This does not limit a running statement.
+   */
   timeout?: number | undefined;
   /** Has no effect: that is a setting of the database, the same on all nodes. */
   enableDoubleQuotedStringLiterals?: boolean | undefined;
@@ -41,8 +44,6 @@ export interface DatabaseSyncOptions extends PrepareOptions {
   allowExtension?: boolean | undefined;
   /** Has no effect: defensive mode is always on. */
   defensive?: boolean | undefined;
-  /** The options of `open`, such as those for joining a cluster. */
-  node?: NodeOptions | undefined;
 }
 
 /** The result of `statement.run`. */

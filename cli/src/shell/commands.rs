@@ -66,7 +66,7 @@ pub const COMMANDS: [Command; 33] = [
     command("show", "", "Show the settings"),
     command("status", "", "Show the node's status"),
     command("tables", "[TABLE]", "List tables and views; TABLE may be a LIKE pattern"),
-    command("timeout", "MILLISECONDS", "How long BEGIN IMMEDIATE waits for other writers"),
+    command("timeout", "MILLISECONDS", "How long a write waits for the write lock"),
     command("timer", "on|off", "Show how long statements take"),
     command("version", "", "Show the versions of Quorumlite and SQLite"),
     command("width", "[NUMBER...]", "Set column widths; a negative width aligns right"),

@@ -56,7 +56,6 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     if args.node.flags.listen.is_none() && !node.is_attached() {
         options.timeout.get_or_insert(STANDALONE_TIMEOUT);
         options.idle_timeout = STANDALONE_TIMEOUT;
-        options.total_timeout = STANDALONE_TIMEOUT;
     }
     let interrupts = node.threads.block_on(async { Interrupts::new() })?;
     let session = node.threads.block_on(node.client.session(&options))?;

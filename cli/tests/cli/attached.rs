@@ -98,8 +98,13 @@ fn either_side_may_end_at_any_time() {
         wait_for(home.path(), "running_reads", 0);
     }
     let (mut writer, _input) = shell(home.path(), "BEGIN; INSERT INTO t VALUES (1);");
+    let (_, out, _) = outcome(&run(on("status", home.path(), ""), ""));
+    assert!(out.contains("app holds the write lock"), "{out}");
+    let (_, _, err) = outcome(&run(on("shell", home.path(), ""), ".timeout 0\nBEGIN IMMEDIATE;"));
+    assert!(err.contains("database is locked") && err.contains("SQLITE_BUSY"), "{err}");
     assert_eq!(end(&mut writer, Signal::SIGKILL), None);
 
+    // The killed shell's write lock is released.
     let (left, mut input) = shell(home.path(), "BEGIN; INSERT INTO t VALUES (2);");
     assert_eq!(served.end(Signal::SIGKILL), None);
     writeln!(input, "COMMIT;").expect("it reads");

@@ -213,11 +213,11 @@ public final class Node: Sendable {
     /// concurrency), so avoid side effects. An error or cancellation rolls back and is rethrown.
     ///
     /// - Parameters:
-    ///   - retries: The retry limit. After two conflicts it takes a write reservation.
+    ///   - retries: The retry limit. After two conflicts it takes the write lock.
     ///   - readOnly: Allows only reads, from one snapshot at the node's consistency level.
     ///   - mode: How concurrent writes are handled.
     ///   - timeout: For each call.
-    ///   - idleTimeout: How long an idle transaction keeps its snapshot; 5 seconds by default.
+    ///   - idleTimeout: How long a transaction may pause between statements; 5 seconds by default.
     ///   - totalTimeout: How long it keeps its snapshot in total; 60 seconds by default.
     ///   - key: An idempotency key, as for `execute`. If it has already committed, the call throws
     ///     `config` (`CONFIG_KEY_COMMITTED`).
@@ -272,19 +272,21 @@ public final class Node: Sendable {
     ///
     /// - Parameters:
     ///   - timeout: For each statement.
-    ///   - idleTimeout: How long an idle transaction keeps its snapshot; 60 seconds by default.
-    ///   - totalTimeout: How long any transaction keeps its snapshot; 300 seconds by default.
+    ///   - idleTimeout: How long a transaction may pause between statements; 60 seconds by default.
+    ///   - totalTimeout: How long a transaction may last; unlimited by default.
     ///   - after: The lowest log index that it must see, such as another session's `index`.
+    ///   - transactionMode: The mode of a plain BEGIN.
     public func session(
         timeout: TimeInterval? = nil,
         idleTimeout: TimeInterval? = nil,
         totalTimeout: TimeInterval? = nil,
-        after: UInt64 = 0
+        after: UInt64 = 0,
+        transactionMode: TransactionMode = .deferred
     ) throws -> Session {
         try session(
             SessionOptions(
                 consistency: nil, timeout: timeout, idleTimeout: idleTimeout,
-                totalTimeout: totalTimeout, after: after))
+                totalTimeout: totalTimeout, after: after, transactionMode: transactionMode.native))
     }
 
     /// Opens a session whose reads and transaction snapshots have the given consistency level.
@@ -294,12 +296,13 @@ public final class Node: Sendable {
         timeout: TimeInterval? = nil,
         idleTimeout: TimeInterval? = nil,
         totalTimeout: TimeInterval? = nil,
-        after: UInt64 = 0
+        after: UInt64 = 0,
+        transactionMode: TransactionMode = .deferred
     ) throws -> Session {
         try session(
             SessionOptions(
                 consistency: consistency.native, timeout: timeout, idleTimeout: idleTimeout,
-                totalTimeout: totalTimeout, after: after))
+                totalTimeout: totalTimeout, after: after, transactionMode: transactionMode.native))
     }
 
     private func session(_ options: SessionOptions) throws -> Session {
@@ -311,8 +314,8 @@ public final class Node: Sendable {
     }
 
     /// Runs an SQL script, such as `.dump` output. Without its own BEGIN and COMMIT it is one
-    /// transaction, but above 16 MB or 100,000 statements it is split into atomic chunks. Errors
-    /// name the line. `timeout` is per write; 60 seconds by default.
+    /// transaction, whatever its size. Errors name the line.
+    /// `timeout` is per write; 60 seconds by default.
     @discardableResult
     public func executeScript(
         _ script: String, timeout: TimeInterval? = nil

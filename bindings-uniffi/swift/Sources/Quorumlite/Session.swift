@@ -3,8 +3,10 @@ internal import QuorumliteFFI
 
 /// A SQLite-style connection, created by `Node.session`.
 ///
-/// It autocommits by default and accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE. An open
-/// transaction blocks no one. If COMMIT throws `conflict`, retry from BEGIN.
+/// It autocommits by default and accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE. A
+/// transaction takes the cluster-wide write lock at its first write or at BEGIN IMMEDIATE. Other
+/// writers wait in order, and fail with `SQLITE_BUSY` after `PRAGMA busy_timeout`. BEGIN CONCURRENT
+/// is optimistic. After a conflict, roll back and retry from BEGIN.
 ///
 /// `last_insert_rowid()`, `changes()` and `total_changes()` are per session. Statements run one at
 /// a time. Cancelling one, or releasing the session, rolls back the open transaction.
@@ -48,8 +50,8 @@ public final class Session: Sendable {
 
     /// Whether a transaction is open: after a BEGIN, until it ends.
     public var inTransaction: Bool { native.inTransaction() }
-    /// The rowid that this session last inserted, or 0. Reading it before COMMIT causes a conflict
-    /// if the rowid differs at commit.
+    /// The rowid that this session last inserted, or 0. In an optimistic transaction, reading it
+    /// causes a conflict if the rowid differs at commit.
     public var lastInsertRowid: Int64 { native.lastInsertRowid() }
     /// The rows that the last INSERT, UPDATE or DELETE of this session changed.
     public var changes: Int { Int(clamping: native.changes()) }

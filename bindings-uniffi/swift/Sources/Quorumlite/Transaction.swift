@@ -4,14 +4,15 @@ internal import QuorumliteFFI
 public enum TransactionMode: String, Sendable, Hashable, CaseIterable {
     /// Blocks no one. The commit fails if a concurrent write changed what was read.
     case optimistic
-    /// Its first statement waits for a write reservation, which holds back other writes for up to
-    /// 250 ms, so that it meets no conflict.
+    /// Takes the write lock before the first statement. Other writers wait until it ends.
     case immediate
+    /// Takes the write lock at the first write, which fails if earlier reads have changed.
+    case deferred
 }
 
 /// An interactive transaction, passed to the callback of `Node.transaction`.
 ///
-/// It runs locally on a snapshot taken at its first statement, and blocks no one. Its writes are
+/// It runs locally on a snapshot taken at its first statement. Its writes are
 /// visible only to itself until it commits. A failed statement has no effect. Cancelling a
 /// statement aborts the transaction.
 public final class Transaction: Sendable {
@@ -35,7 +36,7 @@ public final class Transaction: Sendable {
             })
     }
 
-    /// Streams rows from a `readOnly` transaction's snapshot, until the transaction ends.
+    /// Streams a result of any size. Read it before the transaction ends.
     public func queryStream(_ sql: String, _ params: Params = []) -> RowStream {
         let statement = Statement(sql, params)
         return RowStream { [native] in
@@ -91,9 +92,9 @@ public final class Transaction: Sendable {
     }
 }
 
-/// The result of a write in a transaction. **Each property that you read** must be the same at
-/// commit, or the transaction conflicts. Concurrent inserts into one table therefore do not
-/// conflict unless they read their rowids.
+/// The result of a write in a transaction. In an optimistic one, **each property that you read**
+/// must be the same at commit, or the transaction conflicts. Concurrent inserts into one table
+/// therefore do not conflict unless they read their rowids.
 public struct TransactionResult: Sendable {
     let native: NativeTransactionResult
 
@@ -138,6 +139,7 @@ extension TransactionMode {
         switch self {
         case .optimistic: .optimistic
         case .immediate: .immediate
+        case .deferred: .deferred
         }
     }
 }

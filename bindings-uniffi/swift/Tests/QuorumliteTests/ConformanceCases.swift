@@ -155,7 +155,7 @@ struct Step {
             return (kind: try error.get("kind"), code: try error.get("code"))
         }
         if let error {
-            let kinds = ["Sql", "Constraint", "Forbidden", "Busy", "Config"]
+            let kinds = ["Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config"]
             guard kinds.contains(error.kind),
                 error.code.range(of: "^[A-Z][A-Z0-9_]*$", options: .regularExpression) != nil
             else { throw FormatError("not an error") }

@@ -52,6 +52,23 @@ final class SessionTests: NodeTestCase {
         XCTAssertEqual(seen.values, [[1]])
     }
 
+    func testInImmediateModeAPlainBeginTakesTheWriteLock() async throws {
+        let node = try await withTable()
+        let holder = try node.session(transactionMode: .immediate)
+        let other = try node.session()
+        try await other.execute("PRAGMA busy_timeout = 0")
+        try await holder.execute("BEGIN")
+        try await other.execute("BEGIN")
+        try await assertFails("Busy", "SQLITE_BUSY") {
+            try await other.execute("INSERT INTO t(v) VALUES (1)")
+        }
+        try await holder.execute("COMMIT")
+        try await other.execute("INSERT INTO t(v) VALUES (2)")
+        try await other.execute("COMMIT")
+        let written = try await values(node)
+        XCTAssertEqual(written, [[2]])
+    }
+
     func testStatementsAreDescribed() async throws {
         let node = try await withTable()
         let session = try node.session()

@@ -252,12 +252,12 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * **[work] may run more than once**, if a concurrent write changes what it read (optimistic concurrency), so
      * avoid side effects. An exception or a cancellation rolls the transaction back.
      *
-     * @param retries the maximum number of retries. After two conflicts it takes a write reservation.
+     * @param retries the maximum number of retries. After two conflicts it takes the write lock.
      * @param readOnly only reads, from one snapshot.
      * @param consistency how fresh the snapshot is; by default the node's level.
      * @param mode how concurrent writes are handled.
      * @param timeout for each call.
-     * @param idleTimeout how long an idle transaction keeps its snapshot; 5 seconds by default.
+     * @param idleTimeout how long an idle transaction keeps its snapshot or the write lock; 5 seconds by default.
      * @param totalTimeout how long it keeps its snapshot in total; 60 seconds by default.
      * @param key an idempotency key, as for [execute].
      * @throws QuorumliteException.Conflict if the last retry conflicts too.
@@ -278,11 +278,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         val options =
             TransactionOptions(
                 retries = retries.toUInt(),
-                mode =
-                    when (mode) {
-                        TransactionMode.OPTIMISTIC -> io.quorumlite.ffi.TransactionMode.OPTIMISTIC
-                        TransactionMode.IMMEDIATE -> io.quorumlite.ffi.TransactionMode.IMMEDIATE
-                    },
+                mode = mode.toNative(),
                 readOnly = readOnly,
                 consistency = consistency?.toNative(),
                 timeout = seconds(timeout, "timeout"),
@@ -300,9 +296,10 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      *
      * @param consistency how fresh its reads and transaction snapshots are; by default the node's level.
      * @param timeout for each statement.
-     * @param idleTimeout how long an idle transaction keeps its snapshot; 60 seconds by default.
-     * @param totalTimeout how long any transaction keeps its snapshot; 5 minutes by default.
+     * @param idleTimeout how long an idle transaction keeps its snapshot or the write lock; 60 seconds by default.
+     * @param totalTimeout how long a transaction may last; unlimited by default.
      * @param after the lowest log index that it must see, such as another session's [Session.index].
+     * @param transactionMode the mode of a plain BEGIN.
      */
     public fun session(
         consistency: Consistency? = null,
@@ -310,6 +307,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         idleTimeout: Duration? = null,
         totalTimeout: Duration? = null,
         after: Long = 0,
+        transactionMode: TransactionMode = TransactionMode.DEFERRED,
     ): Session {
         require(after >= 0) { "after must be an index in the log, not $after" }
         val options =
@@ -319,6 +317,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
                 idleTimeout = seconds(idleTimeout, "idleTimeout"),
                 totalTimeout = seconds(totalTimeout, "totalTimeout"),
                 after = after.toULong(),
+                transactionMode = transactionMode.toNative(),
             )
         val native = open()
         return Session(mapErrors { native.session(options) })
@@ -326,8 +325,8 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
 
     /**
      * Runs an SQL script, such as `.dump` output. Without its own BEGIN and COMMIT it is one
-     * transaction, but above 16 MB or 100,000 statements it is split into atomic chunks. Errors
-     * name the line. [timeout] is per write; 60 seconds by default.
+     * transaction, whatever its size. Errors name the line.
+     * [timeout] is per write; 60 seconds by default.
      */
     public suspend fun executeScript(script: String, timeout: Duration? = null): ScriptSummary {
         val (checked, seconds) = text(script, "script") to seconds(timeout, "timeout")

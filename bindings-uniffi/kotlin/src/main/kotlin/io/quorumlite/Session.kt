@@ -6,8 +6,10 @@ import java.util.concurrent.atomic.AtomicBoolean
 /**
  * A SQLite-style connection, created by [Node.session].
  *
- * It autocommits by default and accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE. An open
- * transaction blocks no one. If COMMIT throws [QuorumliteException.Conflict], retry from BEGIN.
+ * It autocommits by default and accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE. A transaction
+ * takes the cluster-wide write lock at its first write or at BEGIN IMMEDIATE. Other writers wait in
+ * order, and fail with `SQLITE_BUSY` after `PRAGMA busy_timeout`. BEGIN CONCURRENT is optimistic.
+ * After a conflict, roll back and retry from BEGIN.
  *
  * `last_insert_rowid()`, `changes()` and `total_changes()` are per session. Statements run one at a
  * time. Cancelling one, or calling [close], rolls back the open transaction.
@@ -62,8 +64,8 @@ public class Session internal constructor(private val native: NativeSession) : A
     public val inTransaction: Boolean get() = native.inTransaction()
 
     /**
-     * The rowid that this session last inserted, or 0. Reading it before COMMIT causes a conflict
-     * if the rowid differs at commit.
+     * The rowid that this session last inserted, or 0. In an optimistic transaction, reading it
+     * causes a conflict if the rowid differs at commit.
      */
     public val lastInsertRowid: Long get() = native.lastInsertRowid()
 

@@ -12,17 +12,24 @@ public enum class TransactionMode {
     /** Blocks no one. The commit fails if a concurrent write changed what was read. */
     OPTIMISTIC,
 
-    /**
-     * Its first statement waits for a write reservation, which holds back other writes for up to
-     * 250 ms, so that it meets no conflict.
-     */
+    /** Takes the write lock before the first statement. Other writers wait until it ends. */
     IMMEDIATE,
+
+    /** Takes the write lock at the first write, which fails if earlier reads have changed. */
+    DEFERRED,
 }
+
+internal fun TransactionMode.toNative(): io.quorumlite.ffi.TransactionMode =
+    when (this) {
+        TransactionMode.OPTIMISTIC -> io.quorumlite.ffi.TransactionMode.OPTIMISTIC
+        TransactionMode.IMMEDIATE -> io.quorumlite.ffi.TransactionMode.IMMEDIATE
+        TransactionMode.DEFERRED -> io.quorumlite.ffi.TransactionMode.DEFERRED
+    }
 
 /**
  * An interactive transaction, passed to the callback of [Node.transaction].
  *
- * It runs locally on a snapshot taken at its first statement, and blocks no one. Its writes are
+ * It runs locally on a snapshot taken at its first statement. Its writes are
  * visible only to itself until it commits. A failed statement has no effect. Cancelling a statement
  * aborts the transaction.
  */
@@ -46,7 +53,7 @@ public class Transaction internal constructor(private val native: NativeTransact
         return cancellable { native.query(statement, it)?.let(::rows) }
     }
 
-    /** Streams rows from a `readOnly` transaction's snapshot, until the transaction ends. */
+    /** Streams a result of any size. Read it before the transaction ends. */
     public fun queryStream(sql: String, vararg params: Any?): Flow<Row> =
         queryStream(Statement(sql, params.asList()))
 
@@ -111,9 +118,9 @@ public class Transaction internal constructor(private val native: NativeTransact
 }
 
 /**
- * The result of a write in a transaction. **Each property that you read** must be the same at
- * commit, or the transaction conflicts. Concurrent inserts into one table therefore do not conflict
- * unless they read their rowids.
+ * The result of a write in a transaction. In an optimistic one, **each property that you read**
+ * must be the same at commit, or the transaction conflicts. Concurrent inserts into one table
+ * therefore do not conflict unless they read their rowids.
  */
 public class TransactionResult internal constructor(private val native: NativeTransactionResult) {
     /** Rows that the statement itself inserted, updated or deleted. */

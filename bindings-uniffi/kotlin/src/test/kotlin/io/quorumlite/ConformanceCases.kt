@@ -9,7 +9,7 @@ import org.tomlj.TomlArray
 import org.tomlj.TomlTable
 
 private val RUNNERS = setOf("sqlite3", "python", "rust", "node", "kotlin", "swift")
-private val KINDS = setOf("Sql", "Constraint", "Forbidden", "Busy", "Config")
+private val KINDS = setOf("Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config")
 private val VERBS = setOf("execute", "execute_batch", "query", "session", "script", "transaction")
 private val ROWS = setOf("columns", "rows")
 private val COUNTS = setOf("rows_affected", "last_insert_rowid")

@@ -74,6 +74,23 @@ internal class SessionTest {
     }
 
     @Test
+    fun `in immediate mode a plain BEGIN takes the write lock`() = withTable { node ->
+        node.session(transactionMode = TransactionMode.IMMEDIATE).use { holder ->
+            node.session().use { other ->
+                other.execute("PRAGMA busy_timeout = 0")
+                holder.execute("BEGIN")
+                other.execute("BEGIN")
+                val e = thrown<QuorumliteException.Busy> { other.execute("INSERT INTO t(v) VALUES (1)") }
+                assertEquals("SQLITE_BUSY", e.code)
+                holder.execute("COMMIT")
+                other.execute("INSERT INTO t(v) VALUES (1)")
+                other.execute("COMMIT")
+            }
+        }
+        assertEquals(1L, count(node))
+    }
+
+    @Test
     fun `statements are described`() = withTable { node ->
         node.session().use { session ->
             val info = session.describe("SELECT id, v + ? FROM t WHERE v = :v; SELECT 'é'")
