@@ -8,7 +8,7 @@ use napi_derive::napi;
 use quorumlite::{Backup, BackupStep, LoadOptions, Upload};
 
 use crate::operation::{Cancel, OnCancel, start};
-use crate::outcome::Success;
+use crate::outcome::{Success, given};
 
 /// A backup in progress.
 #[napi]
@@ -23,7 +23,7 @@ impl NativeBackup {
     pub fn next<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
         let backup = self.backup.clone();
         start(env, false, cancel, OnCancel::Abandon, async move {
-            backup.next().await.map(Success::BackupStep)
+            backup.next().await.map(step_success)
         })
     }
 
@@ -34,8 +34,12 @@ impl NativeBackup {
     }
 }
 
+fn step_success(next: BackupStep) -> Success {
+    Success::custom(move |env, _| given(env, step(env, next)?))
+}
+
 /// `{ chunk }`, `{ progress }` or `{ done }`.
-pub(crate) fn step(env: &Env, step: BackupStep) -> Result<Object<'_>> {
+fn step(env: &Env, step: BackupStep) -> Result<Object<'_>> {
     let (mut o, mut fields) = (Object::new(env)?, Object::new(env)?);
     match step {
         BackupStep::Bytes(bytes) => o.set("chunk", &BufferSlice::copy_from(env, &bytes)?)?,

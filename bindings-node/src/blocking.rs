@@ -6,9 +6,8 @@ use napi_derive::napi;
 use quorumlite::host::absolute;
 use quorumlite::{BackupOptions, Config, LoadOptions, Node, driver};
 
-use crate::config::OpenOptions;
 use crate::connection::NativeConnection;
-use crate::node::NativeNode;
+use crate::node::{NativeNode, OpenOptions};
 use crate::operation::{ended, wait};
 use crate::outcome::{Success, given};
 use crate::runtime::unregister;
@@ -17,7 +16,9 @@ use crate::session::{SessionOptions, open_session};
 /// Opens a node.
 #[napi]
 pub fn open_blocking<'e>(env: &'e Env, options: OpenOptions) -> Result<Object<'e>> {
-    wait(env, async { Node::open(Config::try_from(options.config)?).await.map(Success::Opened) })
+    wait(env, async {
+        Node::open(Config::try_from(options.config)?).await.map(NativeNode::success)
+    })
 }
 
 /// Closes a node.

@@ -1,18 +1,8 @@
-//! Converts the options of `open`, and shared option types.
+//! Converts the durations, times and voter policies in options.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use napi_derive::napi;
 use quorumlite::{Error, VoterPolicy};
-
-use crate::generated::Config;
-
-/// The options of `open`, described in `ts/types.ts`; `ts/arguments.ts` has checked their types.
-#[napi(object, object_to_js = false)]
-pub struct OpenOptions {
-    pub config: Config,
-    pub bigint: Option<bool>,
-}
 
 /// A duration of the core.
 ///

@@ -17,10 +17,11 @@ use quorumlite::{Callbacks, Cancel, RowStream, Rows, Session, Statement, Transac
 
 use crate::convert::{Plain, plain_statement};
 use crate::operation::{Blocked, block, ended, guarded, wait};
-use crate::outcome::{Failure, Integer, JsSqlValue, Success, given};
+use crate::outcome::{Failure, Success, given};
 use crate::rows::add_rows;
 use crate::runtime::runtime;
 use crate::stream::NativeStream;
+use crate::value::{Integer, JsSqlValue};
 
 /// Null on success; otherwise `{ failure }`, `{ call }` for a user-defined function to run, or
 /// `{ rest }` for success with a stream of further rows.
@@ -252,7 +253,11 @@ impl NativeConnection {
     ) -> Result<Object<'e>> {
         let statement = plain_statement(sql, names, values);
         wait(env, async {
-            Ok(self.session.query_stream(&statement).await?.map_or(Success::Done, Success::Stream))
+            Ok(self
+                .session
+                .query_stream(&statement)
+                .await?
+                .map_or(Success::Done, NativeStream::success))
         })
     }
 

@@ -24,3 +24,4 @@ mod session;
 mod stream;
 mod tool;
 mod transaction;
+mod value;

@@ -1,6 +1,6 @@
 //! [`NativeLock`]: the core's locks for JavaScript.
 
-use napi::bindgen_prelude::{Function, Null, Object};
+use napi::bindgen_prelude::{Function, Object};
 use napi::threadsafe_function::ThreadsafeFunctionCallMode;
 use napi::{Env, Error, Result};
 use napi_derive::napi;
@@ -9,7 +9,7 @@ use quorumlite::{Lock, LockHolder, LockOptions};
 use crate::config::seconds;
 use crate::node::NativeNode;
 use crate::operation::{Cancel, OnCancel, start};
-use crate::outcome::Success;
+use crate::outcome::{Success, given};
 use crate::runtime::runtime;
 
 /// Resolves to a `NativeLock`, or to null if the lock is held and `wait` is false.
@@ -30,7 +30,7 @@ pub fn take_lock<'e>(
             true => Some(node.lock(&name, LockOptions { ttl, timeout }).await?),
             false => node.try_lock(&name, LockOptions { ttl, timeout }).await?,
         };
-        Ok(lock.map_or(Success::Done, Success::Locked))
+        Ok(lock.map_or(Success::Done, lock_success))
     })
 }
 
@@ -43,7 +43,7 @@ pub fn lock_holder<'e>(
     cancel: Cancel<'_>,
 ) -> Result<Object<'e>> {
     let node = node.node.clone();
-    let work = async move { node.lock_holder(&name).await.map(Success::Holder) };
+    let work = async move { node.lock_holder(&name).await.map(holder_success) };
     start(env, false, cancel, OnCancel::Abandon, work)
 }
 
@@ -57,17 +57,22 @@ pub fn next_lock_holder<'e>(
     cancel: Cancel<'_>,
 ) -> Result<Object<'e>> {
     let (node, known) = (node.node.clone(), known.map(|token| token as u64));
-    let work = async move { node.next_lock_holder(&name, known).await.map(Success::Holder) };
+    let work = async move { node.next_lock_holder(&name, known).await.map(holder_success) };
     start(env, false, cancel, OnCancel::Abandon, work)
 }
 
-/// Sets the `value` of an outcome.
-pub(crate) fn set_holder(env: &Env, o: &mut Object<'_>, holder: Option<LockHolder>) -> Result<()> {
-    let Some(holder) = holder else { return o.set("value", Null) };
-    let mut h = Object::new(env)?;
-    h.set("nodeId", holder.node_id)?;
-    h.set("token", holder.token as f64)?;
-    o.set("value", h)
+fn lock_success(lock: Lock) -> Success {
+    Success::custom(move |env, _| given(env, NativeLock { lock }))
+}
+
+fn holder_success(holder: Option<LockHolder>) -> Success {
+    let Some(holder) = holder else { return Success::Done };
+    Success::custom(move |env, _| {
+        let mut h = Object::new(env)?;
+        h.set("nodeId", holder.node_id)?;
+        h.set("token", holder.token as f64)?;
+        given(env, h)
+    })
 }
 
 /// The native side of a lock. When garbage collected, it is released.

@@ -69,7 +69,7 @@ impl NativeMigrator {
     #[napi]
     pub fn next<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
         let migrator = self.migrator.clone();
-        let work = async move { migrator.next().await.map(Success::Step) };
+        let work = async move { migrator.next().await.map(step_success) };
         start(env, self.bigint, cancel, OnCancel::Abandon, work)
     }
 
@@ -91,7 +91,7 @@ impl NativeMigrator {
 }
 
 /// `{ version, transaction }`, or a `MigrationReport` at the end.
-pub(crate) fn step<'e>(env: &'e Env, step: MigrationStep, bigint: bool) -> Result<Object<'e>> {
+fn step<'e>(env: &'e Env, step: MigrationStep, bigint: bool) -> Result<Object<'e>> {
     let mut o = Object::new(env)?;
     match step {
         MigrationStep::Call { version, transaction } => {
@@ -106,4 +106,8 @@ pub(crate) fn step<'e>(env: &'e Env, step: MigrationStep, bigint: bool) -> Resul
         }
     }
     Ok(o)
+}
+
+fn step_success(next: MigrationStep) -> Success {
+    Success::custom(move |env, bigint| given(env, step(env, next, bigint)?))
 }

@@ -7,15 +7,24 @@ use quorumlite::host::absolute;
 use quorumlite::{BackupOptions, Config, LoadOptions, Node, ReadOptions, WriteOptions};
 
 use crate::backup::{NativeBackup, NativeUpload};
-use crate::config::{OpenOptions, seconds, voter_policy};
+use crate::config::{seconds, voter_policy};
 use crate::convert::{Parameters, statement};
 use crate::events::NativeEvents;
 use crate::generated::Status;
 use crate::operation::{Cancel, OnCancel, block, ended, guarded, outcome, start};
 use crate::outcome::{Success, given};
+use crate::queue::NativeQueuedWrite;
 use crate::runtime::{register, runtime, unregister};
 use crate::session::{NativeSession, SessionOptions, open_session};
+use crate::stream::NativeStream;
 use crate::transaction::{NativeAttempts, TransactionOptions};
+
+/// The options of `open`, described in `ts/types.ts`; `ts/arguments.ts` has checked their types.
+#[napi(object, object_to_js = false)]
+pub struct OpenOptions {
+    pub config: crate::generated::Config,
+    pub bigint: Option<bool>,
+}
 
 /// Starts to open a node.
 #[napi]
@@ -23,7 +32,7 @@ pub fn open<'e>(env: &'e Env, options: OpenOptions, cancel: Cancel<'_>) -> Resul
     let bigint = options.bigint.unwrap_or_default();
     match Config::try_from(options.config) {
         Ok(config) => start(env, bigint, cancel, OnCancel::Abandon, async move {
-            Node::open(config).await.map(Success::Opened)
+            Node::open(config).await.map(NativeNode::success)
         }),
         Err(e) => ended(env, e),
     }
@@ -57,6 +66,10 @@ impl NativeNode {
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
     {
         start(env, self.bigint, cancel, OnCancel::Detach, work)
+    }
+
+    pub(crate) fn success(node: Node) -> Success {
+        Success::custom(move |env, bigint| given(env, NativeNode::new(*env, node, bigint)?))
     }
 }
 
@@ -162,7 +175,7 @@ impl NativeNode {
                 // This fixes the write's position in the queue.
                 let taken = self.node.enqueue_with(statement(sql, params), options);
                 start(env, self.bigint, cancel, OnCancel::Abandon, async move {
-                    taken.await.map(Success::Queued)
+                    taken.await.map(NativeQueuedWrite::success)
                 })
             }
             Err(e) => ended(env, e),
@@ -246,7 +259,7 @@ impl NativeNode {
         let (node, statement) = (self.node.clone(), statement(sql, params));
         match read_options(options) {
             Ok(options) => self.start_read(env, cancel, async move {
-                node.query_stream(statement, options).await.map(Success::Stream)
+                node.query_stream(statement, options).await.map(NativeStream::success)
             }),
             Err(e) => ended(env, e),
         }

@@ -2,51 +2,47 @@
 //! because a napi rejection cannot carry our error codes. They resolve to `{ value }`, `{ failure
 //! }` or `{}` (cancelled), which `ts/outcome.ts` unpacks.
 
-use napi::bindgen_prelude::{BigInt, BufferSlice, JsObjectValue, Null, Object, ToNapiValue};
+use napi::bindgen_prelude::{JsObjectValue, Null, Object, ToNapiValue};
 use napi::{Env, Result, sys};
 use quorumlite::{
-    BackupSummary, CheckReport, ContentHash, Error, ExecuteResult, Member, Node, QueuedWrite,
-    Recovery, RowStream, Rows, ScriptSummary, StatementInfo, TransactionResult, Value,
+    BackupSummary, CheckReport, ContentHash, Error, ExecuteResult, Member, Recovery, Rows,
+    ScriptSummary, StatementInfo,
 };
 
 use crate::generated;
-use crate::lock::{NativeLock, set_holder};
-use crate::node::NativeNode;
-use crate::queue::NativeQueuedWrite;
 use crate::rows::rows;
-use crate::stream::NativeStream;
-use crate::transaction::NativeTransactionResult;
+use crate::value::Integer;
 
-/// JavaScript's safe integers.
-const SAFE: std::ops::RangeInclusive<i64> = -9_007_199_254_740_991..=9_007_199_254_740_991;
+/// Builds `{ value }` on the event loop's thread. The flag selects BigInt for all integers.
+type Convert = Box<dyn for<'e> FnOnce(&'e Env, bool) -> Result<Object<'e>> + Send>;
 
 /// A call's result before conversion to JavaScript.
 pub(crate) enum Success {
     Done,
-    Opened(Node),
+    Custom(Convert),
     Executed(ExecuteResult),
     Batch(Vec<ExecuteResult>),
     Rows(Rows),
-    Stream(RowStream),
-    Statement(TransactionResult),
-    Streaming((TransactionResult, Option<RowStream>)),
-    Queued(QueuedWrite),
-    Statements(Vec<TransactionResult>),
     Bool(bool),
-    Locked(quorumlite::Lock),
-    Holder(Option<quorumlite::LockHolder>),
-    Step(quorumlite::MigrationStep),
     Number(u64),
     Described(StatementInfo),
     Script(ScriptSummary),
     Backup(BackupSummary),
-    BackupStep(quorumlite::BackupStep),
     Next(Option<Rows>),
     Members(Vec<Member>),
     Text(String),
     Hash(ContentHash),
     Checked(CheckReport),
     Recovered(Recovery),
+}
+
+impl Success {
+    /// A result that its own module converts, such as an instance of a native class.
+    pub(crate) fn custom(
+        convert: impl for<'e> FnOnce(&'e Env, bool) -> Result<Object<'e>> + Send + 'static,
+    ) -> Success {
+        Success::Custom(Box::new(convert))
+    }
 }
 
 /// Why a call failed.
@@ -76,51 +72,6 @@ pub(crate) struct Outcome {
     pub(crate) completion: Completion,
     /// Every INTEGER becomes a BigInt, also one that a number could hold.
     pub(crate) bigint: bool,
-}
-
-/// Converts a value to JavaScript. The flag selects BigInt for all integers.
-pub(crate) struct JsSqlValue<'a>(pub(crate) &'a Value, pub(crate) bool);
-
-impl ToNapiValue for JsSqlValue<'_> {
-    unsafe fn to_napi_value(env: sys::napi_env, v: Self) -> Result<sys::napi_value> {
-        // SAFETY: `env` is the one that this function was called with, in all of these.
-        unsafe {
-            match v.0 {
-                Value::Null => Null::to_napi_value(env, Null),
-                Value::Integer(i) => integer(env, *i, v.1),
-                Value::Real(f) => f64::to_napi_value(env, *f),
-                Value::Text(s) => <&str>::to_napi_value(env, s),
-                Value::Blob(b) => {
-                    let env = Env::from_raw(env);
-                    let bytes = BufferSlice::copy_from(&env, b)?;
-                    <&BufferSlice>::to_napi_value(env.raw(), &bytes)
-                }
-            }
-        }
-    }
-}
-
-/// # Safety
-/// `env` must be the current environment.
-unsafe fn integer(env: sys::napi_env, i: i64, bigint: bool) -> Result<sys::napi_value> {
-    // SAFETY: the caller's promise.
-    unsafe {
-        if bigint || !SAFE.contains(&i) {
-            BigInt::to_napi_value(env, BigInt::from(i))
-        } else {
-            f64::to_napi_value(env, i as f64)
-        }
-    }
-}
-
-/// Converts an integer to JavaScript. The flag selects BigInt.
-pub struct Integer(pub(crate) i64, pub(crate) bool);
-
-impl ToNapiValue for Integer {
-    unsafe fn to_napi_value(env: sys::napi_env, v: Self) -> Result<sys::napi_value> {
-        // SAFETY: `env` is the one that this function was called with.
-        unsafe { integer(env, v.0, v.1) }
-    }
 }
 
 fn executed<'e>(env: &'e Env, r: ExecuteResult, bigint: bool) -> Result<Object<'e>> {
@@ -191,7 +142,7 @@ fn failure<'e>(env: &'e Env, f: &Failure) -> Result<Object<'e>> {
     Ok(o)
 }
 
-/// `{ value }`, for an immediate result.
+/// `{ value }`: the outcome of a successful call.
 pub(crate) fn given<'e>(env: &'e Env, value: impl ToNapiValue) -> Result<Object<'e>> {
     let mut o = Object::new(env)?;
     o.set("value", value)?;
@@ -199,66 +150,45 @@ pub(crate) fn given<'e>(env: &'e Env, value: impl ToNapiValue) -> Result<Object<
 }
 
 fn success<'e>(env: &'e Env, s: Success, bigint: bool) -> Result<Object<'e>> {
-    let mut o = Object::new(env)?;
-    let value = "value";
     match s {
-        Success::Done => o.set(value, Null)?,
-        Success::Opened(node) => o.set(value, NativeNode::new(*env, node, bigint)?)?,
-        Success::Executed(r) => o.set(value, executed(env, r, bigint)?)?,
+        Success::Done => given(env, Null),
+        Success::Custom(convert) => convert(env, bigint),
+        Success::Executed(r) => given(env, executed(env, r, bigint)?),
         Success::Batch(results) => {
             let mut array = env.create_array(0)?;
             for r in results {
                 array.insert(executed(env, r, bigint)?)?;
             }
-            o.set(value, array)?
+            given(env, array)
         }
-        Success::Rows(r) => o.set(value, rows(env, r, bigint)?)?,
-        Success::Stream(rows) => o.set(value, NativeStream::new(rows, bigint))?,
-        Success::Queued(write) => o.set(value, NativeQueuedWrite::new(write, bigint))?,
-        Success::Statement(r) => o.set(value, NativeTransactionResult::new(r, bigint))?,
-        Success::Streaming((first, rest)) => {
-            let rest = rest.map(|rows| NativeStream::new(rows, bigint));
-            o.set(value, (NativeTransactionResult::new(first, bigint), rest))?
-        }
-        Success::Statements(results) => {
-            let mut array = env.create_array(0)?;
-            for r in results {
-                array.insert(NativeTransactionResult::new(r, bigint))?;
-            }
-            o.set(value, array)?
-        }
-        Success::Bool(flag) => o.set(value, flag)?,
-        Success::Locked(lock) => o.set(value, NativeLock { lock })?,
-        Success::Holder(holder) => set_holder(env, &mut o, holder)?,
-        Success::Step(step) => o.set(value, crate::migration::step(env, step, bigint)?)?,
-        Success::Number(number) => o.set(value, number as f64)?,
-        Success::Described(info) => o.set(value, described(env, &info)?)?,
+        Success::Rows(r) => given(env, rows(env, r, bigint)?),
+        Success::Bool(flag) => given(env, flag),
+        Success::Number(number) => given(env, number as f64),
+        Success::Described(info) => given(env, described(env, &info)?),
         Success::Backup(summary) => {
             let mut s = Object::new(env)?;
             s.set("index", summary.index as f64)?;
             s.set("bytes", summary.bytes as f64)?;
-            o.set(value, s)?
+            given(env, s)
         }
-        Success::BackupStep(step) => o.set(value, crate::backup::step(env, step)?)?,
         Success::Script(summary) => {
             let mut s = Object::new(env)?;
             s.set("statements", summary.statements as f64)?;
             s.set("rowsAffected", summary.rows_affected as f64)?;
             s.set("index", summary.index as f64)?;
             s.set("commands", summary.commands as f64)?;
-            o.set(value, s)?
+            given(env, s)
         }
-        Success::Next(None) => o.set(value, Null)?,
-        Success::Next(Some(r)) => o.set(value, rows(env, r, bigint)?)?,
+        Success::Next(None) => given(env, Null),
+        Success::Next(Some(r)) => given(env, rows(env, r, bigint)?),
         Success::Members(m) => {
-            o.set(value, Vec::from_iter(m.into_iter().map(generated::Member::from)))?
+            given(env, Vec::from_iter(m.into_iter().map(generated::Member::from)))
         }
-        Success::Text(text) => o.set(value, text)?,
-        Success::Hash(hash) => o.set(value, generated::ContentHash::from(hash))?,
-        Success::Checked(report) => o.set(value, generated::CheckReport::from(report))?,
-        Success::Recovered(recovery) => o.set(value, generated::Recovery::from(recovery))?,
-    };
-    Ok(o)
+        Success::Text(text) => given(env, text),
+        Success::Hash(hash) => given(env, generated::ContentHash::from(hash)),
+        Success::Checked(report) => given(env, generated::CheckReport::from(report)),
+        Success::Recovered(recovery) => given(env, generated::Recovery::from(recovery)),
+    }
 }
 
 impl Outcome {

@@ -6,7 +6,7 @@ use napi_derive::napi;
 use quorumlite::QueuedWrite;
 
 use crate::operation::{Cancel, OnCancel, start};
-use crate::outcome::Success;
+use crate::outcome::{Success, given};
 
 /// A queued write. It runs even if this object is dropped.
 #[napi]
@@ -16,9 +16,8 @@ pub struct NativeQueuedWrite {
 }
 
 impl NativeQueuedWrite {
-    /// With `bigint`, all integers are returned as BigInts.
-    pub(crate) fn new(write: QueuedWrite, bigint: bool) -> Self {
-        NativeQueuedWrite { write, bigint }
+    pub(crate) fn success(write: QueuedWrite) -> Success {
+        Success::custom(move |env, bigint| given(env, NativeQueuedWrite { write, bigint }))
     }
 }
 

@@ -8,7 +8,7 @@ use napi::{Env, JsValue, Result, check_status, sys};
 use napi_derive::napi;
 use quorumlite::{Rows, Value};
 
-use crate::outcome::JsSqlValue;
+use crate::value::JsSqlValue;
 
 /// The number of rows per handle scope.
 const ROWS_PER_SCOPE: usize = 64;

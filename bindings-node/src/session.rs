@@ -3,12 +3,15 @@
 use napi::bindgen_prelude::Object;
 use napi::{Env, Result};
 use napi_derive::napi;
-use quorumlite::{Node, Session};
+use quorumlite::{Node, RowStream, Session, TransactionResult};
 
 use crate::config::seconds;
 use crate::convert::{Parameters, statement};
 use crate::operation::{Blocked, Cancel, OnCancel, block, guarded, outcome, start};
-use crate::outcome::{Integer, Success};
+use crate::outcome::{Success, given};
+use crate::stream::NativeStream;
+use crate::transaction::NativeTransactionResult;
+use crate::value::Integer;
 
 /// The options of `session`, described in `ts/types.ts`.
 #[napi(object, object_to_js = false)]
@@ -90,10 +93,13 @@ impl NativeSession {
     ) -> Result<Object<'e>> {
         let (session, statement) = (self.session.clone(), statement(sql, params));
         if inline && let Ok(Some(result)) = guarded(|| session.try_query_inline(&statement)) {
-            return outcome(env, self.bigint, Ok(Success::Statement(result)));
+            return outcome(env, self.bigint, Ok(NativeTransactionResult::success(result)));
         }
         self.run(env, cancel, async move {
-            session.execute(statement.sql, statement.params).await.map(Success::Statement)
+            session
+                .execute(statement.sql, statement.params)
+                .await
+                .map(NativeTransactionResult::success)
         })
     }
 
@@ -109,10 +115,10 @@ impl NativeSession {
     ) -> Result<Object<'e>> {
         let (session, statement) = (self.session.clone(), statement(sql, params));
         if inline && let Ok(Some(result)) = guarded(|| session.try_query_inline(&statement)) {
-            return outcome(env, self.bigint, Ok(Success::Streaming((result, None))));
+            return outcome(env, self.bigint, Ok(streaming_success((result, None))));
         }
         self.run(env, cancel, async move {
-            session.execute_streaming(statement.sql, statement.params).await.map(Success::Streaming)
+            session.execute_streaming(statement.sql, statement.params).await.map(streaming_success)
         })
     }
 
@@ -127,7 +133,7 @@ impl NativeSession {
     ) -> Result<Object<'e>> {
         let (session, statement) = (self.session.clone(), statement(sql, params));
         self.run(env, cancel, async move {
-            Ok(session.query_stream(&statement).await?.map_or(Success::Done, Success::Stream))
+            Ok(session.query_stream(&statement).await?.map_or(Success::Done, NativeStream::success))
         })
     }
 
@@ -144,7 +150,7 @@ impl NativeSession {
         let statements: Vec<_> =
             sqls.into_iter().zip(params).map(|(s, p)| statement(s, p)).collect();
         self.run(env, cancel, async move {
-            session.execute_batch(statements).await.map(Success::Statements)
+            session.execute_batch(statements).await.map(NativeTransactionResult::batch_success)
         })
     }
 
@@ -197,4 +203,11 @@ impl NativeSession {
     pub fn index(&self) -> f64 {
         self.session.index() as f64
     }
+}
+
+fn streaming_success((first, rest): (TransactionResult, Option<RowStream>)) -> Success {
+    Success::custom(move |env, bigint| {
+        let rest = rest.map(|rows| NativeStream::new(rows, bigint));
+        given(env, (NativeTransactionResult::new(first, bigint), rest))
+    })
 }

@@ -8,7 +8,7 @@ use napi_derive::napi;
 use quorumlite::RowStream;
 
 use crate::operation::{Cancel, OnCancel, start};
-use crate::outcome::Success;
+use crate::outcome::{Success, given};
 
 /// The native side of a stream of rows. When garbage collected, it ends the read.
 #[napi]
@@ -21,6 +21,10 @@ impl NativeStream {
     /// With `bigint`, all integers are returned as BigInts.
     pub(crate) fn new(rows: RowStream, bigint: bool) -> Self {
         NativeStream { rows: Arc::new(rows), bigint }
+    }
+
+    pub(crate) fn success(rows: RowStream) -> Success {
+        Success::custom(move |env, bigint| given(env, NativeStream::new(rows, bigint)))
     }
 }
 

@@ -11,8 +11,10 @@ use quorumlite::{Attempts, Transaction, TransactionResult};
 use crate::config::seconds;
 use crate::convert::{Parameters, statement};
 use crate::operation::{Cancel, OnCancel, ended, start};
-use crate::outcome::{Integer, Success, given};
+use crate::outcome::{Success, given};
 use crate::rows::rows;
+use crate::stream::NativeStream;
+use crate::value::Integer;
 
 /// The options of `transaction`, described in `ts/types.ts`.
 #[napi(object, object_to_js = false)]
@@ -130,11 +132,9 @@ impl NativeTransaction {
         cancel: Cancel<'_>,
     ) -> Result<Object<'e>> {
         let (tx, s) = (self.tx.clone(), statement(sql, params));
-        self.run(
-            env,
-            cancel,
-            async move { tx.query_stream(s.sql, s.params).await.map(Success::Stream) },
-        )
+        self.run(env, cancel, async move {
+            tx.query_stream(s.sql, s.params).await.map(NativeStream::success)
+        })
     }
 
     #[napi]
@@ -147,7 +147,7 @@ impl NativeTransaction {
     ) -> Result<Object<'e>> {
         let (tx, statement) = (self.tx.clone(), statement(sql, params));
         self.run(env, cancel, async move {
-            tx.execute(statement.sql, statement.params).await.map(Success::Statement)
+            tx.execute(statement.sql, statement.params).await.map(NativeTransactionResult::success)
         })
     }
 
@@ -163,11 +163,9 @@ impl NativeTransaction {
         let tx = self.tx.clone();
         let statements: Vec<_> =
             sqls.into_iter().zip(params).map(|(s, p)| statement(s, p)).collect();
-        self.run(
-            env,
-            cancel,
-            async move { tx.execute_batch(statements).await.map(Success::Statements) },
-        )
+        self.run(env, cancel, async move {
+            tx.execute_batch(statements).await.map(NativeTransactionResult::batch_success)
+        })
     }
 
     /// Returns the number for `endSavepoint`.
@@ -226,6 +224,16 @@ impl NativeTransactionResult {
     /// With `bigint`, all integers are returned as BigInts.
     pub(crate) fn new(result: TransactionResult, bigint: bool) -> Self {
         NativeTransactionResult { result, bigint }
+    }
+
+    pub(crate) fn success(result: TransactionResult) -> Success {
+        Success::custom(move |env, bigint| given(env, Self::new(result, bigint)))
+    }
+
+    pub(crate) fn batch_success(results: Vec<TransactionResult>) -> Success {
+        Success::custom(move |env, bigint| {
+            given(env, results.into_iter().map(|r| Self::new(r, bigint)).collect::<Vec<_>>())
+        })
     }
 }
 

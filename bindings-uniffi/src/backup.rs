@@ -118,6 +118,17 @@ pub struct NativeUpload {
 
 #[uniffi::export]
 impl NativeNode {
+    /// Replaces the database with a file's content. If cancelled in time, nothing changes.
+    pub async fn load(
+        &self,
+        path: String,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Option<BackupSummary>> {
+        let (node, path) = (self.node.clone(), absolute(path.into()));
+        let work = async move { node.load(path, LoadOptions::default()).await };
+        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
+    }
+
     /// Backs up to `path`, or else to chunks. The first `next_step` starts the backup.
     pub fn begin_backup(
         self: Arc<Self>,

@@ -16,6 +16,7 @@ mod migration;
 mod node;
 mod operation;
 mod queue;
+mod read_options;
 mod runtime;
 mod session;
 mod stream;
@@ -29,7 +30,6 @@ pub use backup::{
     BackupFormat, BackupOptions, BackupStep, BackupSummary, NativeBackup, NativeUpload,
 };
 pub use cancellation::Cancellation;
-pub use config::ReadOptions;
 pub use directory::{check_directory, recover_lost_quorum};
 pub use error::{ErrorInfo, NativeError};
 pub use events::NativeEvents;
@@ -39,6 +39,7 @@ pub use logging::{LogRecord, LogSink, start_logging};
 pub use migration::{Migration, MigrationStep, NativeMigrator};
 pub use node::{NativeNode, open_node};
 pub use queue::NativeQueuedWrite;
+pub use read_options::ReadOptions;
 pub use runtime::{close_all, open_nodes};
 pub use session::{ColumnInfo, NativeSession, ScriptSummary, SessionOptions, StatementInfo};
 pub use stream::NativeStream;

@@ -3,21 +3,17 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
 use std::time::Duration;
 
-use quorumlite::host::absolute;
-use quorumlite::{LoadOptions, Node, VoterPolicy, WriteOptions};
+use quorumlite::{Node, VoterPolicy, WriteOptions};
 use tokio::sync::watch;
 
-use crate::backup::BackupSummary;
 use crate::cancellation::Cancellation;
-use crate::config::{ReadOptions, seconds};
+use crate::config::seconds;
 use crate::events::NativeEvents;
 use crate::generated::{Config, ContentHash, Member, Status};
 use crate::operation::{Result, cancellable, detachable};
 use crate::queue::NativeQueuedWrite;
+use crate::read_options::ReadOptions;
 use crate::runtime::{register, runtime, unregister};
-use crate::session::{NativeSession, ScriptSummary, SessionOptions};
-use crate::stream::NativeStream;
-use crate::transaction::{NativeAttempts, TransactionOptions};
 use crate::value::{ExecuteResult, Rows, Statement};
 
 /// The native handle of a node. When it is dropped without `shutdown`, it closes in the background.
@@ -62,7 +58,10 @@ impl Drop for NativeNode {
     }
 }
 
-fn write_options(timeout: Option<f64>, key: Option<String>) -> quorumlite::Result<WriteOptions> {
+pub(crate) fn write_options(
+    timeout: Option<f64>,
+    key: Option<String>,
+) -> quorumlite::Result<WriteOptions> {
     Ok(WriteOptions { timeout: seconds("timeout", timeout)?, key })
 }
 
@@ -122,63 +121,6 @@ impl NativeNode {
     ) -> Result<Option<Rows>> {
         let (node, options) = (self.node.clone(), options.try_into()?);
         let work = async move { node.query_with(statement.into(), options).await };
-        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
-    }
-
-    /// Starts streaming a result of any size. Cancellation stops it and returns `None`.
-    pub async fn query_stream(
-        self: Arc<Self>,
-        statement: Statement,
-        options: ReadOptions,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<Arc<NativeStream>>> {
-        let (node, options) = (self.node.clone(), options.try_into()?);
-        let work = async move { node.query_stream(statement.into(), options).await };
-        let rows = cancellation.run(cancellable(work)).await?;
-        Ok(rows.map(|rows| NativeStream::new(rows, Some(self))))
-    }
-
-    /// Creates the retry state of a transaction.
-    pub fn attempts(self: Arc<Self>, options: TransactionOptions) -> Result<Arc<NativeAttempts>> {
-        let attempts = self.node.attempts(options.try_into()?);
-        Ok(NativeAttempts::new(attempts, self))
-    }
-
-    /// Opens a SQLite-style connection, in which BEGIN and COMMIT are statements.
-    pub fn session(self: Arc<Self>, options: SessionOptions) -> Result<Arc<NativeSession>> {
-        let session = self.node.session(options.try_into()?)?;
-        Ok(NativeSession::new(session, self))
-    }
-
-    /// Runs an SQL script.
-    pub async fn execute_script(
-        &self,
-        script: String,
-        timeout: Option<f64>,
-    ) -> Result<ScriptSummary> {
-        let (node, options) = (self.node.clone(), write_options(timeout, None)?);
-        detachable(async move { node.execute_script(script, options).await }).await.map(Into::into)
-    }
-
-    /// Runs an SQL script from a file.
-    pub async fn execute_script_file(
-        &self,
-        path: String,
-        timeout: Option<f64>,
-    ) -> Result<ScriptSummary> {
-        let (node, options) = (self.node.clone(), write_options(timeout, None)?);
-        let work = async move { node.execute_script_file(path, options).await };
-        detachable(work).await.map(Into::into)
-    }
-
-    /// Replaces the database with a file's content. If cancelled in time, nothing changes.
-    pub async fn load(
-        &self,
-        path: String,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<BackupSummary>> {
-        let (node, path) = (self.node.clone(), absolute(path.into()));
-        let work = async move { node.load(path, LoadOptions::default()).await };
         Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
     }
 

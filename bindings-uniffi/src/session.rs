@@ -1,4 +1,4 @@
-//! [`NativeSession`]: a SQLite-style connection, and statement metadata.
+//! [`NativeSession`]: a SQLite-style connection, statement metadata, and scripts.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use quorumlite::Session;
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
 use crate::generated::Consistency;
-use crate::node::NativeNode;
+use crate::node::{NativeNode, write_options};
 use crate::operation::{Result, cancellable, detachable};
 use crate::transaction::{NativeTransactionResult, TransactionMode};
 use crate::value::Statement;
@@ -212,5 +212,35 @@ impl From<quorumlite::ScriptSummary> for ScriptSummary {
             index: s.index,
             commands: s.commands,
         }
+    }
+}
+
+#[uniffi::export]
+impl NativeNode {
+    /// Opens a SQLite-style connection, in which BEGIN and COMMIT are statements.
+    pub fn session(self: Arc<Self>, options: SessionOptions) -> Result<Arc<NativeSession>> {
+        let session = self.node.session(options.try_into()?)?;
+        Ok(NativeSession::new(session, self))
+    }
+
+    /// Runs an SQL script.
+    pub async fn execute_script(
+        &self,
+        script: String,
+        timeout: Option<f64>,
+    ) -> Result<ScriptSummary> {
+        let (node, options) = (self.node.clone(), write_options(timeout, None)?);
+        detachable(async move { node.execute_script(script, options).await }).await.map(Into::into)
+    }
+
+    /// Runs an SQL script from a file.
+    pub async fn execute_script_file(
+        &self,
+        path: String,
+        timeout: Option<f64>,
+    ) -> Result<ScriptSummary> {
+        let (node, options) = (self.node.clone(), write_options(timeout, None)?);
+        let work = async move { node.execute_script_file(path, options).await };
+        detachable(work).await.map(Into::into)
     }
 }

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use quorumlite::RowStream;
 
+use crate::cancellation::Cancellation;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable};
-use crate::value::Rows;
+use crate::read_options::ReadOptions;
+use crate::value::{Rows, Statement};
 
 /// Rows per batch: enough to amortize the cost of an FFI call.
 const BATCH_ROWS: usize = 256;
@@ -37,5 +39,21 @@ impl NativeStream {
     /// Closes the stream and wakes its reader. Idempotent. (UniFFI reserves the name `close`.)
     pub fn end(&self) {
         self.rows.close();
+    }
+}
+
+#[uniffi::export]
+impl NativeNode {
+    /// Starts streaming a result of any size. Cancellation stops it and returns `None`.
+    pub async fn query_stream(
+        self: Arc<Self>,
+        statement: Statement,
+        options: ReadOptions,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Option<Arc<NativeStream>>> {
+        let (node, options) = (self.node.clone(), options.try_into()?);
+        let work = async move { node.query_stream(statement.into(), options).await };
+        let rows = cancellation.run(cancellable(work)).await?;
+        Ok(rows.map(|rows| NativeStream::new(rows, Some(self))))
     }
 }

@@ -228,3 +228,12 @@ impl NativeTransactionResult {
         self.result.rows().clone().into()
     }
 }
+
+#[uniffi::export]
+impl NativeNode {
+    /// Creates the retry state of a transaction.
+    pub fn attempts(self: Arc<Self>, options: TransactionOptions) -> Result<Arc<NativeAttempts>> {
+        let attempts = self.node.attempts(options.try_into()?);
+        Ok(NativeAttempts::new(attempts, self))
+    }
+}

@@ -6,8 +6,9 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand, value_parser};
 use quorumlite::BackupFormat;
 
-use crate::node_options::{NodeOptions, seconds};
-use crate::shell::format::Mode;
+use crate::duration::seconds;
+use crate::mode::Mode;
+use crate::node_options::NodeOptions;
 
 /// Replicated SQLite inside your application: a SQL shell, backups, integrity checks and a server.
 ///
@@ -72,7 +73,7 @@ Examples:
   quorumlite restore s3://bucket/app
   quorumlite restore s3://bucket/app data/n1
   quorumlite restore s3://bucket/app data/n1 --to-time 2027-03-01T12:00:00Z")]
-    Restore(crate::stores::RestoreArgs),
+    Restore(crate::restore::RestoreArgs),
     /// Show the node's status.
     #[command(after_help = "Example:\n  quorumlite status --json data/app")]
     Status(NodeArgs),

@@ -3,13 +3,13 @@
 use std::io::Write;
 use std::path::Path;
 
-use quorumlite::{CheckReport, Error, ErrorKind, Severity};
+use quorumlite::CheckReport;
 use serde_json::json;
 
 use crate::failure::{DAMAGED, Failure};
 use crate::generated;
+use crate::output::Output;
 use crate::overview::write_members;
-use crate::shell::output::Output;
 
 /// Checks the directory `dir` and prints the report.
 pub fn check(dir: &Path, json: bool) -> Result<(), Failure> {
@@ -18,19 +18,6 @@ pub fn check(dir: &Path, json: bool) -> Result<(), Failure> {
     write_report(&report, json, &mut out)?;
     out.flush()?;
     if report.ok { Ok(()) } else { Err(Failure::Ended(DAMAGED)) }
-}
-
-/// Fails if the report has errors other than the `expected` codes.
-///
-/// # Errors
-/// `Corruption`, with the code of the first of them.
-pub fn refuse_damage(report: &CheckReport, expected: &[&str]) -> Result<(), Error> {
-    let errors = report.findings.iter().filter(|finding| finding.severity == Severity::Error);
-    let errors: Vec<_> =
-        errors.filter(|finding| !expected.contains(&finding.code.as_str())).collect();
-    let Some(first) = errors.first() else { return Ok(()) };
-    let messages: Vec<&str> = errors.iter().map(|finding| finding.message.as_str()).collect();
-    Err(Error::new(ErrorKind::Corruption, first.code.clone(), messages.join("; ")))
 }
 
 /// Writes `report` in lines, or as JSON.

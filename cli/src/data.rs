@@ -13,8 +13,8 @@ use tokio::runtime::Handle;
 use crate::args::{BackupArgs, LoadArgs, NodeArgs};
 use crate::connect::NodeConnection;
 use crate::failure::{Failure, print_error};
+use crate::output::Output;
 use crate::run::{require_database, with_node};
-use crate::shell::output::Output;
 
 /// The magic bytes of a SQLite file.
 const DATABASE: &[u8] = b"SQLite format 3\0";

@@ -3,10 +3,10 @@
 use std::io::Write;
 use std::{fmt, io};
 
-use quorumlite::{Error, ErrorKind};
+use quorumlite::{CheckReport, Error, ErrorKind, Severity};
 use serde_json::json;
 
-use crate::shell::output::Output;
+use crate::output::Output;
 
 /// Why a command failed.
 #[derive(Debug)]
@@ -84,6 +84,19 @@ impl Failure {
         }
         print_error(json!({ "error": error }));
     }
+}
+
+/// Fails if the report has errors other than the `expected` codes.
+///
+/// # Errors
+/// `Corruption`, with the code of the first of them.
+pub fn refuse_damage(report: &CheckReport, expected: &[&str]) -> Result<(), Error> {
+    let errors = report.findings.iter().filter(|finding| finding.severity == Severity::Error);
+    let errors: Vec<_> =
+        errors.filter(|finding| !expected.contains(&finding.code.as_str())).collect();
+    let Some(first) = errors.first() else { return Ok(()) };
+    let messages: Vec<&str> = errors.iter().map(|finding| finding.message.as_str()).collect();
+    Err(Error::new(ErrorKind::Corruption, first.code.clone(), messages.join("; ")))
 }
 
 /// Writes a line to standard error, ignoring failure.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::node_options::seconds;
+use crate::duration::seconds;
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 pub struct Flags {

@@ -8,13 +8,17 @@ mod bench;
 mod check;
 mod connect;
 mod data;
+mod duration;
 mod failure;
 mod generated;
 mod manual;
 mod membership;
+mod mode;
 mod node_options;
+mod output;
 mod overview;
 mod recover;
+mod restore;
 mod run;
 mod serve;
 mod shell;
@@ -68,7 +72,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Backup(backup) => data::backup(backup, json),
         Command::Dump(dump) => data::dump(dump, json),
         Command::Load(load) => data::load(load, json),
-        Command::Restore(restore) => stores::restore(restore, json),
+        Command::Restore(restore) => restore::restore(restore, json),
         Command::Status(status) => overview::status(status, json),
         Command::Members(members) => overview::members(members, json),
         Command::Check { dir } => check::check(&dir, json),

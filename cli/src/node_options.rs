@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use quorumlite::{Config, Consistency, Error, Result, Role};
 
+use crate::duration::seconds;
 use crate::generated::Flags;
 
 /// The environment variable used if `--secret-file` is absent.
@@ -95,10 +96,4 @@ impl NodeOptions {
         })?;
         Ok(Some(secret.trim_end_matches(['\r', '\n']).to_string()))
     }
-}
-
-/// Parses a duration in seconds.
-pub fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds = text.parse().ok().and_then(|s| Duration::try_from_secs_f64(s).ok());
-    seconds.ok_or_else(|| "a number of seconds is needed, such as 2.5".to_string())
 }

@@ -6,12 +6,11 @@ use quorumlite::{Member, Status};
 use serde_json::json;
 
 use crate::args::NodeArgs;
-use crate::check::refuse_damage;
 use crate::connect::NodeConnection;
-use crate::failure::Failure;
+use crate::failure::{Failure, refuse_damage};
 use crate::generated;
+use crate::output::Output;
 use crate::run::require_database;
-use crate::shell::output::Output;
 
 /// Runs `quorumlite status`.
 pub fn status(args: NodeArgs, json: bool) -> Result<(), Failure> {

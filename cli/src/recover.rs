@@ -6,10 +6,10 @@ use std::path::Path;
 use quorumlite::{CheckReport, Error, recover_lost_quorum};
 use serde_json::json;
 
-use crate::check::{refuse_damage, write_report};
-use crate::failure::Failure;
+use crate::check::write_report;
+use crate::failure::{Failure, refuse_damage};
 use crate::generated;
-use crate::shell::output::Output;
+use crate::output::Output;
 
 const QUESTION: &str = "\
 This directory will become a new single-node cluster. Writes that only other nodes had are lost, even if acknowledged.

@@ -10,8 +10,8 @@ use serde_json::json;
 
 use crate::args::NodeArgs;
 use crate::failure::Failure;
+use crate::output::Output;
 use crate::run::threads;
-use crate::shell::output::Output;
 use crate::system;
 
 /// Long enough for an operator to start the other nodes by hand.

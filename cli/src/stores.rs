@@ -1,18 +1,13 @@
-//! The options for automatic backups, and `quorumlite restore`.
+//! The options for automatic backups.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use clap::Args;
-use jiff::Timestamp;
-use quorumlite::{Backups, Config, Error, Node, Restore, Result, StoredBackup};
-use serde_json::json;
+use quorumlite::{Backups, Config, Error, Restore, Result};
 
-use crate::failure::Failure;
-use crate::node_options::{NodeOptions, seconds};
-use crate::run::{threads, with_node};
+use crate::duration::seconds;
 
 /// The environment variable used if `--backup-key-file` is absent.
 const KEY: &str = "QUORUMLITE_BACKUP_KEY";
@@ -58,26 +53,7 @@ pub struct StoreOptions {
     or_empty: bool,
     /// Set by `quorumlite restore`.
     #[arg(skip)]
-    requested: Option<Restore>,
-}
-
-#[derive(Debug, Args)]
-pub struct RestoreArgs {
-    /// The backup store, a single backup file, or an SQLite file.
-    url: String,
-    /// The data directory to create. If omitted, the backups are listed.
-    dir: Option<PathBuf>,
-    /// Restore to this time, such as 2027-03-01T12:00:00Z or '2027-03-01 13:00+01:00'.
-    #[arg(long, value_name = "TIME", requires = "dir", conflicts_with = "to_index")]
-    to_time: Option<Timestamp>,
-    /// Restore to this log index.
-    #[arg(long, value_name = "INDEX", requires = "dir")]
-    to_index: Option<u64>,
-    /// The cluster ID, if the store has backups of several clusters.
-    #[arg(long, value_name = "ID")]
-    cluster: Option<String>,
-    #[command(flatten)]
-    node: NodeOptions,
+    pub requested: Option<Restore>,
 }
 
 impl StoreOptions {
@@ -109,7 +85,8 @@ impl StoreOptions {
         Ok(self.requested.clone().or(latest).into_iter().fold(config, Config::restore))
     }
 
-    fn latest(&self, url: &str) -> Result<Restore> {
+    /// The options that restore the latest backup at `url`.
+    pub fn latest(&self, url: &str) -> Result<Restore> {
         let options = self.options()?;
         Ok(Restore { options, key: self.key()?, or_empty: self.or_empty, ..Restore::new(url) })
     }
@@ -135,81 +112,4 @@ impl StoreOptions {
         })?;
         Ok(Some(key.trim_end_matches(['\r', '\n']).to_string()))
     }
-}
-
-/// Restores into a directory, or lists the backups.
-pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
-    let RestoreArgs { url, dir, to_time, to_index, cluster, mut node } = args;
-    let to_time = to_time.map(SystemTime::try_from).transpose().map_err(|e| {
-        quorumlite::Error::config("CONFIG_RESTORE", format!("--to-time is out of range: {e}"))
-    })?;
-    let restore = Restore { to_index, to_time, cluster, ..node.stores.latest(&url)? };
-    let Some(dir) = dir else {
-        let mut all = threads()?.block_on(restore.list())?;
-        all.retain(|backup| restore.cluster.as_ref().is_none_or(|id| *id == backup.cluster_id));
-        return list(&all, json);
-    };
-    // The library would silently skip the restore if the directory has a database.
-    let is_interrupted =
-        |identity: String| identity.lines().any(|line| line.starts_with("booting"));
-    if std::fs::read_to_string(dir.join("node")).is_ok_and(|identity| !is_interrupted(identity)) {
-        let dir = dir.display();
-        return Err(Failure::usage(format!("{dir} has a database already: name a new directory")));
-    }
-    node.stores.requested = Some(restore);
-    let opened = async |node: &Node| Ok((node.restored()?, node.status()?.cluster_id));
-    let (restored, cluster_id) = with_node(&dir, &node, opened)?;
-    let (mut out, dir) = (io::stdout(), dir.display());
-    match restored {
-        _ if json => {
-            let from = restored.map(
-                |r| json!({ "cluster_id": r.cluster_id, "index": r.index, "time": shown(r.time) }),
-            );
-            writeln!(out, "{}", json!({ "cluster_id": cluster_id, "restored": from }))?;
-        }
-        Some(r) => {
-            let (index, time) = (r.index, shown(r.time));
-            writeln!(out, "{dir} has the content at index {index}; its last write was at {time}")?;
-        }
-        None => writeln!(out, "{dir} has the content of {url}")?,
-    }
-    Ok(())
-}
-
-fn list(all: &[StoredBackup], json: bool) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
-    if json {
-        let all = all.iter().map(|b| {
-            json!({
-                "cluster_id": b.cluster_id,
-                "name": b.name,
-                "bytes": b.bytes,
-                "index": b.index,
-                "time": shown(b.time),
-                "last_index": b.last_index,
-                "last_time": shown(b.last_time),
-            })
-        });
-        return Ok(writeln!(out, "{}", serde_json::Value::from_iter(all))?);
-    }
-    if all.is_empty() {
-        writeln!(out, "There is no backup.")?;
-    }
-    for of_one in all.chunk_by(|a, b| a.cluster_id == b.cluster_id) {
-        writeln!(out, "cluster {}", of_one[0].cluster_id)?;
-        for b in of_one {
-            let (time, last) = (shown(b.time), shown(b.last_time));
-            let (index, bytes, end) = (b.index, b.bytes, b.last_index);
-            writeln!(
-                out,
-                "  {time}  index {index}, {bytes} bytes; restorable up to {last}, index {end}"
-            )?;
-        }
-    }
-    Ok(())
-}
-
-/// Formats a time as `--to-time` accepts it.
-fn shown(time: SystemTime) -> String {
-    format!("{:.6}", Timestamp::try_from(time).unwrap_or(Timestamp::MAX))
 }

@@ -155,7 +155,7 @@ def cli():
     style = Style(lambda name: name, "null", config="")
     names = {"path": "FILE", "u32": "COUNT", "duration": "SECONDS", "bytes": "BYTES"}
     given = {}
-    yield "use std::path::PathBuf;\nuse std::time::Duration;\n\nuse crate::node_options::seconds;"
+    yield "use std::path::PathBuf;\nuse std::time::Duration;\n\nuse crate::duration::seconds;"
     yield "\n#[derive(Debug, Default, PartialEq, clap::Args)] pub struct Flags {"
     for f in flags:
         name, rust, doc = f.name, f"Option<{f.type}>", style.doc(f)

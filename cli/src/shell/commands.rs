@@ -6,10 +6,10 @@ use std::io::{BufReader, Write};
 use quorumlite::BackupOptions;
 
 use super::input::Input;
-use super::output::Output;
 use super::{Shell, schema};
 use crate::data::write_dump;
 use crate::failure::Failure;
+use crate::output::Output;
 use crate::overview::{write_members, write_status};
 
 /// A dot-command, as `.help` shows it.
@@ -144,7 +144,8 @@ impl Shell {
             ("once" | "output", [file]) => {
                 // Close the current file even if the new one cannot be opened.
                 self.output = Output::standard();
-                self.output = Output::named(file, command.name == "once")?;
+                self.output =
+                    Output::named(file, command.name == "once").map_err(Failure::usage)?;
                 // Skip the cleanup below, which would end `.once` immediately.
                 return Ok(());
             }

@@ -16,8 +16,6 @@ use rustyline::history::FileHistory;
 use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Context, Helper};
 
-use super::commands::COMMANDS;
-use super::input::Next;
 use super::keywords::KEYWORDS;
 use crate::failure::Failure;
 
@@ -35,14 +33,35 @@ pub struct Editor {
     rest: VecDeque<String>,
 }
 
+/// The result of reading a line.
+pub enum Next {
+    /// A line without its terminator. Invalid UTF-8 is flagged and decoded lossily.
+    Line {
+        text: String,
+        is_text: bool,
+    },
+    /// The user discarded the pending input.
+    Cleared,
+    End,
+}
+
 impl Editor {
-    /// Creates an editor that completes names from the schema of `node`.
+    /// Creates an editor that completes `commands` and names from the schema of `node`.
     ///
     /// # Errors
     /// The terminal cannot be used.
-    pub fn new(node: Client, threads: &'static Runtime) -> Result<Editor, Failure> {
+    pub fn new(
+        node: Client,
+        threads: &'static Runtime,
+        commands: Vec<&'static str>,
+    ) -> Result<Editor, Failure> {
         let mut lines = rustyline::Editor::with_config(config()).map_err(unusable)?;
-        lines.set_helper(Some(Completion { node, threads, files: FilenameCompleter::new() }));
+        lines.set_helper(Some(Completion {
+            node,
+            threads,
+            commands,
+            files: FilenameCompleter::new(),
+        }));
         let history = match std::env::var_os(HISTORY) {
             Some(file) => Some(PathBuf::from(file)).filter(|file| !file.as_os_str().is_empty()),
             None => std::env::home_dir().map(|home| home.join(HISTORY_FILE)),
@@ -108,6 +127,7 @@ fn unusable(error: ReadlineError) -> Failure {
 struct Completion {
     node: Client,
     threads: &'static Runtime,
+    commands: Vec<&'static str>,
     files: FilenameCompleter,
 }
 
@@ -129,7 +149,7 @@ impl Completer for Completion {
         let start = before.trim_end_matches(is_part).len();
         let word = &before[start..];
         if before[..start] == *"." {
-            let names = COMMANDS.iter().map(|command| command.name);
+            let names = self.commands.iter().copied();
             return Ok((start, matching(names, word)));
         }
         if FILE_COMMANDS.iter().any(|command| before.starts_with(command)) {

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use super::format::Mode;
+use crate::mode::Mode;
 
 /// Rewrites `sqlite3`-style options for clap, which would parse `-header` as six short flags.
 pub fn normalize(arguments: Vec<OsString>) -> Vec<OsString> {

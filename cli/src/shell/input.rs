@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, Cursor, Read};
 
-use super::editor::Editor;
+use super::editor::{Editor, Next};
 use crate::failure::Failure;
 
 /// The size limit of a line or statement. Use `quorumlite load` or `.import` for more.
@@ -14,18 +14,6 @@ pub enum Input {
     Text(Box<dyn BufRead>),
     /// A command line argument. Its errors have no line number.
     Argument(Cursor<String>),
-}
-
-/// The result of reading a line.
-pub enum Next {
-    /// A line without its terminator. Invalid UTF-8 is flagged and decoded lossily.
-    Line {
-        text: String,
-        is_text: bool,
-    },
-    /// The user discarded the pending input.
-    Cleared,
-    End,
 }
 
 impl Input {

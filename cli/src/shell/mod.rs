@@ -7,12 +7,11 @@
 mod commands;
 mod editor;
 pub mod flags;
-pub mod format;
+mod format;
 mod import;
 mod input;
 mod interrupts;
 mod keywords;
-pub mod output;
 mod schema;
 mod separated;
 
@@ -22,14 +21,15 @@ use std::time::{Duration, Instant};
 use quorumlite::ipc::ClientSession;
 use quorumlite::{Consistency, Error, ErrorKind, SessionOptions, complete_statements};
 
-use self::editor::Editor;
-use self::format::{Mode, Printer, Style};
-use self::input::{Input, MAX_INPUT_BYTES, Next};
+use self::editor::{Editor, Next};
+use self::format::{Printer, Style};
+use self::input::{Input, MAX_INPUT_BYTES};
 use self::interrupts::Interrupts;
-use self::output::Output;
 use crate::args::ShellArgs;
 use crate::connect::NodeConnection;
 use crate::failure::{DAMAGED, Failure, RETRY_LATER};
+use crate::mode::Mode;
+use crate::output::Output;
 
 /// Effectively no timeout: a standalone node has no other users, and Ctrl-C cancels a statement.
 const STANDALONE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
@@ -132,7 +132,8 @@ impl Shell {
             writeln!(self.output, "Attached to the node that runs in {}.", self.directory)?;
         }
         self.output.flush()?;
-        let editor = Editor::new(self.node.client.clone(), self.node.threads)?;
+        let names = commands::COMMANDS.iter().map(|command| command.name).collect();
+        let editor = Editor::new(self.node.client.clone(), self.node.threads, names)?;
         self.run(Input::Terminal(Box::new(editor)))?;
         // End the prompt's line before exiting.
         Ok(writeln!(self.output)?)

@@ -1,9 +1,7 @@
-//! [`Output`]: where the shell writes, which `.output` and `.once` change.
+//! [`Output`]: where a command writes. The shell's `.output` and `.once` change it.
 
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
-
-use crate::failure::Failure;
 
 /// A buffered output. Each write must consist of complete UTF-8 characters.
 pub struct Output {
@@ -35,19 +33,19 @@ impl Output {
     ///
     /// # Errors
     /// The file cannot be created, or `sqlite3` would treat `name` as a pipe or option.
-    pub fn named(name: &str, once: bool) -> Result<Output, Failure> {
+    pub fn named(name: &str, once: bool) -> Result<Output, String> {
         let output = match name {
             "stdout" => return Ok(Output::standard()),
             "stderr" => Output::errors(),
             "off" => Output::new(io::sink(), false),
             _ if name.starts_with(['|', '-']) => {
-                return Err(Failure::usage(format!(
+                return Err(format!(
                     "pipes and options are not supported: \"./{name}\" is the file of that name"
-                )));
+                ));
             }
             _ => {
                 let file = File::create(name)
-                    .map_err(|e| Failure::usage(format!("cannot open \"{name}\" to write: {e}")))?;
+                    .map_err(|e| format!("cannot open \"{name}\" to write: {e}"))?;
                 let is_terminal = file.is_terminal();
                 Output::new(file, is_terminal)
             }
