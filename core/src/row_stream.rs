@@ -1,5 +1,6 @@
 //! [`RowStream`]: rows that are read in chunks.
 
+use quorumlite_sqlite::Spool;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ pub struct RowStream {
 
 struct State {
     /// `None` once the stream has ended.
-    source: Option<RowSource>,
+    source: Option<Source>,
     /// Rows that were read but not yet returned.
     rest: std::vec::IntoIter<Vec<Value>>,
     /// The error that ended the stream, if any.
@@ -34,14 +35,30 @@ struct State {
     error_returned: bool,
 }
 
+enum Source {
+    /// The query is still running.
+    Running(RowSource),
+    /// The query has ended, and any further rows are in a file.
+    Finished(Option<Spool>),
+}
+
 impl RowStream {
     pub(crate) fn new(rows: RowSource) -> RowStream {
+        RowStream::of(rows.head().clone(), rows.cancel().clone(), Source::Running(rows))
+    }
+
+    /// A stream of the `first` rows of a finished query, and then of the `rest`.
+    pub(crate) fn finished(first: Rows, rest: Option<Spool>, closing: &Cancel) -> RowStream {
+        RowStream::of(first, Cancel::child([closing]), Source::Finished(rest))
+    }
+
+    fn of(first: Rows, cancel: Cancel, source: Source) -> RowStream {
         RowStream {
-            head: rows.head().clone(),
-            cancel: rows.cancel().clone(),
+            head: first.like(Vec::new()),
+            cancel,
             state: Mutex::new(State {
-                source: Some(rows),
-                rest: Vec::new().into_iter(),
+                source: Some(source),
+                rest: first.into_values().into_iter(),
                 error: None,
                 error_returned: false,
             }),
@@ -106,7 +123,14 @@ impl State {
             return Poll::Ready(self.error.clone().map(Err));
         };
         if self.rest.as_slice().is_empty() {
-            match source.poll_next(cx) {
+            let next = match source {
+                Source::Running(rows) => rows.poll_next(cx),
+                Source::Finished(rest) => Poll::Ready(match rest.as_mut().map(Spool::next_batch) {
+                    Some(Ok(rows)) if rows.is_empty() => None,
+                    batch => batch.map(|rows| Ok(head.like(rows?))),
+                }),
+            };
+            match next {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Some(Ok(rows))) => self.rest = rows.into_values().into_iter(),
                 Poll::Ready(last) => {
@@ -116,7 +140,7 @@ impl State {
                 }
             }
         }
-        let rows = self.rest.by_ref().take(max.max(1)).collect();
+        let rows = self.rest.by_ref().take(max.clamp(1, 1000)).collect();
         Poll::Ready(Some(Ok(head.like(rows))))
     }
 

@@ -77,6 +77,28 @@ pub struct Command {
     /// Needs its own entry kind, like `steps`.
     #[prost(message, optional, tag = "7")]
     pub key: ::core::option::Option<Key>,
+    /// Present if the transaction holds the write lock. Needs its own entry kind.
+    #[prost(message, optional, tag = "8")]
+    pub locked: ::core::option::Option<Locked>,
+}
+/// What a command from the holder of the write lock has in addition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Locked {
+    /// The data version on which the transaction ran, and that after its commit.
+    #[prost(fixed64, tag = "1")]
+    pub base: u64,
+    #[prost(fixed64, tag = "2")]
+    pub version: u64,
+    /// The number of chunks sent before this command.
+    #[prost(uint32, tag = "3")]
+    pub chunks: u32,
+    /// The budget steps that speculative execution used.
+    #[prost(uint64, tag = "4")]
+    pub used_steps: u64,
+    /// The next chunk: a `Command` with only statements and steps, LZ4-compressed with its size in
+    /// front. Empty in the commit.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub chunk: ::prost::bytes::Bytes,
 }
 /// An idempotency key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -124,6 +146,9 @@ pub struct Step {
     /// The result of each call.
     #[prost(message, repeated, tag = "12")]
     pub answers: ::prost::alloc::vec::Vec<Value>,
+    /// The packed values of further parameter sets. Only with `Command.locked`.
+    #[prost(bytes = "bytes", tag = "13")]
+    pub repeats: ::prost::bytes::Bytes,
 }
 /// The commands of one log entry.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -255,9 +280,10 @@ pub enum Method {
     ReadIndex = 18,
     LogBarrier = 19,
     CancelQuery = 20,
-    ReserveWrites = 21,
-    ReleaseWrites = 22,
     ExecuteGroup = 23,
+    RenewLease = 24,
+    ReleaseLease = 25,
+    AnnounceHolder = 26,
     Join = 32,
     RemoveMember = 33,
     TransferLeadership = 34,
@@ -292,9 +318,10 @@ impl Method {
             Self::ReadIndex => "METHOD_READ_INDEX",
             Self::LogBarrier => "METHOD_LOG_BARRIER",
             Self::CancelQuery => "METHOD_CANCEL_QUERY",
-            Self::ReserveWrites => "METHOD_RESERVE_WRITES",
-            Self::ReleaseWrites => "METHOD_RELEASE_WRITES",
             Self::ExecuteGroup => "METHOD_EXECUTE_GROUP",
+            Self::RenewLease => "METHOD_RENEW_LEASE",
+            Self::ReleaseLease => "METHOD_RELEASE_LEASE",
+            Self::AnnounceHolder => "METHOD_ANNOUNCE_HOLDER",
             Self::Join => "METHOD_JOIN",
             Self::RemoveMember => "METHOD_REMOVE_MEMBER",
             Self::TransferLeadership => "METHOD_TRANSFER_LEADERSHIP",
@@ -326,9 +353,10 @@ impl Method {
             "METHOD_READ_INDEX" => Some(Self::ReadIndex),
             "METHOD_LOG_BARRIER" => Some(Self::LogBarrier),
             "METHOD_CANCEL_QUERY" => Some(Self::CancelQuery),
-            "METHOD_RESERVE_WRITES" => Some(Self::ReserveWrites),
-            "METHOD_RELEASE_WRITES" => Some(Self::ReleaseWrites),
             "METHOD_EXECUTE_GROUP" => Some(Self::ExecuteGroup),
+            "METHOD_RENEW_LEASE" => Some(Self::RenewLease),
+            "METHOD_RELEASE_LEASE" => Some(Self::ReleaseLease),
+            "METHOD_ANNOUNCE_HOLDER" => Some(Self::AnnounceHolder),
             "METHOD_JOIN" => Some(Self::Join),
             "METHOD_REMOVE_MEMBER" => Some(Self::RemoveMember),
             "METHOD_TRANSFER_LEADERSHIP" => Some(Self::TransferLeadership),
@@ -526,9 +554,6 @@ pub struct ExecuteRequest {
     pub command: ::core::option::Option<Command>,
     #[prost(uint64, tag = "2")]
     pub timeout_ms: u64,
-    /// Its write reservation, or 0.
-    #[prost(fixed64, tag = "3")]
-    pub reservation: u64,
 }
 /// Independent writes forwarded to the leader, to be applied in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -537,6 +562,9 @@ pub struct GroupRequest {
     pub commands: ::prost::alloc::vec::Vec<Command>,
     #[prost(uint64, tag = "2")]
     pub timeout_ms: u64,
+    /// The lease on the write lock under which they are sent, if any.
+    #[prost(message, optional, tag = "3")]
+    pub lease: ::core::option::Option<Lease>,
 }
 /// The results of those writes.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -552,17 +580,48 @@ pub struct GroupResult {
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<::quorumlite_transport::WireError>,
 }
-/// Requests or releases a write reservation.
+/// A node's lease on the write lock.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReservationRequest {
-    /// A nonzero ID chosen by the sender.
+pub struct Lease {
+    /// Chosen at random by the node.
     #[prost(fixed64, tag = "1")]
-    pub reservation: u64,
-    /// The sender.
+    pub id: u64,
     #[prost(string, tag = "2")]
     pub node_id: ::prost::alloc::string::String,
+    /// The `LeaseState.index` with which it was granted, or 0.
     #[prost(uint64, tag = "3")]
-    pub timeout_ms: u64,
+    pub index: u64,
+}
+/// Requests or renews a lease. The leader delays its answer while it has nothing new to report.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewRequest {
+    #[prost(message, optional, tag = "1")]
+    pub lease: ::core::option::Option<Lease>,
+    /// The last answer.
+    #[prost(message, optional, tag = "2")]
+    pub known: ::core::option::Option<LeaseState>,
+    /// How long the node's current transaction has held the lock.
+    #[prost(uint64, tag = "3")]
+    pub held_ms: u64,
+}
+/// The leader's view of a lease.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseState {
+    /// A log index that covers all writes before the lease; 0 while it is not granted.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// Others are waiting.
+    #[prost(bool, tag = "2")]
+    pub recalled: bool,
+}
+/// The transaction that holds the write lock. A member answers this with its own `Lease`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LockHolder {
+    /// Empty if the lock is free.
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub held_ms: u64,
 }
 /// The results of a write, one per statement.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -621,6 +680,15 @@ pub struct ReadIndexRequest {
 pub struct BarrierResponse {
     #[prost(uint64, tag = "1")]
     pub index: u64,
+}
+/// Extends `BarrierResponse` with the index for reads at `acknowledged`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadIndexResponse {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// Older leaders omit it; `index` applies then.
+    #[prost(uint64, optional, tag = "2")]
+    pub acknowledged: ::core::option::Option<u64>,
 }
 /// A node asks to become a member, or to have its address or role changed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -6,6 +6,7 @@ mod open;
 mod options;
 mod read;
 
+use quorumlite_cluster::WaitLimits;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -184,19 +185,28 @@ impl LocalNode {
     }
 
     /// On the leader, `statements` is shared with the apply thread.
-    pub(crate) async fn write(
+    pub(crate) fn write(
         &self,
         statements: Arc<[Statement]>,
         options: WriteOptions,
+    ) -> impl Future<Output = Result<Vec<ExecuteResult>>> {
+        self.write_within(statements, options.key, self.deadline(options.timeout).into())
+    }
+
+    /// As [`LocalNode::write`], with a session's limits.
+    pub(crate) async fn write_within(
+        &self,
+        statements: Arc<[Statement]>,
+        key: Option<String>,
+        limits: WaitLimits,
     ) -> Result<Vec<ExecuteResult>> {
         let _in_flight = self.handle.writes.token();
         let core = self.core()?;
         if statements.is_empty() {
             return Ok(Vec::new());
         }
-        let key = options.key.as_deref().map(|key| Key::of_write(key, &statements)).transpose()?;
-        let deadline = self.deadline(options.timeout);
-        let results = core.writes.execute(&statements, key.as_ref(), deadline).await;
+        let key = key.as_deref().map(|key| Key::of_write(key, &statements)).transpose()?;
+        let results = core.writes.execute(&statements, key.as_ref(), limits).await;
         core.counters.wrote(&results);
         let seen = match &results {
             Ok(results) => results.last().map(|last| last.index),

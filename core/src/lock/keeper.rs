@@ -136,7 +136,9 @@ impl RenewalTask {
         deadline: Instant,
     ) -> impl Future<Output = Result<ClaimResult>> + Send {
         boxed(async move {
-            let results = self.core.writes.execute(&[statement].into(), None, deadline).await?;
+            let results =
+                self.core.writes.execute(&[statement].into(), None, deadline.into()).await?;
+            self.core.consensus.database().note_claim(results.last().map_or(0, |last| last.index));
             let answer = results.last().and_then(|result| {
                 self.node.advance_to(result.index);
                 ClaimResult::of(&result.rows)

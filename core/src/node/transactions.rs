@@ -1,12 +1,13 @@
 //! Interactive transactions and SQLite-style sessions.
 
-use std::time::Duration;
-
 use quorumlite_base::error::Result;
 
 use super::Node;
-use crate::session::{Session, SessionOptions};
-use crate::transaction::{Attempts, Transaction, TransactionOptions};
+use crate::session::Session;
+use crate::session::SessionOptions;
+use crate::transaction::Attempts;
+use crate::transaction::Transaction;
+use crate::transaction::TransactionOptions;
 
 impl Node {
     /// Runs `work` in a [`Transaction`] and commits, or rolls back if `work` fails. **`work` may
@@ -76,7 +77,7 @@ impl Node {
     /// # Errors
     /// `Closed`; `Config` for an invalid idempotency key.
     pub fn begin(&self, options: TransactionOptions) -> Result<Transaction> {
-        Transaction::new(&self.local, options, 0, Duration::MAX)
+        Transaction::new(&self.local, options, 0)
     }
 
     /// Opens a [`Session`], a SQLite-style connection. There is no limit on their number.

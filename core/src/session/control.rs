@@ -1,12 +1,16 @@
 //! [`Control`]: a parsed transaction control statement
 //! (<https://www.sqlite.org/lang_transaction.html>, <https://www.sqlite.org/lang_savepoint.html>).
 
+use crate::transaction::TransactionMode;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_sqlite::{identifier, multiple_statements, tokens};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Control {
-    Begin { immediate: bool },
+    /// Without a mode, the session's default applies.
+    Begin {
+        mode: Option<TransactionMode>,
+    },
     Commit,
     Rollback,
     Savepoint(String),
@@ -47,12 +51,15 @@ impl<'a, I: Iterator<Item = &'a str>> Words<'a, I> {
     }
 
     fn begin(&mut self) -> Result<Control> {
-        let immediate = self.take("IMMEDIATE") || self.take("EXCLUSIVE");
-        if !immediate {
-            self.take("DEFERRED");
-        }
+        let modes = [
+            ("DEFERRED", TransactionMode::Deferred),
+            ("IMMEDIATE", TransactionMode::Immediate),
+            ("EXCLUSIVE", TransactionMode::Immediate),
+            ("CONCURRENT", TransactionMode::Optimistic),
+        ];
+        let mode = modes.into_iter().find(|(word, _)| self.take(word)).map(|(_, mode)| mode);
         let named = self.take("TRANSACTION");
-        self.done(Control::Begin { immediate }, named)
+        self.done(Control::Begin { mode }, named)
     }
 
     fn rollback(&mut self) -> Result<Control> {
@@ -108,17 +115,17 @@ mod tests {
     /// The forms that SQLite drivers and tools use.
     #[test]
     fn transaction_control_parses_as_in_sqlite() {
-        let begin = |immediate| Control::Begin { immediate };
+        let begin = |mode| Control::Begin { mode };
         let to = |name: &str| Control::RollbackTo(name.into());
         let savepoint = |name: &str| Control::Savepoint(name.into());
         let release = |name: &str| Control::Release(name.into());
         for (sql, expected) in [
-            ("BEGIN", begin(false)),
-            ("begin;", begin(false)),
-            (" ;; Begin Deferred Transaction ; -- x", begin(false)),
-            ("BEGIN IMMEDIATE; /* up */", begin(true)),
-            ("BEGIN EXCLUSIVE TRANSACTION", begin(true)),
-            ("BEGIN TRANSACTION a", begin(false)),
+            ("BEGIN", begin(None)),
+            ("begin;", begin(None)),
+            (" ;; Begin Deferred Transaction ; -- x", begin(Some(TransactionMode::Deferred))),
+            ("BEGIN IMMEDIATE; /* up */", begin(Some(TransactionMode::Immediate))),
+            ("BEGIN EXCLUSIVE TRANSACTION", begin(Some(TransactionMode::Immediate))),
+            ("BEGIN TRANSACTION a", begin(None)),
             ("COMMIT", Control::Commit),
             ("end transaction", Control::Commit),
             ("COMMIT TRANSACTION 'x'", Control::Commit),

@@ -10,9 +10,9 @@ use crate::transaction::TransactionResult;
 
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    /// The final values from before the open transaction.
+    /// The final values from before those.
     settled: ChangeCounters,
-    /// The writes of the open transaction.
+    /// The writes whose counters may still change.
     open: Vec<TransactionResult>,
 }
 
@@ -20,9 +20,13 @@ impl Counters {
     /// Records an INSERT, UPDATE or DELETE.
     pub(super) fn wrote(&mut self, result: &TransactionResult) {
         self.open.push(result.without_rows());
+        // They stay provisional only in an optimistic transaction.
+        if self.open.iter().all(TransactionResult::is_settled) {
+            self.settle();
+        }
     }
 
-    /// Makes the values final once no transaction is open.
+    /// Makes the values final.
     pub(super) fn settle(&mut self) {
         if !self.open.is_empty() {
             self.settled = self.now();

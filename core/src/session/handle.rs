@@ -2,40 +2,52 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering;
 
-use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::boxed::Boxed;
+use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_base::error::Error;
+use quorumlite_base::error::ErrorKind;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::Params;
+use quorumlite_base::statement::Rows;
+use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::callbacks::{Callbacks, forbidden_in_write};
-use quorumlite_sqlite::{
-    ChangeCounters, DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, StatementInfo, Verb,
-    first_statement, is_independent_of_transaction, last_insert_rowid_directive, mentions,
-};
+use quorumlite_sqlite::ChangeCounters;
+use quorumlite_sqlite::Verb;
+use quorumlite_sqlite::callbacks::Callbacks;
+use quorumlite_sqlite::callbacks::forbidden_in_write;
+use quorumlite_sqlite::is_independent_of_transaction;
 
 use super::authorize::is_ignored;
-use super::control::{Control, control, failed};
-use super::counters::{Counters, Replaced};
-use super::description_cache::{DescriptionCache, SCHEMA_VERSION};
-use super::limited::{COLUMNS, LimitedWrite};
-use super::open::{OpenTransaction, no_savepoint};
+use super::control::Control;
+use super::control::control;
+use super::counters::Counters;
+use super::description_cache::DescriptionCache;
+use super::limited::COLUMNS;
+use super::limited::LimitedWrite;
+use super::open::Form;
+use super::open::OpenTransaction;
 use super::options::SessionOptions;
-use super::pragmas::{CONTENT_FOREIGN_KEYS, PragmaAction, Settings, pragma};
+use super::pragmas::CONTENT_FOREIGN_KEYS;
+use super::pragmas::PragmaAction;
+use super::pragmas::Settings;
+use super::pragmas::pragma;
 use super::temporary::Temporary;
 use crate::driver::numbered;
-use crate::local::{LocalNode, ReadOptions, STREAM_IDLE, WriteOptions};
+use crate::local::LocalNode;
+use crate::local::ReadOptions;
+use crate::local::STREAM_IDLE;
 use crate::row_stream::RowStream;
-use crate::transaction::{Attempts, Transaction, TransactionOptions, TransactionResult};
+use crate::transaction::TransactionResult;
 
 /// A SQLite-style connection, from [`Node::session`](crate::Node::session).
 ///
 /// It accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE as SQL, and autocommits otherwise.
-/// Each transaction is an optimistic [`Transaction`]: it blocks no other writer, and its COMMIT may
-/// fail with `Conflict`, after which it must be repeated from BEGIN.
+/// As in SQLite, a [`Transaction`] takes the write lock at its first write or at BEGIN IMMEDIATE, and
+/// waits for it up to `PRAGMA busy_timeout`. BEGIN CONCURRENT is optimistic instead.
 ///
 /// `last_insert_rowid()`, `changes()`, `total_changes()` and connection PRAGMAs are per session. So
 /// are temporary tables, views and indexes: they are in memory, are not replicated, and cannot be
@@ -56,13 +68,13 @@ pub(super) struct Inner {
     state: tokio::sync::Mutex<State>,
     pub(super) counters: Mutex<Counters>,
     callbacks: Mutex<Callbacks>,
-    descriptions: Mutex<DescriptionCache>,
+    pub(super) descriptions: Mutex<DescriptionCache>,
     in_transaction: AtomicBool,
     pub(super) has_temporary: AtomicBool,
     /// Cancels the session's reads.
     pub(super) closing: Cancel,
     /// Cancels the latest transaction.
-    transaction: Mutex<Cancel>,
+    pub(super) transaction: Mutex<Cancel>,
 }
 
 pub(super) struct State {
@@ -70,10 +82,10 @@ pub(super) struct State {
     pub(super) settings: Settings,
     pub(super) temporary: Temporary,
     closed: bool,
-    /// The last statement was a COMMIT that failed and ended its transaction. SQLite would have
-    /// left it open, so libraries send a ROLLBACK next. That must succeed, or its error hides the
-    /// first.
-    commit_failed: bool,
+    /// The error of the last statement, if it was a COMMIT that ended its transaction. SQLite would
+    /// have left that open, so libraries send a ROLLBACK next, which must succeed, or another
+    /// COMMIT, which must not.
+    pub(super) failed_commit: Option<Error>,
 }
 
 impl Session {
@@ -89,7 +101,7 @@ impl Session {
                     settings: Settings::new(in_memory),
                     temporary: Temporary::default(),
                     closed: false,
-                    commit_failed: false,
+                    failed_commit: None,
                 }),
                 counters: Mutex::default(),
                 callbacks: Mutex::default(),
@@ -117,9 +129,16 @@ impl Session {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<TransactionResult> {
-        let statement = Statement::new(sql, params);
+        self.execute_as(Statement::new(sql, params), Form::Batch).await
+    }
+
+    pub(super) async fn execute_as(
+        &self,
+        statement: Statement,
+        form: Form,
+    ) -> Result<TransactionResult> {
         let mut guard = self.lock().await;
-        let result = self.run(&mut guard.state, statement).await;
+        let result = self.run(&mut guard.state, statement, form).await;
         guard.state.clear_ended();
         result
     }
@@ -251,7 +270,7 @@ impl Session {
                 return Err(forbidden_in_write("what the authorizer ignores"));
             }
         }
-        let result = self.write(&mut guard.state, statements).await;
+        let result = self.write(&mut guard.state, statements, Form::Batch).await;
         guard.state.clear_ended();
         result
     }
@@ -261,8 +280,8 @@ impl Session {
         self.inner.in_transaction.load(Ordering::Acquire)
     }
 
-    /// The rowid of this session's last insert, or 0. Reading it before COMMIT can cause a
-    /// conflict: see [`TransactionResult`].
+    /// The rowid of this session's last insert, or 0. After BEGIN CONCURRENT, reading it can
+    /// cause a conflict: see [`TransactionResult`].
     pub fn last_insert_rowid(&self) -> i64 {
         self.inner.counters.lock().last_insert_rowid()
     }
@@ -290,95 +309,9 @@ impl Session {
         Ok(node.core()?.consensus.database().applied_index() < options.after)
     }
 
-    /// Returns a statement's parameters and columns without running it.
-    ///
-    /// # Errors
-    /// `Sql` if the statement does not compile.
-    pub async fn describe(&self, sql: impl Into<String>) -> Result<StatementInfo> {
-        let sql = sql.into();
-        let mut guard = self.lock().await;
-        guard.state.check()?;
-        let (first, tail) = first_statement(&sql);
-        if let Some(control) = control(first) {
-            return control.map(|_| StatementInfo::without_rows(tail));
-        }
-        let mut outside_transaction = is_independent_of_transaction(first);
-        if let Some(pragma) = pragma(first) {
-            // Some PRAGMAs take effect when they are compiled.
-            match guard.state.settings.clone().apply(&pragma?, guard.state.open.is_some())? {
-                PragmaAction::Rows(rows) => return Ok(StatementInfo::of_rows(&rows, tail)),
-                PragmaAction::Write => {
-                    let info = StatementInfo::without_rows(tail);
-                    return Ok(StatementInfo { read_only: false, ..info });
-                }
-                PragmaAction::Read => {}
-                PragmaAction::ReadLocal => outside_transaction = true,
-                PragmaAction::ForeignKeys => {
-                    let rows = Rows::new(vec!["foreign_keys".to_string()], Vec::new());
-                    return Ok(StatementInfo::of_rows(&rows, tail));
-                }
-            }
-        }
-        let moves = LimitedWrite::of(&sql).is_some_and(|limited| limited.moves_parameters());
-        let parameters = moves.then(|| numbered(&sql)).flatten().map(|(_, names)| names);
-        if guard.state.temporary.is_used_by(&sql) {
-            let info = self.describe_temporary(&mut guard.state, sql).await?;
-            return Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info });
-        }
-        let sql = self.without_limit(&guard.state, &sql, false).await?.unwrap_or(sql);
-        let info = match &guard.state.open {
-            Some(open) if open.begun && !outside_transaction => {
-                open.transaction.describe(sql, self.callbacks()).await?
-            }
-            _ => {
-                self.catch_up().await?;
-                let options = self.read_options(self.inner.closing.clone());
-                self.inner.node.describe(sql, self.callbacks(), options).await?
-            }
-        };
-        Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info })
-    }
-
-    /// Like [`Session::describe`], but reuses earlier results while the schema version is
-    /// unchanged. Many query builders prepare every statement again, and describing one costs about
-    /// 30 small reads.
-    ///
-    /// At [`Consistency::Acknowledged`], only a cache miss contacts the leader. A cached result may
-    /// predate another node's schema change until this session next reads.
-    ///
-    /// # Errors
-    /// As [`Session::describe`].
-    pub async fn describe_cached(&self, sql: &str) -> Result<Arc<StatementInfo>> {
-        let private = self.in_transaction() || self.has_temporary() || self.callbacks().has_hooks();
-        let mut version = None;
-        if !private && DescriptionCache::accepts(sql) {
-            let mut options = self.read_options(self.inner.closing.clone());
-            let (node, statement) = (&self.inner.node, Statement::from(SCHEMA_VERSION));
-            if options.consistency.unwrap_or(node.consistency()) == Consistency::Acknowledged {
-                options.consistency = Some(Consistency::Session);
-            }
-            // This read takes microseconds. A thread switch would cost most of what the cache
-            // saves.
-            let rows = match node.try_query(&statement, &options, true).transpose() {
-                Some(rows) => rows,
-                None => node.query_with(statement, options).await,
-            };
-            version = rows.ok().and_then(|rows| rows.into_values().pop()?.pop());
-        }
-        let cache = &self.inner.descriptions;
-        if let Some(info) = version.as_ref().and_then(|version| cache.lock().get(version, sql)) {
-            return Ok(info);
-        }
-        let info = Arc::new(self.describe(sql).await?);
-        if let Some(version) = version {
-            cache.lock().insert(version, sql, info.clone());
-        }
-        Ok(info)
-    }
-
     /// Rewrites `sql` if it is a [`LimitedWrite`]. `by_position`: its parameters are bound by
     /// position.
-    async fn without_limit(
+    pub(super) async fn without_limit(
         &self,
         state: &State,
         sql: &str,
@@ -411,7 +344,7 @@ impl Session {
         }
     }
 
-    async fn lock(&self) -> SessionGuard<'_> {
+    pub(super) async fn lock(&self) -> SessionGuard<'_> {
         let mut state = self.inner.state.lock().await;
         let in_transaction = state.open.is_some();
         state.temporary.settle(in_transaction).await;
@@ -422,23 +355,26 @@ impl Session {
         &'a self,
         state: &'a mut State,
         statement: Statement,
+        form: Form,
     ) -> Boxed<'a, Result<TransactionResult>> {
         boxed(async move {
             state.check()?;
             let control = control(&statement.sql);
-            let commits = matches!(control, Some(Ok(Control::Commit))) && state.open.is_some();
-            let commit_failed = std::mem::replace(&mut state.commit_failed, commits);
-            if !matches!(control, Some(Ok(Control::Rollback))) {
-                state.check_open()?;
-            } else if commit_failed && state.open.is_none() {
-                return Ok(TransactionResult::of_rows(Rows::default()));
+            match (&control, state.failed_commit.take()) {
+                (Some(Ok(Control::Rollback)), Some(_)) => {
+                    return Ok(TransactionResult::of_rows(Rows::default()));
+                }
+                (Some(Ok(Control::Commit)), Some(error)) => {
+                    return Err(state.failed_commit.insert(error).clone());
+                }
+                (Some(Ok(Control::Commit | Control::Rollback)), None) => {}
+                _ => state.check_open()?,
             }
             if is_ignored(&self.callbacks(), &statement.sql).await? {
                 return Ok(TransactionResult::of_rows(Rows::default()));
             }
             if let Some(control) = control {
                 self.control_all(state, control?).await?;
-                state.commit_failed = false;
                 return Ok(TransactionResult::of_rows(Rows::default()));
             }
             let mut outside_transaction = is_independent_of_transaction(&statement.sql);
@@ -477,6 +413,13 @@ impl Session {
                         {
                             return Err(read_only());
                         }
+                        if let Some(open) = state
+                            .open
+                            .as_ref()
+                            .filter(|_| ["user_version", "application_id"].contains(&&*pragma.name))
+                        {
+                            open.transaction.prepare_to_write().await?;
+                        }
                         writes = true;
                     }
                     PragmaAction::ForeignKeys => {
@@ -490,9 +433,14 @@ impl Session {
                 || (state.open.is_some() && !outside_transaction)
                 || state.temporary.is_used_by(&statement.sql)
             {
-                return self.write(state, vec![statement]).await?.pop().ok_or_else(no_result);
+                return self.write(state, vec![statement], form).await?.pop().ok_or_else(no_result);
             }
-            self.read(&statement).await.map(TransactionResult::of_rows)
+            match (self.read(&statement).await, form) {
+                (Err(error), Form::Streaming) if error.code() == "BUSY_RESULT_TOO_LARGE" => {
+                    self.read_large(statement).await
+                }
+                (rows, _) => rows.map(TransactionResult::of_rows),
+            }
         })
     }
 
@@ -507,7 +455,7 @@ impl Session {
         closing.unless(node.core()?.replica.wait_applied(options.after, deadline)).await
     }
 
-    async fn read(&self, statement: &Statement) -> Result<Rows> {
+    pub(super) async fn read(&self, statement: &Statement) -> Result<Rows> {
         let Inner { node, counters, closing, .. } = &*self.inner;
         self.catch_up().await?;
         let counted = counters.lock().named_in(&statement.sql);
@@ -522,224 +470,12 @@ impl Session {
         let lossy = self.inner.options.lossy_text;
         node.query_for_session(statement.clone(), counted, callbacks, lossy, read).await
     }
-
-    /// Writes in autocommit mode, or in the open transaction, which also accepts reads.
-    fn write<'a>(
-        &'a self,
-        state: &'a mut State,
-        mut statements: Vec<Statement>,
-    ) -> Boxed<'a, Result<Vec<TransactionResult>>> {
-        boxed(async move {
-            state.check()?;
-            state.check_open()?;
-            state.commit_failed = false;
-            let writes = |s: &Statement| Verb::of(&s.sql) != Verb::Read;
-            if state.settings.get("query_only") != 0 && statements.iter().any(writes) {
-                return Err(read_only());
-            }
-            if statements.iter().any(|s| state.temporary.is_used_by(&s.sql)) {
-                return self.run_temporary(state, statements).await;
-            }
-            for statement in &mut statements {
-                let by_position = matches!(statement.params, Params::Positional(_));
-                if let Some(sql) = self.without_limit(state, &statement.sql, by_position).await? {
-                    statement.sql = sql;
-                }
-            }
-            let counts: Vec<bool> =
-                statements.iter().map(|s| Verb::of(&s.sql) == Verb::Change).collect();
-            let first_change = counts.iter().position(|counts| *counts).unwrap_or(counts.len());
-            let put = |statement: &mut Statement| match Verb::of(&statement.sql) {
-                // DDL would store the current values in the schema.
-                Verb::Other => Replaced::default(),
-                _ => self.inner.counters.lock().substitute(statement),
-            };
-            let replaced: Vec<_> = statements.iter_mut().take(first_change + 1).map(put).collect();
-            let callbacks = self.callbacks();
-            let failed = |error: Error| {
-                if error.kind() == ErrorKind::Constraint && counts.contains(&true) {
-                    let nothing = TransactionResult::of_rows(Rows::default());
-                    self.inner.counters.lock().wrote(&nothing);
-                }
-                callbacks.explain(error)
-            };
-            let State { open, settings, .. } = state;
-            let mut results = match open {
-                None => {
-                    let asks = |s: &Statement| mentions(&s.sql, "last_insert_rowid");
-                    let before = self.before(settings, statements.iter().any(asks));
-                    let written = self.autocommit(before, statements, &callbacks).await;
-                    let written = written.map_err(failed)?;
-                    settings.defer_foreign_keys = false;
-                    written
-                }
-                Some(current) => {
-                    self.begin_once(current, settings).await?;
-                    current.transaction.set_callbacks(callbacks.clone());
-                    let changes_schema = statements.iter().any(|s| Verb::of(&s.sql) == Verb::Other);
-                    let results = current.run(statements).await.map_err(failed)?;
-                    current.changed_schema |= changes_schema;
-                    results
-                }
-            };
-            replaced.iter().zip(&mut results).for_each(|(put, result)| put.restore(result));
-            let mut counters = self.inner.counters.lock();
-            for (result, _) in results.iter().zip(&counts).filter(|(_, counts)| **counts) {
-                counters.wrote(result);
-            }
-            Ok(results)
-        })
-    }
-
-    /// Sends the session's settings before the transaction's first statement.
-    pub(super) async fn begin_once(
-        &self,
-        open: &mut OpenTransaction,
-        settings: &mut Settings,
-    ) -> Result<()> {
-        if !open.begun {
-            for statement in self.before(settings, true) {
-                open.transaction.execute(statement.sql, ()).await?;
-            }
-            settings.defer_foreign_keys = false;
-            open.begun = true;
-        }
-        Ok(())
-    }
-
-    async fn autocommit(
-        &self,
-        before: Vec<Statement>,
-        statements: Vec<Statement>,
-        callbacks: &Callbacks,
-    ) -> Result<Vec<TransactionResult>> {
-        if callbacks.has_hooks() {
-            return self.autocommit_with_callbacks(&before, &statements, callbacks).await;
-        }
-        let Inner { node, options, .. } = &*self.inner;
-        let options = WriteOptions { timeout: options.timeout, ..WriteOptions::default() };
-        // Keep a copy: the statements may call a user-defined function through the schema.
-        let kept = (!callbacks.is_empty()).then(|| (before.clone(), statements.clone()));
-        let skipped = before.len();
-        let all: Vec<_> = before.into_iter().chain(statements).collect();
-        match (node.write(all.into(), options).await, kept) {
-            (Err(error), Some((before, statements)))
-                if callbacks.missing_write_function(&error).is_some() =>
-            {
-                self.autocommit_with_callbacks(&before, &statements, callbacks).await
-            }
-            (written, _) => {
-                Ok(written?.into_iter().skip(skipped).map(TransactionResult::committed).collect())
-            }
-        }
-    }
-
-    /// Autocommits through a transaction, whose speculative execution invokes the callbacks.
-    async fn autocommit_with_callbacks(
-        &self,
-        before: &[Statement],
-        statements: &[Statement],
-        callbacks: &Callbacks,
-    ) -> Result<Vec<TransactionResult>> {
-        let attempt = |transaction: Transaction| async move {
-            *self.inner.transaction.lock() = transaction.canceller();
-            transaction.execute_batch(before.to_vec()).await?;
-            transaction.set_callbacks(callbacks.clone());
-            transaction.execute_batch(statements.to_vec()).await
-        };
-        let consistency = Some(Consistency::Linearizable);
-        let options =
-            TransactionOptions { consistency, ..self.inner.options.of_transaction(false) };
-        Attempts::new(&self.inner.node, options).run(attempt).await
-    }
-
-    /// Statements that set up the session's state, including its last rowid if `rowid` is set.
-    fn before(&self, settings: &Settings, rowid: bool) -> Vec<Statement> {
-        let mut before = Vec::new();
-        match settings.foreign_keys {
-            // Most tools set this when they connect, although it is already on.
-            Some(true) if self.inner.node.checks_foreign_keys() => {}
-            Some(true) => before.push(FOREIGN_KEYS_ON.into()),
-            Some(false) => before.push(FOREIGN_KEYS_OFF.into()),
-            None => {}
-        }
-        if settings.defer_foreign_keys {
-            before.push(DEFER_FOREIGN_KEYS.into());
-        }
-        let last = self.inner.counters.lock().last_insert_rowid();
-        if rowid && last != 0 {
-            before.push(last_insert_rowid_directive(last).into());
-        }
-        before
-    }
-
-    pub(super) async fn control(&self, state: &mut State, control: Control) -> Result<()> {
-        let inner = &*self.inner;
-        let Some(open) = &mut state.open else {
-            let (immediate, savepoint) = match control {
-                Control::Begin { immediate } => (immediate, None),
-                Control::Savepoint(name) => (false, Some(name)),
-                Control::Commit => return Err(failed("cannot commit - no transaction is active")),
-                Control::Rollback => {
-                    return Err(failed("cannot rollback - no transaction is active"));
-                }
-                Control::RollbackTo(name) | Control::Release(name) => {
-                    return Err(no_savepoint(&name));
-                }
-            };
-            let options = inner.options.of_transaction(immediate);
-            let busy = u64::try_from(state.settings.get("busy_timeout")).unwrap_or(0);
-            let reservation_timeout = Duration::from_millis(busy);
-            let transaction =
-                Transaction::new(&inner.node, options, inner.options.after, reservation_timeout)?;
-            *inner.transaction.lock() = transaction.canceller();
-            state.open = Some(OpenTransaction {
-                transaction,
-                by_savepoint: savepoint.is_some(),
-                savepoints: savepoint.into_iter().map(|name| (name, false)).collect(),
-                begun: false,
-                changed_schema: false,
-                foreign_keys_off_ignored: false,
-                temporary_rowid: None,
-            });
-            return Ok(());
-        };
-        match control {
-            Control::Begin { .. } => {
-                return Err(failed("cannot start a transaction within a transaction"));
-            }
-            Control::Savepoint(name) => open.savepoints.push((name, false)),
-            Control::RollbackTo(name) => {
-                let at = open.savepoint(&name)?;
-                open.undo(at).await?;
-            }
-            Control::Release(name) => {
-                let at = open.savepoint(&name)?;
-                if at > 0 || !open.by_savepoint {
-                    open.release(at).await?;
-                } else if let Some(open) = state.open.take() {
-                    open.transaction.commit().await?;
-                }
-            }
-            Control::Commit => {
-                if let Some(open) = state.open.take() {
-                    open.transaction.commit().await?;
-                }
-            }
-            Control::Rollback => {
-                if let Some(open) = state.open.take() {
-                    open.transaction.rollback().await;
-                }
-            }
-        }
-        Ok(())
-    }
 }
 
 /// Exclusive access to the session for one call.
-struct SessionGuard<'a> {
+pub(super) struct SessionGuard<'a> {
     inner: &'a Inner,
-    state: tokio::sync::MutexGuard<'a, State>,
+    pub(super) state: tokio::sync::MutexGuard<'a, State>,
 }
 
 impl Drop for SessionGuard<'_> {
@@ -757,24 +493,24 @@ impl Drop for SessionGuard<'_> {
 impl State {
     /// Clears a failed transaction once its error was returned. After a cancelled call it stays
     /// open until then, so that its remaining statements are not autocommitted.
-    fn clear_ended(&mut self) {
+    pub(super) fn clear_ended(&mut self) {
         if self.open.as_ref().is_some_and(|open| open.transaction.has_ended()) {
             self.open = None;
         }
     }
 
-    fn check(&self) -> Result<()> {
+    pub(super) fn check(&self) -> Result<()> {
         if self.closed { Err(session_closed()) } else { Ok(()) }
     }
 
     /// Fails if the transaction has ended without the caller's knowledge. Even statements that do
     /// not use it must fail, or the caller would apply the rest of it without the start.
-    fn check_open(&self) -> Result<()> {
+    pub(super) fn check_open(&self) -> Result<()> {
         self.open.as_ref().map_or(Ok(()), |open| open.transaction.check())
     }
 }
 
-fn no_result() -> Error {
+pub(super) fn no_result() -> Error {
     Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a statement without a result")
 }
 
@@ -786,11 +522,11 @@ fn no_list() -> Error {
     )
 }
 
-fn session_closed() -> Error {
+pub(super) fn session_closed() -> Error {
     Error::new(ErrorKind::Closed, "CLOSED", "the session is closed: open another one")
 }
 
-fn read_only() -> Error {
+pub(super) fn read_only() -> Error {
     const SQLITE_READONLY: i32 = 8;
     Error::new(ErrorKind::Forbidden, "SQLITE_READONLY", "attempt to write a readonly database")
         .with_sqlite_code(SQLITE_READONLY)

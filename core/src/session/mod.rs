@@ -5,8 +5,10 @@
 //! statements run as on a [`Node`](crate::Node) or in a [`Transaction`](crate::Transaction).
 
 mod authorize;
+mod bulk;
 mod control;
 mod counters;
+mod describe;
 mod description_cache;
 mod handle;
 mod limited;
@@ -15,6 +17,8 @@ mod options;
 mod pragmas;
 mod temporary;
 mod temporary_calls;
+mod transactions;
+mod writes;
 
 pub(crate) use control::{Control, control};
 pub use handle::Session;

@@ -1,7 +1,7 @@
 //! [`OpenTransaction`]: a session's open transaction and its named savepoints.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::statement::Statement;
+use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::{dropped_table, last_insert_rowid_directive};
 
@@ -23,11 +23,21 @@ pub(super) struct OpenTransaction {
     pub(super) temporary_rowid: Option<i64>,
 }
 
+/// How the statements of one call run.
+pub(super) enum Form {
+    Batch,
+    /// A query's result has no size limit.
+    Streaming,
+    /// The only statement runs once for each of these parameter sets, and has one result.
+    Many(Vec<Params>),
+}
+
 impl OpenTransaction {
     /// Runs statements atomically.
     pub(super) async fn run(
         &mut self,
         mut statements: Vec<Statement>,
+        form: Form,
     ) -> Result<Vec<TransactionResult>> {
         for (_, marked) in self.savepoints.iter_mut().filter(|(_, marked)| !*marked) {
             self.transaction.savepoint().await?;
@@ -41,11 +51,12 @@ impl OpenTransaction {
                 self.check_drop(&statement.sql).await?;
             }
         }
-        match statements.pop() {
-            Some(only) if statements.is_empty() => {
-                Ok(vec![self.transaction.execute(only.sql, only.params).await?])
+        match form {
+            Form::Batch => self.transaction.execute_batch(statements).await,
+            Form::Streaming => self.transaction.execute_streaming(statements).await,
+            Form::Many(rows) => {
+                Ok(vec![self.transaction.execute_many(statements.remove(0).sql, rows).await?])
             }
-            last => self.transaction.execute_batch(statements.into_iter().chain(last)).await,
         }
     }
 

@@ -11,12 +11,14 @@ use crate::transaction::{TransactionMode, TransactionOptions};
 pub struct SessionOptions {
     /// The consistency level of reads and of each transaction's snapshot.
     pub consistency: Option<Consistency>,
-    /// The deadline of each statement.
+    /// The deadline of each statement. If unset, the node's timeout limits reads outside transactions
+    /// and waiting, while writes and transactions run for as long as they make progress.
     pub timeout: Option<Duration>,
     /// The longest pause between two statements of a [`Transaction`](crate::Transaction); 60 s by
-    /// default. A stream outside a transaction may go unread for as long, but at least 5 minutes.
+    /// default. A holder of the write lock may pause longer while no other writer waits.
+    /// A stream outside a transaction may go unread for as long, but at least 5 minutes.
     pub idle_timeout: Duration,
-    /// How long a transaction may take from its first statement on, 5 minutes by default.
+    /// How long a transaction may take from its first statement on; unlimited by default.
     pub total_timeout: Duration,
     /// Reads include at least this log index, typically another session's
     /// [`Session::index`](crate::Session::index).
@@ -24,6 +26,8 @@ pub struct SessionOptions {
     /// Replaces invalid UTF-8 with U+FFFD instead of failing with `SQL_INVALID_UTF8`. It does not
     /// apply to transactions or streams.
     pub lossy_text: bool,
+    /// The mode of a plain BEGIN; [`TransactionMode::Deferred`] by default, as in SQLite.
+    pub transaction_mode: TransactionMode,
 }
 
 impl Default for SessionOptions {
@@ -32,17 +36,19 @@ impl Default for SessionOptions {
             consistency: None,
             timeout: None,
             idle_timeout: Duration::from_secs(60),
-            total_timeout: Duration::from_secs(300),
+            total_timeout: Duration::MAX,
             after: 0,
             lossy_text: false,
+            transaction_mode: TransactionMode::Deferred,
         }
     }
 }
 
 impl SessionOptions {
-    pub(super) fn of_transaction(&self, immediate: bool) -> TransactionOptions {
+    pub(super) fn of_transaction(&self, mode: TransactionMode) -> TransactionOptions {
         TransactionOptions {
-            mode: if immediate { TransactionMode::Immediate } else { TransactionMode::Optimistic },
+            mode,
+            long_running: self.timeout.is_none(),
             consistency: self.consistency,
             timeout: self.timeout,
             idle_timeout: self.idle_timeout,

@@ -5,6 +5,7 @@
 //! meaning of SQL is rejected.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Rows;
@@ -165,6 +166,10 @@ impl Settings {
     pub(crate) fn get(&self, name: &str) -> i64 {
         let initial = || STORED.iter().find(|r| r.name == name).map_or(0, |r| r.initial);
         self.values.get(name).copied().unwrap_or_else(initial)
+    }
+
+    pub(super) fn busy_timeout(&self) -> Duration {
+        Duration::from_millis(self.get("busy_timeout").clamp(0, i32::MAX.into()).cast_unsigned())
     }
 
     /// Applies a PRAGMA and returns the remaining action. Some have no effect `in_transaction`.

@@ -1,5 +1,6 @@
 //! Queued writes on stalled nodes.
 
+use quorumlite_cluster::consensus::Admission;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -151,7 +152,9 @@ async fn the_proposal_queue_is_bounded() {
     let consensus = &node.core_for_test().consensus;
     let large = 16 << 20;
     let mut permits = Vec::new();
-    while let Some(permit) = consensus.proposer.queue_permit(large, 0).now_or_never() {
+    while let Some(permit) =
+        consensus.proposer.queue_permit(large, Admission::Exempt).now_or_never()
+    {
         permits.push(permit);
         assert!(permits.len() * large <= 64 << 20, "there is no end");
     }

@@ -12,7 +12,7 @@ use super::handle::{Transaction, is_conflict};
 use super::options::{TransactionMode, TransactionOptions};
 use crate::local::LocalNode;
 
-/// After this many conflicts, attempts take a write reservation.
+/// After this many conflicts, attempts take the write lock.
 const OPTIMISTIC_ATTEMPTS: u32 = 2;
 /// The base of the exponential backoff, whose limit doubles with each conflict.
 const BASE_BACKOFF: Duration = Duration::from_millis(1);
@@ -71,7 +71,7 @@ impl Attempts {
         if self.conflicts.load(Ordering::Relaxed) >= OPTIMISTIC_ATTEMPTS {
             options.mode = TransactionMode::Immediate;
         }
-        Transaction::new(&self.node, options, self.after.load(Ordering::Relaxed), Duration::MAX)
+        Transaction::new(&self.node, options, self.after.load(Ordering::Relaxed))
     }
 
     /// Whether to retry after `ended`, the latest attempt: true if it had a conflict and retries

@@ -1,43 +1,58 @@
 //! [`Transaction`]: the handle of one interactive transaction.
 
+use super::progress::OVER;
+use super::progress::Progress;
+use super::progress::over;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::OnceLock;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::boxed::Boxed;
+use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::floats::StandardFloats;
-use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_base::error::Error;
+use quorumlite_base::error::ErrorKind;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::Params;
+use quorumlite_base::statement::Rows;
+use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
-use quorumlite_cluster::{ClusterCore, WriteReservation, check_size};
+use quorumlite_cluster::ClusterCore;
+use quorumlite_sqlite::Key;
+use quorumlite_sqlite::SnapshotReader;
+use quorumlite_sqlite::StatementInfo;
 use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_sqlite::{
-    Key, ReadKind, Snapshot, SnapshotReader, StatementInfo, StepKind, precheck_statements,
-};
 
-use super::call::{Call, CallFailure, CallKind};
+use super::call::CallKind;
 use super::clock::Clock;
-use super::options::{TransactionMode, TransactionOptions};
-use super::record::{Recorded, TransactionResult};
-use crate::local::{LocalNode, ReadOptions};
+use super::options::TransactionOptions;
+use super::record::TransactionResult;
+use crate::local::LocalNode;
+use crate::local::ReadOptions;
 
-/// An interactive transaction with optimistic concurrency control, from
-/// [`Node::begin`](crate::Node::begin) or [`Node::transaction`](crate::Node::transaction).
+/// An interactive transaction, from [`Node::begin`](crate::Node::begin) or
+/// [`Node::transaction`](crate::Node::transaction). It may have any size.
 ///
-/// It runs on this node, on a snapshot taken at its first statement plus its own writes, and blocks
-/// no other writer. [`Transaction::commit`] sends its statements through the log, and every node
-/// runs them again. If any result that you saw differs, the commit fails with `Conflict` and
-/// nothing is applied. Results are compared by value, so a concurrent write that leaves them
-/// unchanged is no conflict.
+/// It runs on this node, on a snapshot plus its own writes. [`Transaction::commit`] sends its
+/// statements through the log, and every node runs them again.
 ///
-/// The snapshot blocks WAL checkpoints, so it is released after
-/// [`idle_timeout`](TransactionOptions::idle_timeout) or
+/// By default it is **optimistic** and blocks no other writer. If any result that you saw differs
+/// at commit, it fails with `Conflict` and nothing is applied. Results are compared by value, so a
+/// concurrent write that leaves them unchanged is no conflict. Its snapshot blocks WAL checkpoints,
+/// so it is released after [`idle_timeout`](TransactionOptions::idle_timeout) or
 /// [`total_timeout`](TransactionOptions::total_timeout). Earlier work can still be committed, but
-/// further statements fail. Dropping the last clone, or a statement's future, rolls back.
+/// further statements fail.
+///
+/// In the other [modes](crate::TransactionMode) it holds the cluster's **write lock**, and other
+/// writers wait. It is rolled back with `BUSY_WRITE_LOCK_LOST` after its total timeout, or after
+/// its idle timeout if a writer is waiting.
+///
+/// Dropping the last clone, or a statement's future, rolls back.
 #[derive(Clone)]
 pub struct Transaction {
     pub(super) inner: Arc<Inner>,
@@ -48,9 +63,9 @@ pub(super) struct Inner {
     pub(super) options: TransactionOptions,
     pub(super) key: Option<Key>,
     /// The snapshot must include this log index.
-    after: u64,
-    /// The longest wait for a write reservation.
-    pub(super) reservation_timeout: Duration,
+    pub(super) after: u64,
+    /// The session's `PRAGMA busy_timeout`; `None` outside sessions.
+    pub(super) busy_timeout: Mutex<Option<Duration>>,
     pub(super) cancel: Cancel,
     /// One statement at a time.
     pub(super) progress: tokio::sync::Mutex<Progress>,
@@ -63,41 +78,9 @@ pub(super) struct Inner {
     /// The session's callbacks.
     pub(super) callbacks: Mutex<Callbacks>,
     pub(super) clock: Mutex<Clock>,
-    seeds: AtomicU64,
+    pub(super) seeds: AtomicU64,
     /// The application may not commit this transaction.
     pub(super) is_managed: AtomicBool,
-}
-
-#[derive(Default)]
-pub(super) struct Progress {
-    pub(super) reservation: Option<WriteReservation>,
-    pub(super) snapshot: Option<Arc<Snapshot>>,
-    pub(super) recorded: Vec<Recorded>,
-    pub(super) bytes: usize,
-    /// The numbers of the open savepoints.
-    savepoints: Vec<u64>,
-    /// Not all of its statements were brief.
-    may_be_large: bool,
-}
-
-impl Progress {
-    /// Takes the snapshot and cancels its streams.
-    fn take_snapshot(&mut self) -> Option<Arc<Snapshot>> {
-        let snapshot = self.snapshot.take()?;
-        snapshot.cancel_readers(over());
-        Some(snapshot)
-    }
-
-    /// Releases the snapshot and returns a log index that it certainly included.
-    pub(super) fn release_snapshot(&mut self) -> u64 {
-        let Some(snapshot) = self.take_snapshot() else { return 0 };
-        let index = snapshot.index();
-        if self.may_be_large || self.recorded.len() > MAX_INLINE_DROP {
-            // Dropping it may be slow, so do that in the background.
-            drop(blocking::run(move || drop(snapshot)));
-        }
-        index
-    }
 }
 
 impl Transaction {
@@ -106,7 +89,6 @@ impl Transaction {
         node: &LocalNode,
         options: TransactionOptions,
         after: u64,
-        reservation_timeout: Duration,
     ) -> Result<Transaction> {
         node.core()?;
         let seed = env::random::u64().map_err(|e| {
@@ -121,7 +103,7 @@ impl Transaction {
                 node: node.clone(),
                 options,
                 after,
-                reservation_timeout,
+                busy_timeout: Mutex::new(None),
                 progress: tokio::sync::Mutex::default(),
                 over: Mutex::new(None),
                 conflict: Mutex::new(None),
@@ -141,8 +123,8 @@ impl Transaction {
     /// transaction is [`read_only`](TransactionOptions::read_only). A failed statement has no
     /// effect. `Conflict`, `Busy` or `Timeout` if the snapshot was released or the call timed out.
     pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
-        let (mut outcomes, _) = self.run(vec![Statement::new(sql, params)], CallKind::Read).await?;
-        Ok(outcomes.pop().unwrap_or_default())
+        let mut results = self.run(vec![Statement::new(sql, params)], CallKind::Read).await?;
+        Ok(results.pop().ok_or_else(over)?.take_rows())
     }
 
     /// Runs a write in this transaction.
@@ -155,7 +137,7 @@ impl Transaction {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<TransactionResult> {
-        let (_, mut results) = self.run(vec![Statement::new(sql, params)], CallKind::Write).await?;
+        let mut results = self.run(vec![Statement::new(sql, params)], CallKind::Write).await?;
         results.pop().ok_or_else(over)
     }
 
@@ -172,23 +154,13 @@ impl Transaction {
             self.inner.check()?;
             return Ok(Vec::new());
         }
-        Ok(self.run(statements, CallKind::Batch).await?.1)
+        self.run(statements, CallKind::Write).await
     }
 
     /// The index that [`Transaction::commit`] returned, or `None` before then. Useful on a clone
     /// kept from [`Node::transaction`](crate::Node::transaction).
     pub fn index(&self) -> Option<u64> {
         self.inner.committed.get().copied()
-    }
-
-    /// Discards the transaction's writes and ends it. Idempotent.
-    pub fn rollback(&self) -> impl Future<Output = ()> + Send {
-        boxed(async move {
-            let inner = &*self.inner;
-            let mut progress = std::mem::take(&mut *inner.progress.lock().await);
-            _ = inner.end();
-            progress.release_snapshot();
-        })
     }
 
     /// Whether it was committed or rolled back by its user.
@@ -198,7 +170,12 @@ impl Transaction {
 
     /// Ends the transaction so that it cannot commit.
     pub(crate) fn fail(&self, cause: &Error) {
-        self.inner.over.lock().get_or_insert_with(|| rolled_back(cause));
+        self.inner.abort(rolled_back(cause));
+    }
+
+    /// Sets how long subsequent statements wait for a transaction of this node.
+    pub(crate) fn set_busy_timeout(&self, timeout: Duration) {
+        *self.inner.busy_timeout.lock() = Some(timeout);
     }
 
     /// Sets the callbacks for subsequent statements.
@@ -216,9 +193,10 @@ impl Transaction {
         self.inner.check()
     }
 
-    /// Whether the transaction has ended for any reason.
+    /// Whether the transaction has ended in a way that SQLite's can. An application does not expect
+    /// to lose the write lock, and would continue with the rest of the transaction.
     pub(crate) fn has_ended(&self) -> bool {
-        self.inner.over.lock().is_some()
+        self.inner.over.lock().as_ref().is_some_and(|reason| reason.code() != LOCK_LOST)
     }
 
     /// Returns a statement's parameters and columns, using this transaction's schema.
@@ -259,169 +237,16 @@ impl Transaction {
     pub(super) fn conflict(&self) -> Option<u64> {
         *self.inner.conflict.lock()
     }
-
-    pub(super) fn run(
-        &self,
-        statements: Vec<Statement>,
-        kind: CallKind,
-    ) -> Boxed<'_, Result<(Vec<Rows>, Vec<TransactionResult>)>> {
-        boxed(async move {
-            let waiting = AbortOnDrop(Some(&*self.inner));
-            let mut progress = self.inner.progress.lock().await;
-            // Dropped before the lock is, so a cancelled statement can never be committed.
-            let mut abort_guard = waiting;
-            let result = self.run_next(&mut progress, statements, kind).await;
-            abort_guard.0 = None;
-            result
-        })
-    }
-
-    async fn run_next(
-        &self,
-        progress: &mut Progress,
-        statements: Vec<Statement>,
-        kind: CallKind,
-    ) -> Result<(Vec<Rows>, Vec<TransactionResult>)> {
-        let inner = &*self.inner;
-        inner.check()?;
-        if let CallKind::Savepoint(StepKind::RollBack | StepKind::Release, number) = kind {
-            match progress.savepoints.last() {
-                None => return Err(no_savepoint()),
-                Some(last) if number != 0 && *last != number => return Err(savepoints_overlap()),
-                Some(_) => {}
-            }
-        }
-        let reads_only = inner.options.read_only;
-        if !reads_only {
-            precheck_statements(&statements)?;
-        }
-        // Count the records too: a statement accepted now must also fit in the commit.
-        let size: usize = statements.iter().map(|s| s.size() + RECORD_OVERHEAD).sum();
-        check_size(progress.bytes + size, progress.recorded.len() + statements.len() + SAVEPOINTS)?;
-
-        let core = inner.node.core()?.clone();
-        core.replica.check_running()?;
-        if !reads_only && matches!(kind, CallKind::Write | CallKind::Batch) {
-            core.consensus.database().readers().check_dirty_pages()?;
-        }
-        let options = ReadOptions {
-            consistency: inner.options.consistency,
-            timeout: inner.options.timeout,
-            ..ReadOptions::default()
-        };
-        let mut deadline = inner.deadline();
-        if !reads_only {
-            core.writes.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
-        }
-        let callbacks = inner.callbacks.lock().clone();
-        // A thread switch would take longer than a brief statement.
-        let single = match &statements[..] {
-            [single] if !reads_only && !callbacks.has_hooks() => Some(single),
-            _ => None,
-        };
-        let is_first = progress.snapshot.is_none();
-        let permit = match &progress.snapshot {
-            Some(_) => None,
-            None => {
-                let read = inner.node.begin_read(&options);
-                let caught_up = inner.node.catch_up(&core, &read, &options);
-                deadline += inner.cancel.unless(caught_up).await? - read.deadline;
-                let mut after = inner.after;
-                if inner.options.mode == TransactionMode::Immediate && !reads_only {
-                    // An earlier call may have reserved, then failed to get a snapshot.
-                    progress.reservation = None;
-                    progress.reservation = core
-                        .reservations
-                        .reserve_writes(inner.reservation_timeout, deadline)
-                        .await?;
-                    after = after.max(
-                        progress.reservation.as_ref().map_or(0, |reservation| reservation.index),
-                    );
-                }
-                core.replica.wait_applied(after, deadline).await?;
-                let readers = core.consensus.database().readers();
-                let try_inline = |first| readers.try_snapshot(first, deadline, &inner.cancel);
-                progress.snapshot =
-                    single.filter(|_| inner.key.is_none()).and_then(try_inline).map(Arc::new);
-                match progress.snapshot {
-                    Some(_) => None,
-                    None => Some(readers.admit(ReadKind::Snapshot, deadline).await?),
-                }
-            }
-        };
-        let snapshot = progress.snapshot.clone();
-        let is_brief =
-            snapshot.as_ref().zip(single).is_some_and(|(held, single)| held.is_brief(single));
-        progress.may_be_large |= !is_brief;
-        inner.statement_started(is_first, &self.inner);
-        let (cancel, read_guard, key) =
-            (inner.cancel.clone(), inner.node.reads().token(), inner.key);
-        let first_seed = inner.seeds.fetch_add(statements.len() as u64, Ordering::Relaxed);
-        let work = move || {
-            let _read_guard = (read_guard, StandardFloats::new());
-            let snapshot = match (snapshot, permit) {
-                (Some(snapshot), _) => snapshot,
-                (None, Some(permit)) => {
-                    let readers = core.consensus.database().readers();
-                    let snapshot = readers.snapshot(!reads_only, deadline, &cancel, permit)?;
-                    if let Some(key) = key
-                        && let Some(error) =
-                            snapshot.settled(&key, command_time(&core), deadline, &cancel)?
-                    {
-                        return Err(error);
-                    }
-                    Arc::new(snapshot)
-                }
-                (None, None) => return Err(over()),
-            };
-            let attempt =
-                Call { snapshot: &snapshot, callbacks: &callbacks, deadline, cancel: &cancel };
-            let done = match reads_only {
-                true => attempt.read(statements, kind),
-                false => {
-                    let seeds = (0..).map(|i| first_seed.wrapping_add(i));
-                    let now = || command_time(&core);
-                    attempt.run_speculatively(statements, kind, now, seeds)
-                }
-            };
-            Ok((snapshot, done))
-        };
-        let ran = if is_brief { Ok(work()) } else { blocking::run(work).await };
-        let ran = ran.unwrap_or_else(|e| Err(Error::closed().with_source(e)));
-        inner.statement_ended();
-        let (snapshot, done) = ran?;
-        if is_first && !env::InjectedBug::ForgetTransactionReads.is_active() {
-            inner.node.record_read(snapshot.index());
-        }
-        progress.snapshot = Some(snapshot);
-        let mut done = match done {
-            Ok(done) => done,
-            Err(CallFailure { error, aborts }) => {
-                inner.record_conflict(&error);
-                if aborts {
-                    inner.over.lock().get_or_insert_with(|| rolled_back(&error));
-                }
-                return Err(error);
-            }
-        };
-        progress.bytes += done.recorded.iter().map(Recorded::size).sum::<usize>();
-        progress.recorded.append(&mut done.recorded);
-        match kind {
-            CallKind::Savepoint(StepKind::Savepoint, number) => progress.savepoints.push(number),
-            CallKind::Savepoint(StepKind::RollBack | StepKind::Release, _) => {
-                _ = progress.savepoints.pop()
-            }
-            _ => {}
-        }
-        match done.error {
-            Some(error) => Err(error),
-            None => Ok((done.rows, done.results)),
-        }
-    }
 }
 
 impl Inner {
-    fn check(&self) -> Result<()> {
+    /// Makes further statements fail with `reason`. The timer task releases the write lock.
+    pub(super) fn abort(&self, reason: Error) {
+        self.over.lock().get_or_insert(reason);
+        self.cancel.cancel();
+    }
+
+    pub(super) fn check(&self) -> Result<()> {
         self.over.lock().clone().map_or(Ok(()), Err)
     }
 
@@ -447,15 +272,13 @@ pub(super) struct AbortOnDrop<'a>(pub(super) Option<&'a Inner>);
 impl Drop for AbortOnDrop<'_> {
     fn drop(&mut self) {
         if let Some(inner) = self.0 {
-            inner.over.lock().get_or_insert_with(statement_cancelled);
-            inner.cancel.cancel();
+            inner.abort(statement_cancelled());
         }
     }
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        drop(self.progress.get_mut().take_snapshot());
         self.clock.lock().stop();
     }
 }
@@ -466,38 +289,11 @@ impl fmt::Debug for Transaction {
     }
 }
 
-/// The maximum size of a statement's record in bytes, unless it names many tables.
-const RECORD_OVERHEAD: usize = 200;
-/// The savepoint steps around a batch.
-const SAVEPOINTS: usize = 2;
-
-/// A snapshot with at most this many brief statements is dropped inline.
-const MAX_INLINE_DROP: usize = 64;
-
-const OVER: &str = "CONFIG_TRANSACTION_OVER";
-
 /// The value of `'now'`: the local clock, but never earlier than the last applied entry.
 pub(crate) fn command_time(core: &ClusterCore) -> i64 {
     let consensus = &core.consensus;
     let recorded = consensus.database().applied().timestamp_us;
     consensus.clock().stamp_us(recorded).max(recorded)
-}
-
-pub(super) fn over() -> Error {
-    Error::config(OVER, "the transaction was committed or rolled back already: begin another one")
-}
-
-pub(super) const NO_SAVEPOINT: &str = "CONFIG_SAVEPOINT";
-
-fn no_savepoint() -> Error {
-    Error::config(NO_SAVEPOINT, "the transaction has no savepoint: create one first")
-}
-
-fn savepoints_overlap() -> Error {
-    Error::config(
-        NO_SAVEPOINT,
-        "a later savepoint is still open: await each savepoint block before starting the next",
-    )
 }
 
 fn statement_cancelled() -> Error {
@@ -508,7 +304,17 @@ fn statement_cancelled() -> Error {
     )
 }
 
-fn rolled_back(cause: &Error) -> Error {
+const LOCK_LOST: &str = "BUSY_WRITE_LOCK_LOST";
+
+pub(super) fn lock_lost(because: impl fmt::Display) -> Error {
+    let message = format!(
+        "the transaction lost the write lock, and nothing of it was applied: {because}. Roll it back and \
+         run it again"
+    );
+    Error::new(ErrorKind::Busy, LOCK_LOST, message)
+}
+
+pub(super) fn rolled_back(cause: &Error) -> Error {
     cause.clone().context("the transaction was rolled back by an earlier statement")
 }
 

@@ -1,8 +1,9 @@
-//! Interactive transactions: executed speculatively on a local snapshot, and validated by value at
-//! commit.
+//! Interactive transactions: executed speculatively on a local snapshot, and again on every replica
+//! at commit. They either hold the write lock, or are optimistic and validated by value.
 //!
-//! [`Transaction`] is the handle, [`call`] runs its statements, [`record`] records them, [`commit`]
-//! sends them, and [`attempts`] retries after conflicts. The SQLite crate has speculative execution
+//! [`Transaction`] is the handle. [`run`] prepares each call, [`call`] executes its statements, and
+//! [`record`] and [`progress`] keep them. [`locking`] takes the write lock, [`commit`] sends the
+//! statements, and [`attempts`] retries after conflicts. The SQLite crate has speculative execution
 //! (`speculative`) and validation (`apply/replay.rs`).
 
 mod attempts;
@@ -10,8 +11,12 @@ mod call;
 mod clock;
 mod commit;
 mod handle;
+mod locking;
+mod many;
 mod options;
+mod progress;
 mod record;
+mod run;
 mod savepoints;
 mod streams;
 mod temporary;

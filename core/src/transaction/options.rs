@@ -9,13 +9,15 @@ use quorumlite_base::error::{Error, Result};
 /// How a transaction treats concurrent writers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TransactionMode {
-    /// Blocks no other writer. The commit fails if a concurrent write changed what it read.
+    /// Blocks no other writer. The commit fails if a concurrent write changed what it read. A
+    /// transaction that grows beyond 16 MiB or 100,000 statements takes the write lock.
     #[default]
     Optimistic,
-    /// Like BEGIN IMMEDIATE: the first statement takes a write reservation, which blocks other
-    /// writers for at most 250 ms. The transaction continues optimistically after that, or if it
-    /// gets no reservation within 4 s or half its timeout. Use it if conflicts are likely or
-    /// costly.
+    /// Like SQLite's BEGIN: the first write waits for the cluster's write lock. It fails with
+    /// `Conflict` if a concurrent write has changed what the transaction read until then.
+    Deferred,
+    /// Like BEGIN IMMEDIATE: the first statement waits for the write lock, so that no other write
+    /// can conflict. Use it if conflicts are likely or costly.
     Immediate,
 }
 
@@ -25,10 +27,13 @@ impl FromStr for TransactionMode {
     fn from_str(s: &str) -> Result<Self> {
         match s {
             "optimistic" => Ok(TransactionMode::Optimistic),
+            "deferred" => Ok(TransactionMode::Deferred),
             "immediate" => Ok(TransactionMode::Immediate),
             other => Err(Error::config(
                 "CONFIG_TRANSACTION_MODE",
-                format!("unknown transaction mode {other:?}; use \"optimistic\" or \"immediate\""),
+                format!(
+                    "unknown transaction mode {other:?}; use \"optimistic\", \"deferred\" or \"immediate\""
+                ),
             )),
         }
     }
@@ -61,6 +66,9 @@ pub struct TransactionOptions {
     /// transaction with the same key: it either commits now, or that error gives the earlier
     /// commit's [index](crate::Error::index).
     pub key: Option<String>,
+    /// For migrations and bulk changes. `timeout` then limits only waiting, not statements or a
+    /// commit that is being applied, and the step budget grows with the database.
+    pub long_running: bool,
 }
 
 impl Default for TransactionOptions {
@@ -74,6 +82,7 @@ impl Default for TransactionOptions {
             idle_timeout: Duration::from_secs(5),
             total_timeout: Duration::from_secs(60),
             key: None,
+            long_running: false,
         }
     }
 }

@@ -1,19 +1,30 @@
 //! Records a transaction's statements and which results the caller has read. Only those results are
 //! validated at commit.
 
+use quorumlite_base::error::Result;
+use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::Spool;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::OnceLock;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering;
 
-use quorumlite_base::statement::{ExecuteResult, Rows, Statement};
-use quorumlite_sqlite::{
-    CallbackEffect, Observed, SpeculativeOutcome, StatementOutcome, Step, StepKind, digest,
-    digest_error,
-};
+use quorumlite_base::statement::ExecuteResult;
+use quorumlite_base::statement::Rows;
+use quorumlite_base::statement::Statement;
+use quorumlite_sqlite::CallbackEffect;
+use quorumlite_sqlite::Observed;
+use quorumlite_sqlite::SpeculativeOutcome;
+use quorumlite_sqlite::Step;
+use quorumlite_sqlite::StepKind;
+use quorumlite_sqlite::digest;
+use quorumlite_sqlite::digest_error;
 
 /// The result of one write in a transaction.
 ///
-/// Before the commit its counters are provisional. Reading one makes the commit fail with a
+/// With the write lock its counters are final. In an optimistic transaction they are provisional
+/// until the commit. Reading one makes the commit fail with a
 /// conflict if the value changes. After the commit they are final, so concurrent inserts do not
 /// conflict if they read their rowids only then.
 ///
@@ -23,6 +34,8 @@ use quorumlite_sqlite::{
 pub struct TransactionResult {
     rows: Rows,
     counts: Arc<WriteCounts>,
+    /// The rows after `rows`, until a stream takes them.
+    rest: Option<Arc<Mutex<Option<Spool>>>>,
 }
 
 impl TransactionResult {
@@ -30,7 +43,7 @@ impl TransactionResult {
     pub(crate) fn committed(result: ExecuteResult) -> TransactionResult {
         let counts = WriteCounts::new(0, 0);
         counts.commit(&result);
-        TransactionResult { rows: result.rows, counts: Arc::new(counts) }
+        TransactionResult { rows: result.rows, counts: Arc::new(counts), rest: None }
     }
 
     /// The result of a read.
@@ -38,10 +51,25 @@ impl TransactionResult {
         TransactionResult::committed(ExecuteResult { rows, ..ExecuteResult::default() })
     }
 
+    /// The total changes and the last rowid of `results`, without rows.
+    pub(crate) fn total(results: &[TransactionResult]) -> TransactionResult {
+        let mut rowids = results.iter().map(TransactionResult::last_insert_rowid);
+        TransactionResult::committed(ExecuteResult {
+            rows_affected: results.iter().map(TransactionResult::rows_affected).sum(),
+            last_insert_rowid: rowids.rfind(|rowid| *rowid != 0).unwrap_or(0),
+            ..ExecuteResult::default()
+        })
+    }
+
+    /// Takes the rows that did not fit in memory.
+    pub(crate) fn take_rest(&mut self) -> Option<Spool> {
+        self.rest.take()?.lock().take()
+    }
+
     /// A copy that shares the counters.
     pub(crate) fn without_rows(&self) -> TransactionResult {
         let rows = self.rows.like(Vec::new());
-        TransactionResult { rows, counts: self.counts.clone() }
+        TransactionResult { rows, counts: self.counts.clone(), rest: None }
     }
 
     /// Whether the counters are final.
@@ -119,84 +147,100 @@ impl WriteCounts {
     }
 }
 
+/// How a statement's result can be checked against a newer state.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Validation {
+    /// Any replica can run it again.
+    Anywhere,
+    /// Only this node can, because it uses the session's callbacks.
+    Locally,
+    /// Its result was not kept, so its tables must be unchanged.
+    ByTables,
+}
+
 /// A speculatively executed statement.
 pub(super) struct Recorded {
     pub(super) statement: Statement,
     pub(super) writes: bool,
-    /// For a query, the number of execution steps.
-    pub(super) query_steps: Option<u64>,
-    /// No other node can repeat it.
-    pub(super) is_local: bool,
+    pub(super) is_query: bool,
+    /// The execution steps that it used.
+    pub(super) steps: u64,
+    pub(super) validation: Validation,
     /// Includes every result that the caller could read.
-    step: Step,
-    /// `None` if the caller has seen the whole result.
+    pub(super) step: Step,
+    /// `None` if the caller may have seen the whole result.
     pub(super) counts: Option<Arc<WriteCounts>>,
 }
 
 impl Recorded {
     /// Records a savepoint operation.
     pub(super) fn act(act: StepKind) -> Recorded {
-        let step = Step { act, ..Step::default() };
         Recorded {
             statement: Statement::from(""),
             writes: false,
-            query_steps: None,
-            is_local: false,
-            step,
+            is_query: false,
+            steps: 0,
+            validation: Validation::Anywhere,
+            step: Step { act, ..Step::default() },
             counts: None,
         }
     }
 
-    /// Records a statement whose rows or error the caller receives directly.
-    pub(super) fn read(
+    /// Records that the transaction depends on the tables that the query `sql` reads.
+    pub(super) fn tables_of(sql: &str) -> Recorded {
+        let (statement, validation) = (Statement::from(sql), Validation::ByTables);
+        Recorded { statement, is_query: true, validation, ..Recorded::act(StepKind::Run) }
+    }
+
+    /// Records a statement that ran with the time, seed and repeats of `step`, and returns the
+    /// caller's result. The queries of a transaction that `is_locked` need no record.
+    pub(super) fn of(
         statement: Statement,
-        speculative: &SpeculativeOutcome,
-        at: (i64, u64),
-    ) -> Recorded {
-        let seen = match &speculative.outcome {
-            Ok(outcome) => {
-                Observed { rows: Some(digest(&statement, &outcome.rows)), ..Observed::default() }
-            }
+        mut step: Step,
+        speculative: SpeculativeOutcome,
+        is_locked: bool,
+    ) -> (Option<Recorded>, Result<TransactionResult>) {
+        let SpeculativeOutcome { outcome, writes, tables, is_query, steps, rest, .. } = speculative;
+        let validation = match speculative.callback_effect {
+            _ if rest.is_some() => Validation::ByTables,
+            CallbackEffect::None => Validation::Anywhere,
+            _ => Validation::Locally,
+        };
+        let result = outcome.map(|outcome| TransactionResult {
+            counts: Arc::new(WriteCounts::new(outcome.rows_affected, outcome.last_insert_rowid)),
+            rows: outcome.rows,
+            rest: rest.map(|rest| Arc::new(Mutex::new(Some(rest)))),
+        });
+        if is_locked && is_query {
+            return (None, result);
+        }
+        step.answers = speculative.answers;
+        step.seen = match &result {
+            Ok(TransactionResult { rows, counts, .. }) => Observed {
+                error: None,
+                rows: (!rows.columns().is_empty()).then(|| digest(&statement, rows)),
+                rows_affected: Some(counts.speculative.0),
+                last_insert_rowid: Some(counts.speculative.1),
+            },
             Err(error) => Observed { error: Some(digest_error(error)), ..Observed::default() },
         };
-        Recorded::new(statement, speculative, at, seen, None)
+        let counts = result.as_ref().ok().map(|result| result.counts.clone());
+        let mut recorded =
+            Recorded { statement, writes, is_query, steps, validation, step, counts };
+        match is_locked {
+            true => recorded.settle(),
+            false => recorded.step.tables = tables.read.union(&tables.written).cloned().collect(),
+        }
+        (Some(recorded), result)
     }
 
-    /// Records a write, and returns the caller's result.
-    pub(super) fn write(
-        statement: Statement,
-        speculative: &SpeculativeOutcome,
-        outcome: StatementOutcome,
-        at: (i64, u64),
-    ) -> (Recorded, TransactionResult) {
-        let has_rows = !outcome.rows.columns().is_empty();
-        let seen = Observed {
-            error: None,
-            rows: has_rows.then(|| digest(&statement, &outcome.rows)),
-            rows_affected: Some(outcome.rows_affected),
-            last_insert_rowid: Some(outcome.last_insert_rowid),
-        };
-        let counts = Arc::new(WriteCounts::new(outcome.rows_affected, outcome.last_insert_rowid));
-        let result = TransactionResult { rows: outcome.rows, counts: counts.clone() };
-        (Recorded::new(statement, speculative, at, seen, Some(counts)), result)
-    }
-
-    fn new(
-        statement: Statement,
-        speculative: &SpeculativeOutcome,
-        (timestamp_us, seed): (i64, u64),
-        seen: Observed,
-        counts: Option<Arc<WriteCounts>>,
-    ) -> Recorded {
-        let tables = speculative.tables.read.union(&speculative.tables.written).cloned().collect();
-        let is_local = speculative.callback_effect != CallbackEffect::None;
-        // A digest that never matches, in case replicas do run the statement.
-        let seen =
-            if is_local { Observed { rows: Some([0; 16]), ..Observed::default() } } else { seen };
-        let answers = speculative.answers.clone();
-        let step = Step { timestamp_us, seed, seen, tables, answers, ..Step::default() };
-        let SpeculativeOutcome { writes, query_steps, .. } = *speculative;
-        Recorded { statement, writes, query_steps, is_local, step, counts }
+    /// Makes the caller's counters final, because the transaction now holds the write lock.
+    pub(super) fn settle(&mut self) {
+        let Observed { rows_affected, last_insert_rowid, .. } = self.step.seen;
+        if let Some((counts, values)) = self.counts.take().zip(rows_affected.zip(last_insert_rowid))
+        {
+            _ = counts.committed.set(values);
+        }
     }
 
     /// Its share of the commit's size, in bytes.
@@ -204,17 +248,24 @@ impl Recorded {
         self.statement.size() + self.step.size()
     }
 
-    /// The statement and the results that the caller has read. See [`Step::holds_after`].
-    pub(super) fn into_step(self, holds_after: u64) -> (Statement, Step) {
-        let mut step = self.step;
-        step.holds_after = self.query_steps.map(|_| holds_after);
-        if let Some(counts) = self.counts {
-            let seen = &mut step.seen;
-            let affected = counts.rows_affected_observed.load(Ordering::Acquire);
-            seen.rows_affected = seen.rows_affected.filter(|_| affected);
-            let rowid = counts.rowid_observed.load(Ordering::Acquire);
-            seen.last_insert_rowid = seen.last_insert_rowid.filter(|_| rowid);
+    /// The results that the caller has read.
+    pub(super) fn observed(&self) -> Observed {
+        let mut seen = self.step.seen.clone();
+        if let Some(counts) = &self.counts {
+            seen.rows_affected.take_if(|_| !counts.rows_affected_observed.load(Ordering::Acquire));
+            seen.last_insert_rowid.take_if(|_| !counts.rowid_observed.load(Ordering::Acquire));
         }
-        (self.statement, step)
+        seen
+    }
+
+    /// What the replicas need. See [`Step::holds_after`].
+    pub(super) fn into_step(self, holds_after: u64) -> (Statement, Step) {
+        let seen = match self.validation {
+            Validation::Anywhere => self.observed(),
+            // A digest that never matches, in case replicas do run the statement.
+            _ => Observed { rows: Some([0; 16]), ..Observed::default() },
+        };
+        let holds_after = self.is_query.then_some(holds_after);
+        (self.statement, Step { seen, holds_after, ..self.step })
     }
 }

@@ -6,7 +6,8 @@ use quorumlite_base::error::Result;
 use quorumlite_sqlite::StepKind;
 
 use super::call::CallKind;
-use super::handle::{NO_SAVEPOINT, Transaction};
+use super::handle::Transaction;
+use super::run::NO_SAVEPOINT;
 
 impl Transaction {
     /// Creates a savepoint for [`Transaction::rollback_to_savepoint`]. Savepoints nest.

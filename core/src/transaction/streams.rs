@@ -1,18 +1,25 @@
-//! Row streams on the snapshot of a read-only transaction.
+//! Row streams in a transaction.
 
-use std::sync::{Arc, Weak};
+use super::call::CallKind;
+use super::progress::over;
+use super::record::TransactionResult;
+use quorumlite_sqlite::is_query;
 
-use quorumlite_base::error::{Error, Result};
-use quorumlite_base::statement::{Params, Statement};
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::Params;
+use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::StreamTimeouts;
 
-use super::handle::{Inner, Transaction};
+use super::handle::Transaction;
 use crate::row_stream::RowStream;
 
 impl Transaction {
-    /// Streams a result of any size in a [`read_only`](crate::TransactionOptions::read_only)
-    /// transaction. All its streams and reads share one snapshot and can be interleaved.
+    /// Streams a result of any size. Streams and other statements can be interleaved.
     ///
+    /// In a transaction that may write, the query runs to its end first, and keeps a large result
+    /// in a temporary file. The stream is independent of the transaction from then on.
+    ///
+    /// In a [`read_only`](crate::TransactionOptions::read_only) one, rows are computed on demand.
     /// A stream ends at its last row, or when closed or dropped. Once the transaction ends, it
     /// fails with `CONFIG_TRANSACTION_OVER`. The transaction is not idle while the stream is read;
     /// a stream left unread for [`idle_timeout`](crate::TransactionOptions::idle_timeout) fails
@@ -20,27 +27,30 @@ impl Transaction {
     /// both.
     ///
     /// # Errors
-    /// As [`Transaction::query`] and [`Node::query_stream`](crate::Node::query_stream). `Config`
-    /// (`CONFIG_TRANSACTION_STREAM`) if the transaction is not read-only.
+    /// As [`Transaction::query`] and [`Node::query_stream`](crate::Node::query_stream).
     pub async fn query_stream(
         &self,
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<RowStream> {
-        let inner = &*self.inner;
+        let (inner, statement) = (&self.inner, Statement::new(sql, params));
         if !inner.options.read_only {
-            return Err(streams_only_read());
+            let kind = if is_query(&statement.sql) { CallKind::Stream } else { CallKind::Read };
+            let mut result = self.run(vec![statement], kind).await?.pop().ok_or_else(over)?;
+            return Ok(RowStream::finished(
+                result.take_rows(),
+                result.take_rest(),
+                inner.node.closing(),
+            ));
         }
         let core = inner.node.core()?;
         let snapshot_reader = self.snapshot_reader().await?;
         core.replica.check_running()?;
-        inner.statement_started(false, &self.inner);
-        let read_guard = (Streaming(Arc::downgrade(&self.inner)), inner.node.reads().token());
+        let read_guard = (inner.running(), inner.node.reads().token());
         let deadline = inner.deadline();
         let batch = inner.node.timeout(inner.options.timeout);
         let stream_timeouts =
             StreamTimeouts { batch, idle: inner.options.idle_timeout, is_protected: false };
-        let statement = Statement::new(sql, params);
         let readers = core.consensus.database().readers();
         let opened = readers.stream(
             statement,
@@ -54,23 +64,13 @@ impl Transaction {
         core.counters.read(&rows);
         rows.map(RowStream::new)
     }
-}
 
-/// Keeps a transaction from counting as idle.
-struct Streaming(Weak<Inner>);
-
-impl Drop for Streaming {
-    fn drop(&mut self) {
-        if let Some(inner) = self.0.upgrade() {
-            inner.statement_ended();
-        }
+    /// As [`Transaction::execute_batch`], but a query may leave rows for
+    /// [`TransactionResult::take_rest`].
+    pub(crate) async fn execute_streaming(
+        &self,
+        statements: Vec<Statement>,
+    ) -> Result<Vec<TransactionResult>> {
+        self.run(statements, CallKind::Stream).await
     }
-}
-
-fn streams_only_read() -> Error {
-    Error::config(
-        "CONFIG_TRANSACTION_STREAM",
-        "a read-write transaction cannot stream rows, because its commit validates every read: use \
-         query(), or begin one with read_only",
-    )
 }

@@ -1,5 +1,7 @@
-//! Enforces a transaction's idle and total timeouts by releasing its snapshot.
+//! Enforces a transaction's idle and total timeouts by releasing its snapshot and its lock.
 
+use quorumlite_base::cancel::Cancel;
+use quorumlite_cluster::WaitLimits;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -7,13 +9,38 @@ use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 
-use super::handle::Inner;
+use super::handle::{Inner, lock_lost};
 use crate::local::Timed;
+
+/// The limit of a long-running statement, for work that the step budget does not count.
+const MAX_STATEMENT_TIME: Duration = Duration::from_secs(3600);
+/// How often an idle holder of the write lock checks whether anyone is waiting.
+const IDLE_HOLDER_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Keeps a transaction from counting as idle.
+pub(super) struct Running(Weak<Inner>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(inner) = self.0.upgrade() {
+            let mut clock = inner.clock.lock();
+            clock.running -= 1;
+            clock.idle_since = env::now();
+        }
+    }
+}
+
+/// The timeout that has expired.
+#[derive(PartialEq)]
+enum Expired {
+    Idle,
+    Total,
+}
 
 impl Timed for Inner {
     fn start_timer(self: Arc<Self>) {
         let mut clock = self.clock.lock();
-        let task = || env::spawn(watch(Arc::downgrade(&self))).abort_handle();
+        let task = || env::spawn(watch(Arc::downgrade(&self), self.cancel.clone())).abort_handle();
         if !clock.is_stopped
             && let Some(before) = clock.watch.replace(task())
         {
@@ -25,30 +52,71 @@ impl Timed for Inner {
 impl Inner {
     /// The deadline of a statement that starts now.
     pub(super) fn deadline(&self) -> Instant {
-        let began = self.clock.lock().began.unwrap_or_else(env::now);
-        let total = began.checked_add(self.options.total_timeout);
-        let own = self.node.deadline(self.options.timeout);
+        let (clock, options) = (self.clock.lock(), &self.options);
+        // Earlier work can be committed after the total timeout.
+        let began = clock.began.filter(|_| !clock.is_stopped).unwrap_or_else(env::now);
+        let total = began.checked_add(options.total_timeout);
+        let own = self
+            .node
+            .deadline(options.long_running.then_some(MAX_STATEMENT_TIME).or(options.timeout));
         total.map_or(own, |total| total.min(own))
     }
 
-    /// Records the start of a statement. The `first` one starts the total timeout.
-    pub(super) fn statement_started(&self, first: bool, this: &Arc<Inner>) {
-        let mut clock = self.clock.lock();
-        clock.running += 1;
-        if first {
-            clock.began = Some(env::now());
-            self.node.lazy_timers().add(this, self.node.runtime());
+    /// The limits of a wait that starts now.
+    pub(super) fn limits(&self) -> WaitLimits {
+        WaitLimits {
+            deadline: self.node.deadline(self.options.timeout),
+            busy_timeout: *self.busy_timeout.lock(),
+            long_running: self.options.long_running,
         }
     }
 
-    pub(super) fn statement_ended(&self) {
-        let mut clock = self.clock.lock();
-        clock.running -= 1;
-        clock.idle_since = env::now();
+    /// Call this when the transaction takes a snapshot or the lock.
+    pub(super) fn start_clock(self: &Arc<Self>) {
+        self.clock.lock().began.get_or_insert_with(env::now);
+        self.node.lazy_timers().add(self, self.node.runtime());
     }
 
-    /// When to check the timeouts next, or the error if one has expired.
-    fn due(&self) -> Result<Instant> {
+    pub(super) fn running(self: &Arc<Self>) -> Running {
+        self.clock.lock().running += 1;
+        Running(Arc::downgrade(self))
+    }
+
+    /// Acts on an expired timeout. Returns when to check again, if at all.
+    async fn enforce(&self) -> Option<Instant> {
+        if let Ok(at) = self.due() {
+            return Some(at);
+        }
+        // A statement that runs has a deadline of its own.
+        let mut progress = self.progress.lock().await;
+        let Err(expired) = self.due() else { return Some(env::now()) };
+        let (did, option, limit) = match expired {
+            Expired::Idle => {
+                ("waited for its next statement for", "idle_timeout", self.options.idle_timeout)
+            }
+            Expired::Total => ("took", "total_timeout", self.options.total_timeout),
+        };
+        match &progress.lock {
+            Some(lock) if expired == Expired::Idle && !lock.is_wanted() => {
+                return Some(env::now() + IDLE_HOLDER_INTERVAL);
+            }
+            Some(_) => {
+                self.abort(lock_lost(format_args!(
+                    "it {did} {} s ({option})",
+                    limit.as_secs_f64()
+                )));
+                std::mem::take(&mut *progress).release_snapshot();
+            }
+            None => {
+                let snapshot = progress.snapshot.clone()?;
+                _ = blocking::run(move || snapshot.end(too_long(did, limit))).await;
+            }
+        }
+        None
+    }
+
+    /// When to check the timeouts next, unless one has expired.
+    fn due(&self) -> Result<Instant, Expired> {
         let (now, options) = (env::now(), &self.options);
         let clock = self.clock.lock();
         let total = clock.began.and_then(|began| began.checked_add(options.total_timeout));
@@ -56,34 +124,31 @@ impl Inner {
         let idle_since = if is_idle { clock.idle_since } else { now };
         let idle = idle_since.checked_add(options.idle_timeout);
         if total.is_some_and(|at| at <= now) {
-            return Err(too_long("took", options.total_timeout));
+            return Err(Expired::Total);
         }
         if is_idle && idle.is_some_and(|at| at <= now) {
-            return Err(too_long("waited for its next statement for", options.idle_timeout));
+            return Err(Expired::Idle);
         }
         let never = now + Duration::from_secs(3600);
         Ok([total, idle].into_iter().flatten().min().unwrap_or(never))
     }
 }
 
-/// Releases the transaction's snapshot when a timeout expires.
-async fn watch(transaction: Weak<Inner>) {
-    loop {
-        let due = match transaction.upgrade() {
-            Some(transaction) => transaction.due(),
-            None => return,
-        };
-        match due {
-            Ok(at) => env::sleep_until(at).await,
-            Err(reason) => {
-                let Some(transaction) = transaction.upgrade() else { return };
-                // A statement that runs has a deadline of its own.
-                let snapshot = transaction.progress.lock().await.snapshot.clone();
-                if let Some(snapshot) = snapshot {
-                    _ = blocking::run(move || snapshot.end(reason)).await;
-                }
-                return;
-            }
+/// Enforces the timeouts, and releases the write lock if the transaction is cancelled or aborted.
+async fn watch(transaction: Weak<Inner>, cancel: Cancel) {
+    let enforce = async {
+        while let Some(at) = async { transaction.upgrade()?.enforce().await }.await {
+            env::sleep_until(at).await;
+        }
+        Ok(())
+    };
+    if let Err(reason) = cancel.unless(enforce).await
+        && let Some(transaction) = transaction.upgrade()
+    {
+        let mut progress = transaction.progress.lock().await;
+        if progress.lock.is_some() {
+            transaction.abort(reason);
+            std::mem::take(&mut *progress).release_snapshot();
         }
     }
 }

@@ -51,6 +51,11 @@ impl Writes {
         active >= WRITE_LOCK_FEATURE_VERSION
     }
 
+    /// Whether a transaction is known to hold the write lock.
+    pub fn is_locked(&self) -> bool {
+        self.arbiter.queue.holder().is_some()
+    }
+
     /// Waits for the write lock. Dropping the future gives up the place in the queue.
     ///
     /// # Errors
@@ -132,7 +137,8 @@ impl WriteGuard {
                 .map_or_else(|| replica.no_leader(), |_| locked(None)));
         }
         let granted = self.lease.state.status.borrow().grant.map_or(0, |(index, _)| index);
-        let index = granted.max(pipeline.borrow().index);
+        let index =
+            granted.max(pipeline.borrow().index).max(consensus.database().last_claim_index());
         match limits.long_running {
             true => replica.wait_while_applying(index, limits.deadline - env::now()).await?,
             false => replica.wait_applied(index, limits.deadline).await?,

@@ -205,7 +205,7 @@ impl Writer {
         match &command.locked {
             Some(locked) => applied.data_version = locked.version,
             None if leases::is_claim(&command.statements) => {
-                self.shared.last_claim_index.store(index, Ordering::Release);
+                self.shared.last_claim_index.fetch_max(index, Ordering::AcqRel);
                 return Ok(());
             }
             None => applied.note_write(index, slot),

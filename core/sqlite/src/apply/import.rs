@@ -316,6 +316,7 @@ fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result
             statements: Arc::new([sql.into()]),
             steps,
             key: None,
+            locked: None,
         };
         let kind = EntryKind::Commands { timestamp_us: 1, commands: vec![command] };
         let entry = Entry { position: Position { term: 1, index }, kind };

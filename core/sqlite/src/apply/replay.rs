@@ -154,11 +154,7 @@ fn split_failure<T>(result: Result<T, Failure>) -> Result<Result<T, Error>> {
 
 /// `difference` completes "would now".
 fn conflict(number: usize, step: &Step, difference: &str) -> Error {
-    let of = match &step.tables[..] {
-        [] => String::new(),
-        [table] => format!(" (table {table})"),
-        tables => format!(" (tables {})", tables.join(", ")),
-    };
+    let of = step.table_list();
     Error::new(
         ErrorKind::Conflict,
         "CONFLICT",

@@ -58,6 +58,15 @@ impl Step {
             + self.tables.iter().map(|table| table.len() + 6).sum::<usize>()
     }
 
+    /// Its tables for a message, in parentheses after a space. Empty if there are none.
+    pub fn table_list(&self) -> String {
+        match &self.tables[..] {
+            [] => String::new(),
+            [table] => format!(" (table {table})"),
+            tables => format!(" (tables {})", tables.join(", ")),
+        }
+    }
+
     /// Whether the step rolls something back.
     pub(crate) fn is_undone(&self) -> bool {
         self.act == StepKind::RollBack || self.seen.error.is_some()

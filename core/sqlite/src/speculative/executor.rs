@@ -317,12 +317,13 @@ impl SpeculativeExecutor {
         }
     }
 
-    /// Whether `statement` is known to finish quickly.
+    /// Whether `statement` is known to finish quickly. Savepoints have no text.
     pub(crate) fn is_brief(&self, statement: &Statement) -> bool {
         let is_known = || {
             self.compiled_texts
                 .get(&statement.sql)
                 .is_some_and(|known| known.is_brief == Some(true))
+                || statement.sql.is_empty()
                 || directive(statement).is_some_and(|d| d.keeps_programs(&self.conn))
         };
         self.schema.is_some() && is_known() && statement.size() <= MAX_INLINE_BYTES

@@ -1,7 +1,7 @@
 //! [`ReadSet`]: the tables that a transaction's reads depend on. If in doubt, a table counts as
 //! written.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorumlite_base::env::InjectedBug;
@@ -24,8 +24,6 @@ pub struct ReadSet {
     pages: BTreeSet<i64>,
     /// One of the tables may be a shadow table.
     has_shadow_table: bool,
-    /// Concurrent statements known to write none of the tables.
-    harmless: HashSet<Arc<str>>,
     index: u64,
 }
 
@@ -46,8 +44,8 @@ impl ReadSet {
                 own.map(|s| &s.sql).filter(|sql| !sql.is_empty()).collect();
             texts.into_iter().cloned().collect()
         });
-        let (pages, harmless) = Default::default();
-        ReadSet { texts: Some(texts), callbacks, pages, has_shadow_table: false, harmless, index }
+        let pages = BTreeSet::new();
+        ReadSet { texts: Some(texts), callbacks, pages, has_shadow_table: false, index }
     }
 
     /// Whether `writes` are known not to affect the results of `reads`.
@@ -68,23 +66,13 @@ impl ReadSet {
         self.index
     }
 
-    /// Drops the texts from `written` that are already known not to affect the read set.
-    pub(crate) fn skip_known(&self, written: &mut Vec<Arc<str>>) {
-        written.retain(|sql| {
-            !self.harmless.contains(sql) && !InjectedBug::SkipReadSetCheck.is_active()
-        });
-    }
-
     /// Whether none of `written` changes a table of the read set.
     pub(crate) fn survives(&mut self, conn: &Connection, written: &[Arc<str>]) -> Result<bool> {
+        if written.is_empty() || InjectedBug::SkipReadSetCheck.is_active() {
+            return Ok(true);
+        }
         reload_schema(conn)?;
         Ok(self.find_pages(conn)? && written.iter().all(|sql| self.is_unaffected_by(conn, sql)))
-    }
-
-    /// Records that the read set survived `written`, the writes up to the log index `index`.
-    pub(crate) fn advance(&mut self, written: Vec<Arc<str>>, index: u64) {
-        self.harmless.extend(written);
-        self.index = index;
     }
 
     /// Computes `pages`. False if they cannot be determined.

@@ -1,6 +1,7 @@
 //! [`WriteHistory`]: recently applied SQL texts. [`super::read_set`] derives their tables on
 //! demand, which keeps that work off the apply thread.
 
+use crate::exec::leases::is_claim;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -34,7 +35,10 @@ impl WriteHistory {
         let mut before = "";
         for statement in statements {
             let sql = &*statement.sql;
-            if std::mem::replace(&mut before, sql) == sql || sql.is_empty() {
+            if std::mem::replace(&mut before, sql) == sql
+                || sql.is_empty()
+                || is_claim(std::slice::from_ref(statement))
+            {
                 continue;
             }
             if let Some(last) = self.texts.get_mut(sql) {

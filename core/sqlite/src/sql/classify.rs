@@ -100,7 +100,7 @@ pub(crate) fn distinct_texts(statements: &[Statement]) -> impl Iterator<Item = &
 }
 
 /// Whether `sql` only reads rows, even if it does not compile.
-pub(crate) fn is_query(sql: &str) -> bool {
+pub fn is_query(sql: &str) -> bool {
     is_one_of(verb(sql), &["SELECT", "VALUES"])
 }
 

@@ -89,31 +89,16 @@ impl Database {
         MemoryFolder::is_memory_path(&self.shared.files.main)
     }
 
-    /// Validates `reads` up to the applied index. `None` if one of its tables may have been
-    /// written. Blocks.
+    /// Whether no applied write can have changed a table of `reads`. The caller must hold the write
+    /// lock. Blocks.
     ///
     /// # Errors
     /// As [`Readers::read`].
-    pub fn validate(
-        &self,
-        mut reads: ReadSet,
-        deadline: Instant,
-        cancel: &Cancel,
-    ) -> Result<Option<ReadSet>> {
-        // Load the index first, so that the history is at least as new.
-        let applied = self.applied_index();
-        let Some(mut written) = self.shared.written.lock().since(reads.index()) else {
-            return Ok(None);
+    pub fn validate(&self, mut reads: ReadSet, deadline: Instant, cancel: &Cancel) -> Result<bool> {
+        let Some(written) = self.shared.written.lock().since(reads.index()) else {
+            return Ok(false);
         };
-        reads.skip_known(&mut written);
-        // A schema change up to `applied` is in `written`. A later one does not matter, because the
-        // result only counts for a commit that directly follows `applied`.
-        let survives = |conn: &Connection| reads.survives(conn, &written);
-        if !written.is_empty() && !self.readers().with_connection(deadline, cancel, survives)? {
-            return Ok(None);
-        }
-        reads.advance(written, applied);
-        Ok(Some(reads))
+        self.readers().with_connection(deadline, cancel, |conn| reads.survives(conn, &written))
     }
 
     /// Compiles statements before they are proposed.
@@ -156,6 +141,11 @@ impl Database {
     /// Those leave the data version unchanged.
     pub fn last_claim_index(&self) -> u64 {
         self.shared.last_claim_index.load(Ordering::Acquire)
+    }
+
+    /// Reports such an entry, which this node may not have applied yet.
+    pub fn note_claim(&self, index: u64) {
+        self.shared.last_claim_index.fetch_max(index, Ordering::AcqRel);
     }
 
     /// A shared handle to the committed feature version; 0 before the first log entry.

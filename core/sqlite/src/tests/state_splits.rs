@@ -128,7 +128,7 @@ prop_compose! {
             steps.insert(0, Step { act: StepKind::Savepoint, ..Step::default() });
             statements.insert(0, Statement::from(""));
         }
-        Command { client, sequence, acked_below, seed, statements: statements.into(), steps, key }
+        Command { client, sequence, acked_below, seed, statements: statements.into(), steps, key, locked: None }
     }
 }
 

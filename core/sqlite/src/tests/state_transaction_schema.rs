@@ -155,6 +155,7 @@ fn replicas_plan_identically_after_a_change_of_the_schema() {
     ];
     let unseen = Step {
         holds_after: None,
+        repeats: Default::default(),
         answers: None,
         act: StepKind::Run,
         timestamp_us: AT.0,

@@ -40,6 +40,7 @@ impl Source {
             statements: [Statement::from(sql)].into(),
             steps: Vec::new(),
             key: None,
+            locked: None,
         };
         let entry = Entry {
             position: Position { term: 1, index: self.index },

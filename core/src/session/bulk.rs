@@ -1,0 +1,77 @@
+//! Calls with many parameter sets or large results.
+
+use super::handle::Inner;
+use super::handle::Session;
+use super::handle::no_result;
+use super::limited::LimitedWrite;
+use super::open::Form;
+use crate::row_stream::RowStream;
+use crate::transaction::Transaction;
+use crate::transaction::TransactionMode;
+use crate::transaction::TransactionResult;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::Params;
+use quorumlite_base::statement::Statement;
+use quorumlite_sqlite::Verb;
+use quorumlite_sqlite::mentions;
+
+impl Session {
+    /// Runs `sql` once for each of `rows`, atomically. The result has the total number of changes,
+    /// the last inserted rowid, and no rows. In a transaction this is several times faster than
+    /// [`Session::execute_batch`].
+    ///
+    /// # Errors
+    /// As [`Session::execute_batch`].
+    pub async fn execute_many(
+        &self,
+        sql: impl Into<String>,
+        rows: Vec<Params>,
+    ) -> Result<TransactionResult> {
+        let sql = sql.into();
+        let mut guard = self.lock().await;
+        if guard.state.open.is_some()
+            && Verb::of(&sql) == Verb::Change
+            && !mentions(&sql, "changes")
+            && LimitedWrite::of(&sql).is_none()
+            && !guard.state.temporary.is_used_by(&sql)
+        {
+            let results = self.write(&mut guard.state, vec![sql.into()], Form::Many(rows)).await;
+            guard.state.clear_ended();
+            return results?.pop().ok_or_else(no_result);
+        }
+        drop(guard);
+        let statements: Vec<_> = rows.into_iter().map(|row| Statement::new(&sql, row)).collect();
+        Ok(TransactionResult::total(&self.execute_batch(statements).await?))
+    }
+
+    /// As [`Session::execute`], without a limit on the size of a query's result. The result has the
+    /// first rows, and the stream any others, which wait in a temporary file. Later statements,
+    /// COMMIT and ROLLBACK do not affect the stream.
+    ///
+    /// # Errors
+    /// As [`Session::execute`].
+    pub async fn execute_streaming(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<(TransactionResult, Option<RowStream>)> {
+        let mut result = self.execute_as(Statement::new(sql, params), Form::Streaming).await?;
+        let rest = result.take_rest().map(|rest| {
+            RowStream::finished(result.rows().like(Vec::new()), Some(rest), &self.inner.closing)
+        });
+        Ok((result, rest))
+    }
+
+    /// Runs a query whose result does not fit in memory, in a transaction of its own.
+    pub(super) async fn read_large(&self, statement: Statement) -> Result<TransactionResult> {
+        let Inner { node, options, .. } = &*self.inner;
+        let transaction = Transaction::new(
+            node,
+            options.of_transaction(TransactionMode::Deferred),
+            options.after,
+        )?;
+        *self.inner.transaction.lock() = transaction.canceller();
+        transaction.set_callbacks(self.callbacks());
+        transaction.execute_streaming(vec![statement]).await?.pop().ok_or_else(no_result)
+    }
+}

@@ -1,0 +1,107 @@
+//! Describes a session's statements without running them.
+
+use super::control::control;
+use super::description_cache::DescriptionCache;
+use super::description_cache::SCHEMA_VERSION;
+use super::handle::Session;
+use super::handle::read_only;
+use super::limited::LimitedWrite;
+use super::pragmas::PragmaAction;
+use super::pragmas::pragma;
+use crate::driver::numbered;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::Rows;
+use quorumlite_base::statement::Statement;
+use quorumlite_sqlite::StatementInfo;
+use quorumlite_sqlite::first_statement;
+use quorumlite_sqlite::is_independent_of_transaction;
+use std::sync::Arc;
+
+impl Session {
+    /// Returns a statement's parameters and columns without running it.
+    ///
+    /// # Errors
+    /// `Sql` if the statement does not compile.
+    pub async fn describe(&self, sql: impl Into<String>) -> Result<StatementInfo> {
+        let sql = sql.into();
+        let mut guard = self.lock().await;
+        guard.state.check()?;
+        let (first, tail) = first_statement(&sql);
+        if let Some(control) = control(first) {
+            return control.map(|_| StatementInfo::without_rows(tail));
+        }
+        let mut outside_transaction = is_independent_of_transaction(first);
+        if let Some(pragma) = pragma(first) {
+            // Some PRAGMAs take effect when they are compiled.
+            match guard.state.settings.clone().apply(&pragma?, guard.state.open.is_some())? {
+                PragmaAction::Rows(rows) => return Ok(StatementInfo::of_rows(&rows, tail)),
+                PragmaAction::Write => {
+                    let info = StatementInfo::without_rows(tail);
+                    return Ok(StatementInfo { read_only: false, ..info });
+                }
+                PragmaAction::Read => {}
+                PragmaAction::ReadLocal => outside_transaction = true,
+                PragmaAction::ForeignKeys => {
+                    let rows = Rows::new(vec!["foreign_keys".to_string()], Vec::new());
+                    return Ok(StatementInfo::of_rows(&rows, tail));
+                }
+            }
+        }
+        let moves = LimitedWrite::of(&sql).is_some_and(|limited| limited.moves_parameters());
+        let parameters = moves.then(|| numbered(&sql)).flatten().map(|(_, names)| names);
+        if guard.state.temporary.is_used_by(&sql) {
+            let info = self.describe_temporary(&mut guard.state, sql).await?;
+            return Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info });
+        }
+        let sql = self.without_limit(&guard.state, &sql, false).await?.unwrap_or(sql);
+        let info = match &guard.state.open {
+            Some(open) if open.begun && !outside_transaction => {
+                open.transaction.describe(sql, self.callbacks()).await?
+            }
+            _ => {
+                self.catch_up().await?;
+                let options = self.read_options(self.inner.closing.clone());
+                self.inner.node.describe(sql, self.callbacks(), options).await?
+            }
+        };
+        Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info })
+    }
+
+    /// Like [`Session::describe`], but reuses earlier results while the schema version is
+    /// unchanged. Many query builders prepare every statement again, and describing one costs about
+    /// 30 small reads.
+    ///
+    /// At [`Consistency::Acknowledged`], only a cache miss contacts the leader. A cached result may
+    /// predate another node's schema change until this session next reads.
+    ///
+    /// # Errors
+    /// As [`Session::describe`].
+    pub async fn describe_cached(&self, sql: &str) -> Result<Arc<StatementInfo>> {
+        let private = self.in_transaction() || self.has_temporary() || self.callbacks().has_hooks();
+        let mut version = None;
+        if !private && DescriptionCache::accepts(sql) {
+            let mut options = self.read_options(self.inner.closing.clone());
+            let (node, statement) = (&self.inner.node, Statement::from(SCHEMA_VERSION));
+            if options.consistency.unwrap_or(node.consistency()) == Consistency::Acknowledged {
+                options.consistency = Some(Consistency::Session);
+            }
+            // This read takes microseconds. A thread switch would cost most of what the cache
+            // saves.
+            let rows = match node.try_query(&statement, &options, true).transpose() {
+                Some(rows) => rows,
+                None => node.query_with(statement, options).await,
+            };
+            version = rows.ok().and_then(|rows| rows.into_values().pop()?.pop());
+        }
+        let cache = &self.inner.descriptions;
+        if let Some(info) = version.as_ref().and_then(|version| cache.lock().get(version, sql)) {
+            return Ok(info);
+        }
+        let info = Arc::new(self.describe(sql).await?);
+        if let Some(version) = version {
+            cache.lock().insert(version, sql, info.clone());
+        }
+        Ok(info)
+    }
+}

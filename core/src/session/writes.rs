@@ -1,0 +1,199 @@
+//! Runs a session's writes, and the reads in its transactions.
+
+use super::control::failed;
+use super::counters::Replaced;
+use super::handle::Inner;
+use super::handle::Session;
+use super::handle::State;
+use super::handle::read_only;
+use super::handle::session_closed;
+use super::open::Form;
+use super::open::OpenTransaction;
+use super::pragmas::Settings;
+use crate::transaction::Attempts;
+use crate::transaction::Transaction;
+use crate::transaction::TransactionMode;
+use crate::transaction::TransactionResult;
+use quorumlite_base::boxed::Boxed;
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::error::Error;
+use quorumlite_base::error::ErrorKind;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::Params;
+use quorumlite_base::statement::Rows;
+use quorumlite_base::statement::Statement;
+use quorumlite_cluster::WaitLimits;
+use quorumlite_cluster::consensus::stopped_maybe_applied;
+use quorumlite_sqlite::DEFER_FOREIGN_KEYS;
+use quorumlite_sqlite::FOREIGN_KEYS_OFF;
+use quorumlite_sqlite::FOREIGN_KEYS_ON;
+use quorumlite_sqlite::Verb;
+use quorumlite_sqlite::callbacks::Callbacks;
+use quorumlite_sqlite::last_insert_rowid_directive;
+use quorumlite_sqlite::mentions;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Session {
+    /// Writes in autocommit mode, or in the open transaction, which also accepts reads.
+    pub(super) fn write<'a>(
+        &'a self,
+        state: &'a mut State,
+        mut statements: Vec<Statement>,
+        form: Form,
+    ) -> Boxed<'a, Result<Vec<TransactionResult>>> {
+        boxed(async move {
+            state.check()?;
+            state.check_open()?;
+            state.failed_commit = None;
+            let writes = |s: &Statement| Verb::of(&s.sql) != Verb::Read;
+            if state.settings.get("query_only") != 0 && statements.iter().any(writes) {
+                return Err(read_only());
+            }
+            if statements.iter().any(|s| state.temporary.is_used_by(&s.sql)) {
+                return self.run_temporary(state, statements).await;
+            }
+            for statement in &mut statements {
+                let by_position = matches!(statement.params, Params::Positional(_));
+                if let Some(sql) = self.without_limit(state, &statement.sql, by_position).await? {
+                    statement.sql = sql;
+                }
+            }
+            let counts: Vec<bool> =
+                statements.iter().map(|s| Verb::of(&s.sql) == Verb::Change).collect();
+            let first_change = counts.iter().position(|counts| *counts).unwrap_or(counts.len());
+            let put = |statement: &mut Statement| match Verb::of(&statement.sql) {
+                // DDL would store the current values in the schema.
+                Verb::Other => Replaced::default(),
+                _ => self.inner.counters.lock().substitute(statement),
+            };
+            let replaced: Vec<_> = statements.iter_mut().take(first_change + 1).map(put).collect();
+            let callbacks = self.callbacks();
+            let failed = |error: Error| {
+                if error.kind() == ErrorKind::Constraint && counts.contains(&true) {
+                    let nothing = TransactionResult::of_rows(Rows::default());
+                    self.inner.counters.lock().wrote(&nothing);
+                }
+                callbacks.explain(error)
+            };
+            let State { open, settings, .. } = state;
+            let mut results = match open {
+                None => {
+                    let asks = |s: &Statement| mentions(&s.sql, "last_insert_rowid");
+                    let before = self.before(settings, statements.iter().any(asks));
+                    let written = self
+                        .autocommit(before, statements, &callbacks, settings.busy_timeout())
+                        .await;
+                    let written = written.map_err(failed)?;
+                    settings.defer_foreign_keys = false;
+                    written
+                }
+                Some(current) => {
+                    current.transaction.set_callbacks(callbacks.clone());
+                    current.transaction.set_busy_timeout(settings.busy_timeout());
+                    if !current.begun && statements.iter().any(writes) {
+                        // Lock first, or the settings would take a snapshot of their own.
+                        current.transaction.prepare_to_write().await?;
+                    }
+                    self.begin_once(current, settings).await?;
+                    let changes_schema = statements.iter().any(|s| Verb::of(&s.sql) == Verb::Other);
+                    let results = current.run(statements, form).await.map_err(failed)?;
+                    current.changed_schema |= changes_schema;
+                    results
+                }
+            };
+            replaced.iter().zip(&mut results).for_each(|(put, result)| put.restore(result));
+            let mut counters = self.inner.counters.lock();
+            for (result, _) in results.iter().zip(&counts).filter(|(_, counts)| **counts) {
+                counters.wrote(result);
+            }
+            Ok(results)
+        })
+    }
+
+    /// Sends the session's settings before the transaction's first statement.
+    pub(super) async fn begin_once(
+        &self,
+        open: &mut OpenTransaction,
+        settings: &mut Settings,
+    ) -> Result<()> {
+        if !open.begun {
+            for statement in self.before(settings, true) {
+                open.transaction.execute(statement.sql, ()).await?;
+            }
+            settings.defer_foreign_keys = false;
+            open.begun = true;
+        }
+        Ok(())
+    }
+
+    /// Sends one command if possible, and otherwise runs a transaction.
+    async fn autocommit(
+        &self,
+        before: Vec<Statement>,
+        statements: Vec<Statement>,
+        callbacks: &Callbacks,
+        busy_timeout: Duration,
+    ) -> Result<Vec<TransactionResult>> {
+        let Inner { node, options, closing, .. } = &*self.inner;
+        let skipped = before.len();
+        let all: Arc<[_]> = before.into_iter().chain(statements).collect();
+        if !callbacks.has_hooks() {
+            let limits = WaitLimits {
+                deadline: node.deadline(options.timeout),
+                busy_timeout: Some(busy_timeout),
+                long_running: options.timeout.is_none(),
+            };
+            let written = node.write_within(all.clone(), None, limits);
+            let written = match node.core()?.writes.is_locked() {
+                false => written.await,
+                true => {
+                    let written = boxed(closing.unless(async { Ok(written.await) })).await;
+                    written.map_err(|_| stopped_maybe_applied(&session_closed()))?
+                }
+            };
+            match written {
+                // Speculative execution invokes callbacks, and measures the budget that is needed.
+                Err(error)
+                    if callbacks.missing_write_function(&error).is_some()
+                        || matches!(error.code(), "BUSY_COMMAND_TOO_LARGE" | "SQL_TOO_LONG") => {}
+                written => {
+                    return Ok(written?
+                        .into_iter()
+                        .skip(skipped)
+                        .map(TransactionResult::committed)
+                        .collect());
+                }
+            }
+        }
+        let (before, statements) = all.split_at(skipped);
+        let attempt = |transaction: Transaction| async move {
+            *self.inner.transaction.lock() = transaction.canceller();
+            transaction.set_busy_timeout(busy_timeout);
+            transaction.execute_batch(before.to_vec()).await?;
+            transaction.set_callbacks(callbacks.clone());
+            transaction.execute_batch(statements.to_vec()).await
+        };
+        Attempts::new(node, options.of_transaction(TransactionMode::Immediate)).run(attempt).await
+    }
+
+    /// Statements that set up the session's state, including its last rowid if `rowid` is set.
+    fn before(&self, settings: &Settings, rowid: bool) -> Vec<Statement> {
+        let mut before = Vec::new();
+        match settings.foreign_keys {
+            // Most tools set this when they connect, although it is already on.
+            Some(true) if self.inner.node.checks_foreign_keys() => {}
+            Some(true) => before.push(FOREIGN_KEYS_ON.into()),
+            Some(false) => before.push(FOREIGN_KEYS_OFF.into()),
+            None => {}
+        }
+        if settings.defer_foreign_keys {
+            before.push(DEFER_FOREIGN_KEYS.into());
+        }
+        let last = self.inner.counters.lock().last_insert_rowid();
+        if rowid && last != 0 {
+            before.push(last_insert_rowid_directive(last).into());
+        }
+        before
+    }
+}
