@@ -47,6 +47,11 @@ bench-python: python-release
 	$(PIP) aiosqlite
 	$(BIN)/python benchmarks/python_calls.py
 
+# Compares PEP 249 transactions with sqlite3 and Debian's PostgreSQL. See BENCH_FLAGS=--help.
+bench-transactions: python-release $(TARGET)/slow_disk.so
+	$(PIP) psycopg2-binary
+	$(BIN)/python benchmarks/transactions --dir $(TARGET) --slow-disk $(TARGET)/slow_disk.so $(BENCH_FLAGS)
+
 bench-backups: python-release
 	$(BIN)/python benchmarks/backups.py --megabytes $(MEGABYTES) --dir $(TARGET)
 

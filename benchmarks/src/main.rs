@@ -156,7 +156,9 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     }
     let machine = machine::describe(root.path())?;
     let begin = Instant::now();
-    run.all();
+    run.run_rounds();
+    run.lasting();
+    run.recovery();
     let before: Vec<_> = SYSTEMS.iter().filter(|s| !s.durable).map(|s| s.name).collect();
     let not_found: Vec<_> =
         missing.iter().map(|(name, reason)| format!("{name}: {reason}")).collect();

@@ -1,8 +1,8 @@
-//! Recovery benchmarks: follower catch-up, disk replacement and crash restart.
+//! Recovery benchmarks: disk replacement and crash restart.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use load::Result;
 use serde_json::{Value, json};
@@ -18,8 +18,25 @@ const STORM: (usize, Duration) = (16, Duration::from_millis(500));
 const SNAPSHOT_SECONDS: f64 = 3.0;
 
 impl Run {
+    /// Measures the selected recovery parts.
+    pub fn recovery(&mut self) {
+        if self.wants("snapshot") {
+            self.snapshot();
+        }
+        if self.wants("restart") {
+            for bytes in self.sizes.clone() {
+                eprintln!("restart with {} MB", bytes / 1_000_000);
+                self.restart(bytes, |s| s.kind != Kind::Plain && !s.levels.is_empty());
+            }
+            if self.large {
+                eprintln!("restart with {} MB", self.largest_bytes / 1_000_000);
+                self.restart(self.largest_bytes, |system| system.kind == Kind::Quorumlite);
+            }
+        }
+    }
+
     /// Replaces a member of a large cluster by an empty one while it is written to.
-    pub fn snapshot(&mut self) {
+    fn snapshot(&mut self) {
         let measured = |s: &&System| s.nodes > 1 && !s.apart && s.kind == Kind::Quorumlite;
         for system in self.systems.clone().iter().filter(measured) {
             eprintln!("snapshot of {} MB", self.snapshot_bytes / 1_000_000);
@@ -69,7 +86,7 @@ impl Run {
 
     /// Fills each database once and measures its disk use. Each round then kills it during writes
     /// and restarts it.
-    pub fn restart(&mut self, bytes: u64, measured: impl Fn(&System) -> bool) {
+    fn restart(&mut self, bytes: u64, measured: impl Fn(&System) -> bool) {
         let mut filled = Vec::new();
         for system in self.systems.clone().iter().filter(|s| s.nodes == 1 && measured(s)) {
             let what = json!({"measure": "disk", "system": system.name, "bytes": bytes});
@@ -149,17 +166,4 @@ fn kill(process: &mut Process) -> Result<i64> {
     let output = process.kill();
     let acknowledged = output.iter().filter_map(|line| line["acknowledged"].as_i64()).max();
     Ok(before + acknowledged.ok_or("nothing was written")?)
-}
-
-/// Measures how long a restarted follower takes to catch up.
-pub fn catch_up(process: &mut Instance, bytes: u64) -> Result<Value> {
-    let begin = Instant::now();
-    process.ask(&json!({"do": "stop", "node": 2}), TIMEOUT)?;
-    process.ask(&json!({"do": "fill", "bytes": bytes}), LONG_TIMEOUT)?;
-    let caught_up = process.ask(&json!({"do": "start", "node": 2}), TIMEOUT * 3)?;
-    let seconds = caught_up["seconds"].as_f64().unwrap_or(f64::NAN);
-    Ok(json!({
-        "seconds": seconds, "mb_per_second": bytes as f64 / 1e6 / seconds,
-        "whole_seconds": begin.elapsed().as_secs_f64(),
-    }))
 }

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use load::{ROW_BYTES, Result};
 use serde_json::{Value, json};
 
 use crate::instance::{Instance, LONG_TIMEOUT, TIMEOUT};
-use crate::recovery::catch_up;
 use crate::results::Results;
 use crate::systems::{BASELINE, Kind, Location, Programs, System};
 
@@ -65,8 +64,8 @@ impl Run {
         Instance::start(system, Location::new(system, &self.root, name)?, &self.programs)
     }
 
-    /// Measures everything.
-    pub fn all(&mut self) {
+    /// Measures the parts that are repeated in rounds.
+    pub fn run_rounds(&mut self) {
         let by_load = ["writes", "batches", "reads", "transactions", "memory", "catch-up"];
         if by_load.iter().any(|part| self.wants(part)) {
             for round in 0..self.rounds {
@@ -80,20 +79,6 @@ impl Run {
                 for measure in ["write", "batch", "read"] {
                     self.results.relate(round, measure, BASELINE.name);
                 }
-            }
-        }
-        self.lasting();
-        if self.wants("snapshot") {
-            self.snapshot();
-        }
-        if self.wants("restart") {
-            for bytes in self.sizes.clone() {
-                eprintln!("restart with {} MB", bytes / 1_000_000);
-                self.restart(bytes, |s| s.kind != Kind::Plain && !s.levels.is_empty());
-            }
-            if self.large {
-                eprintln!("restart with {} MB", self.largest_bytes / 1_000_000);
-                self.restart(self.largest_bytes, |system| system.kind == Kind::Quorumlite);
             }
         }
     }
@@ -217,4 +202,17 @@ impl Run {
 /// A failure is a result, too.
 pub fn failure(e: load::Error) -> Value {
     json!({"failed": e.to_string()})
+}
+
+/// Measures how long a restarted follower takes to catch up.
+fn catch_up(process: &mut Instance, bytes: u64) -> Result<Value> {
+    let begin = Instant::now();
+    process.ask(&json!({"do": "stop", "node": 2}), TIMEOUT)?;
+    process.ask(&json!({"do": "fill", "bytes": bytes}), LONG_TIMEOUT)?;
+    let caught_up = process.ask(&json!({"do": "start", "node": 2}), TIMEOUT * 3)?;
+    let seconds = caught_up["seconds"].as_f64().unwrap_or(f64::NAN);
+    Ok(json!({
+        "seconds": seconds, "mb_per_second": bytes as f64 / 1e6 / seconds,
+        "whole_seconds": begin.elapsed().as_secs_f64(),
+    }))
 }

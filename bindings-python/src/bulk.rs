@@ -3,38 +3,43 @@
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList, PyTuple};
-use quorumlite::Statement;
 use quorumlite::driver::MultiRowInsert;
+use quorumlite::{Params, Statement};
 
 use crate::convert;
 
-/// Whether each of `rows` is a tuple or a list of nothing but values of exactly these `types`.
+/// The approximate size in bytes of a tuple or list whose values need no adapter; otherwise None.
 #[pyfunction]
-#[pyo3(signature = (rows, types, /))]
-pub(crate) fn are_plain(rows: &Bound<'_, PyList>, types: Vec<Bound<'_, PyAny>>) -> bool {
-    let is_plain = |value: &Bound<'_, PyAny>| {
-        types.iter().any(|plain| plain.as_ptr() == value.get_type_ptr().cast())
-    };
-    rows.iter().all(|row| match row.cast_exact::<PyTuple>() {
-        Ok(row) => row.iter_borrowed().all(|value| is_plain(&value)),
-        Err(_) => row.cast_exact::<PyList>().is_ok_and(|row| row.iter().all(|v| is_plain(&v))),
-    })
+#[pyo3(signature = (row, /))]
+pub(crate) fn plain_size(row: &Bound<'_, PyAny>) -> Option<usize> {
+    match row.cast_exact::<PyTuple>() {
+        Ok(row) => row.iter_borrowed().map(|value| convert::plain_size(&value)).sum(),
+        Err(_) => {
+            row.cast_exact::<PyList>().ok()?.iter().map(|value| convert::plain_size(&value)).sum()
+        }
+    }
 }
 
-/// The statements that run `sql` with each of `rows`.
+/// One atomic write of many rows.
+pub(crate) enum Batch {
+    /// One statement and its parameter sets.
+    Repeated(String, Vec<Params>),
+    /// Multi-row INSERTs of different lengths.
+    Mixed(Vec<Statement>),
+}
+
+/// The write that runs `sql` with each of `rows`.
 ///
 /// # Errors
 /// `ValueError` if a row does not match the parameters; the errors of converting a value.
-pub(crate) fn statements(
-    sql: &Bound<'_, PyAny>,
-    rows: &Bound<'_, PyList>,
-) -> PyResult<Vec<Statement>> {
+pub(crate) fn batch(sql: &Bound<'_, PyAny>, rows: &Bound<'_, PyList>) -> PyResult<Batch> {
     let text = convert::required_text("sql", sql)?;
     let is_named = |insert: &MultiRowInsert<'_>| insert.parameters()[0] != "?";
     let insert = MultiRowInsert::parse(&text)
         .filter(|insert| !is_named(insert) || rows.iter().all(|r| r.is_instance_of::<PyDict>()));
     let Some(insert) = insert else {
-        return rows.iter().map(|row| convert::statement(sql, &row)).collect();
+        let rows = rows.iter().map(|row| convert::params(&row, None)).collect::<PyResult<_>>()?;
+        return Ok(Batch::Repeated(text.clone(), rows));
     };
     let names = PyTuple::new(sql.py(), insert.parameters())?;
     let (named, width) = (is_named(&insert), names.len());
@@ -58,5 +63,11 @@ pub(crate) fn statements(
             values.push(convert::parameter(&value, i)?);
         }
     }
-    Ok(insert.statements(values))
+    let statements = insert.statements(values);
+    let first = statements.first().map(|first| first.sql.clone());
+    let common = first.filter(|sql| statements.iter().all(|s| s.sql == *sql));
+    Ok(match common {
+        Some(sql) => Batch::Repeated(sql, statements.into_iter().map(|s| s.params).collect()),
+        None => Batch::Mixed(statements),
+    })
 }

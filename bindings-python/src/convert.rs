@@ -113,7 +113,7 @@ fn value(v: Any<'_, '_>, location: Location<'_>) -> PyResult<Value> {
 }
 
 /// Parameters: a sequence binds by position, a mapping by name, `None` is none.
-fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Params> {
+pub(crate) fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Params> {
     if p.is_none() {
         return Ok(Params::default());
     }
@@ -168,16 +168,18 @@ pub(crate) fn result(v: Any<'_, '_>) -> PyResult<Value> {
     value(v, location).map_err(|e| e.cause(v.py()).unwrap_or(e))
 }
 
-/// The values of a tuple or list, if all have exact built-in types that need no adapter.
+/// The approximate size in bytes of a value whose exact type is built in and needs no adapter.
+pub(crate) fn plain_size(v: Any<'_, '_>) -> Option<usize> {
+    if v.is_exact_instance_of::<PyString>() || v.is_exact_instance_of::<PyBytes>() {
+        return v.len().ok();
+    }
+    (v.is_exact_instance_of::<PyInt>() || v.is_exact_instance_of::<PyFloat>() || v.is_none())
+        .then_some(8)
+}
+
+/// The values of a tuple or list, if none needs an adapter.
 pub(crate) fn plain_values(p: Any<'_, '_>) -> Option<Vec<Value>> {
-    let plain = |v: Bound<'_, PyAny>| {
-        let is_plain = v.is_exact_instance_of::<PyInt>()
-            || v.is_exact_instance_of::<PyString>()
-            || v.is_exact_instance_of::<PyFloat>()
-            || v.is_exact_instance_of::<PyBytes>()
-            || v.is_none();
-        is_plain.then(|| result(&v).ok())?
-    };
+    let plain = |v: Bound<'_, PyAny>| plain_size(&v).and_then(|_| result(&v).ok());
     match p.cast_exact::<PyTuple>() {
         Ok(tuple) => tuple.iter().map(plain).collect(),
         Err(_) => p.cast_exact::<PyList>().ok()?.iter().map(plain).collect(),

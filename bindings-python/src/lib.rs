@@ -19,6 +19,7 @@ mod migrations;
 mod node;
 mod operation;
 mod options;
+mod poll;
 mod process;
 mod queue;
 mod relay;
@@ -38,7 +39,7 @@ mod _quorumlite {
     #[pymodule_export]
     use crate::backup::{NativeBackup, NativeUpload};
     #[pymodule_export]
-    use crate::bulk::are_plain;
+    use crate::bulk::plain_size;
     #[pymodule_export]
     use crate::directory::{check, recover_lost_quorum};
     #[pymodule_export]

@@ -322,6 +322,7 @@ impl NativeNode {
         })
     }
 
+    #[expect(clippy::too_many_arguments, reason = "one per option of the Python API")]
     fn session(
         &self,
         py: Python<'_>,
@@ -330,6 +331,7 @@ impl NativeNode {
         idle_timeout: Any<'_, '_>,
         total_timeout: Any<'_, '_>,
         after: u64,
+        transaction_mode: Any<'_, '_>,
     ) -> PyResult<NativeSession> {
         let (_call, node) = self.begin(py)?;
         let mut options = SessionOptions {
@@ -343,6 +345,9 @@ impl NativeNode {
         }
         if let Some(total) = convert::seconds("total_timeout", total_timeout)? {
             options.total_timeout = total;
+        }
+        if let Some(mode) = convert::optional_text("transaction_mode", transaction_mode)? {
+            options.transaction_mode = mode.parse().map_err(|e| to_py(py, e))?;
         }
         let session = node.session(options).map_err(|e| to_py(py, e))?;
         Ok(NativeSession::new(session, self.handle.key))

@@ -2,9 +2,7 @@
 //! Cancellation stops reads and `open`; other operations run to completion.
 
 use std::future::Future;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use pyo3::exceptions::PyRuntimeError;
@@ -20,14 +18,32 @@ use crate::generated;
 use crate::lock::lock;
 use crate::locks::NativeLock;
 use crate::node::{Handle, NativeNode};
+use crate::poll::Poller;
 use crate::process::Process;
 use crate::queue::NativeQueuedWrite;
 use crate::rows::{Result as PyExecuteResult, Rows as PyRows};
 use crate::stream::NativeStream;
 use crate::transaction::TransactionResult;
+use crate::tuples::Tuples;
 
 /// How often a waiting thread checks for signals (Ctrl-C).
 const SIGNAL_SLICE: Duration = Duration::from_millis(100);
+
+/// How long the calling thread drives an operation before the runtime takes over. Signal handlers
+/// run only after that, because they may wait for something that the operation holds.
+const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
+
+/// How much of an operation runs on the calling thread.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Inline {
+    /// The first poll, without the GIL.
+    Poll,
+    /// Everything up to [`BLOCKING_LIMIT`], without the GIL.
+    Block,
+    /// As `Block`, but the first poll keeps the GIL. It takes microseconds, whereas the holder of
+    /// the write lock could wait milliseconds to get the GIL back.
+    PollWithGilThenBlock,
+}
 
 /// An operation's result before conversion to Python.
 pub(crate) enum Success {
@@ -44,6 +60,9 @@ pub(crate) enum Success {
     Next(Option<quorumlite::Rows>),
     Statement(quorumlite::TransactionResult),
     Statements(Vec<quorumlite::TransactionResult>),
+    /// A statement with its first rows, and the stream of any others.
+    Cursor(quorumlite::TransactionResult, Option<Box<quorumlite::RowStream>>),
+    Tuples(Option<quorumlite::Rows>),
     Queued(quorumlite::QueuedWrite),
     /// A log index or a savepoint number.
     Index(u64),
@@ -82,6 +101,13 @@ impl Success {
                 }
                 list.into_any().unbind()
             }
+            Success::Cursor(mut result, rest) => {
+                let has_columns = !result.rows().columns().is_empty();
+                let rows = has_columns.then(|| Tuples::new(result.take_rows()));
+                let rest = rest.map(|rest| NativeStream::new(*rest));
+                (TransactionResult::new(result), rows, rest).into_pyobject(py)?.into_any().unbind()
+            }
+            Success::Tuples(rows) => rows.map(Tuples::new).into_pyobject(py)?.unbind(),
             Success::Queued(write) => Py::new(py, NativeQueuedWrite::new(write))?.into_any(),
             Success::Index(index) => index.into_pyobject(py)?.into_any().unbind(),
             Success::Bool(flag) => PyBool::new(py, flag).to_owned().into_any().unbind(),
@@ -237,19 +263,48 @@ impl Operation {
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
     {
+        Self::start_with(py, call, Inline::Poll, work)
+    }
+
+    /// Like [`Operation::start_inline`], with a choice of how much runs on the calling thread.
+    pub(crate) fn start_with<F>(
+        py: Python<'_>,
+        call: &Call,
+        inline: Inline,
+        work: F,
+    ) -> PyResult<Self>
+    where
+        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
+    {
         let process = call.process();
-        let start = || {
-            let _entered = process.runtime()?.enter();
-            let mut work = Box::pin(async move { Ok(work.await?) });
-            let poll = || work.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-            match catch_unwind(AssertUnwindSafe(poll)).map_err(|_| Failure::Panic)? {
-                Poll::Ready(outcome) => Ok(Self::ended(process, outcome)),
-                Poll::Pending => Self::start_abandonable(process, work),
+        if process.stopping() {
+            return Err(Failure::closed().into_py(py));
+        }
+        let mut poller = Poller::new(process, work);
+        if inline == Inline::PollWithGilThenBlock
+            && let Some(outcome) = poller.poll()
+        {
+            return Ok(Self::ended(process, outcome));
+        }
+        // Spawn without the GIL too: other transactions may be waiting for this future.
+        let started = call.without_gil(py, move || {
+            let outcome = match inline {
+                Inline::Poll => poller.poll(),
+                Inline::Block => poller.poll().or_else(|| poller.wait(BLOCKING_LIMIT)),
+                Inline::PollWithGilThenBlock => poller.wait(BLOCKING_LIMIT),
+            };
+            if let Some(outcome) = outcome {
+                return Ok(Self::ended(process, outcome));
             }
-        };
-        let started =
-            if process.stopping() { Err(Failure::closed()) } else { call.without_gil(py, start) };
-        started.map_err(|f| f.into_py(py))
+            let work = poller.into_future();
+            Self::start_abandonable(process, async move { work.await.map_err(Failure::from) })
+        });
+        let operation = started.map_err(|f| f.into_py(py))?;
+        if inline != Inline::Poll && operation.end.is_some() {
+            // Python would raise before the caller has the operation and can cancel it.
+            py.check_signals().inspect_err(|_| operation.cancel())?;
+        }
+        Ok(operation)
     }
 
     fn spawn<F>(process: &'static Process, work: F) -> Result<(Self, AbortHandle), Failure>

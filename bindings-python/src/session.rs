@@ -1,6 +1,6 @@
 //! [`NativeSession`]: the core's sessions, behind the same checks as a node.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use pyo3::prelude::*;
@@ -8,13 +8,13 @@ use pyo3::types::{PyList, PyTuple};
 use quorumlite::driver::CallbackRelay;
 use quorumlite::{Session, Statement, StatementInfo, TransactionResult};
 
-use crate::bulk;
+use crate::bulk::{self, Batch};
 use crate::calls::Call;
 use crate::convert;
 use crate::errors::{Failure, to_py};
 use crate::lock::lock;
 use crate::node::detached;
-use crate::operation::{Operation, Success};
+use crate::operation::{Inline, Operation, Success};
 use crate::relay::Relay;
 use crate::signals;
 use crate::transaction::ProcessLocal;
@@ -30,12 +30,32 @@ pub(crate) struct NativeSession {
     node: u64,
     /// How often reads on calling threads were interrupted.
     interrupts: Arc<AtomicU64>,
+    has_callbacks: AtomicBool,
 }
 
 impl NativeSession {
     /// A session of this process, on the node `node`.
     pub(crate) fn new(session: Session, node: u64) -> Self {
-        NativeSession { own: ProcessLocal::new(session), node, interrupts: Arc::default() }
+        NativeSession {
+            own: ProcessLocal::new(session),
+            node,
+            interrupts: Arc::default(),
+            has_callbacks: AtomicBool::new(false),
+        }
+    }
+
+    /// How a blocking caller runs `sql`.
+    fn inline(&self, session: &Session, sql: &str) -> Inline {
+        let is_brief =
+            if session.in_transaction() { sql != "COMMIT" } else { sql.starts_with("BEGIN") };
+        if self.has_callbacks.load(Ordering::Relaxed) {
+            // The caller must be free to answer them.
+            Inline::Poll
+        } else if is_brief {
+            Inline::PollWithGilThenBlock
+        } else {
+            Inline::Block
+        }
     }
 
     fn try_query_blocking(
@@ -74,7 +94,7 @@ impl NativeSession {
         })
     }
 
-    /// Like `execute`, but a read that needs no waiting completes on the calling thread.
+    /// Like `execute`, but runs on the calling thread where possible, and may block it.
     fn execute_inline(
         &self,
         py: Python<'_>,
@@ -83,25 +103,50 @@ impl NativeSession {
     ) -> PyResult<Operation> {
         let (call, session) = self.own.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        if let Some(result) = self.try_query_blocking(py, &call, &session, &statement)? {
+        if !session.in_transaction()
+            && let Some(result) = self.try_query_blocking(py, &call, &session, &statement)?
+        {
             return Ok(Operation::ended(call.process(), Ok(Success::Statement(result))));
         }
-        Operation::start_inline(py, &call, async move {
+        let inline = self.inline(&session, &statement.sql);
+        Operation::start_with(py, &call, inline, async move {
             session.execute(statement.sql, statement.params).await.map(Success::Statement)
         })
     }
 
-    /// The fast path for a read with plain positional parameters. On None, use `execute_inline`.
+    /// Like `execute_inline`, for results of any size. The outcome is the counters, the first rows
+    /// (None without columns) and the stream of the other rows (None if there are none).
+    fn execute_streaming(
+        &self,
+        py: Python<'_>,
+        sql: Any<'_, '_>,
+        params: Any<'_, '_>,
+    ) -> PyResult<Operation> {
+        let (call, session) = self.own.begin(py)?;
+        let statement = convert::statement(sql, params)?;
+        let inline = self.inline(&session, &statement.sql);
+        Operation::start_with(py, &call, inline, async move {
+            let executed = session.execute_streaming(statement.sql, statement.params).await;
+            executed.map(|(result, rest)| Success::Cursor(result, rest.map(Box::new)))
+        })
+    }
+
+    /// The fast path for a brief read with plain positional parameters, outside a transaction. On
+    /// None, use `execute_streaming`.
     fn read_plain(
         &self,
         py: Python<'_>,
-        sql: String,
+        sql: &str,
         params: Any<'_, '_>,
     ) -> PyResult<Option<Tuples>> {
         let (call, session) = self.own.begin(py)?;
+        if session.in_transaction() {
+            return Ok(None);
+        }
         let Some(values) = convert::plain_values(params) else { return Ok(None) };
-        let result = self.try_query_blocking(py, &call, &session, &Statement::new(sql, values))?;
-        Ok(result.map(|result| Tuples::new(Arc::new(result))))
+        let statement = Statement::new(sql, values);
+        let result = detached(py, &call, || session.try_query_inline(&statement))?;
+        Ok(result.map(|mut result| Tuples::new(result.take_rows())))
     }
 
     /// Replaces all callbacks, and returns the relay that delivers their calls.
@@ -111,8 +156,10 @@ impl NativeSession {
         definitions: Vec<(String, String, i64)>,
     ) -> PyResult<Relay> {
         let (_call, session) = self.own.begin(py)?;
+        let has_callbacks = !definitions.is_empty();
         let (relay, callbacks) = CallbackRelay::new(definitions).map_err(|e| to_py(py, e))?;
         session.set_callbacks(callbacks);
+        self.has_callbacks.store(has_callbacks, Ordering::Relaxed);
         Ok(Relay(ProcessLocal::new(relay)))
     }
 
@@ -137,12 +184,19 @@ impl NativeSession {
         sql: Any<'_, '_>,
         rows: &Bound<'_, PyList>,
     ) -> PyResult<Operation> {
-        let (_call, session) = self.own.begin(py)?;
-        let statements = bulk::statements(sql, rows)?;
-        self.own.run(
-            py,
-            async move { session.execute_batch(statements).await.map(Success::Statements) },
-        )
+        let (call, session) = self.own.begin(py)?;
+        let batch = bulk::batch(sql, rows)?;
+        let has_callbacks = self.has_callbacks.load(Ordering::Relaxed);
+        let inline = if has_callbacks { Inline::Poll } else { Inline::Block };
+        Operation::start_with(py, &call, inline, async move {
+            let results = match batch {
+                Batch::Repeated(sql, rows) => {
+                    session.execute_many(sql, rows).await.map(|r| vec![r])
+                }
+                Batch::Mixed(statements) => session.execute_batch(statements).await,
+            };
+            results.map(Success::Statements)
+        })
     }
 
     fn describe(&self, py: Python<'_>, sql: Any<'_, '_>) -> PyResult<Operation> {

@@ -63,6 +63,14 @@ impl NativeStream {
         Ok(operation.ending_with(move || abandoned.close()))
     }
 
+    /// The next batch as plain tuples, or None at the end.
+    fn next_tuples(&self, py: Python<'_>) -> PyResult<Operation> {
+        let call = Call::begin(self.process).map_err(|f| f.into_py(py))?;
+        let rows = self.rows(py)?.clone();
+        let work = async move { rows.next_batch().await.map(Success::Tuples) };
+        Operation::start_inline(py, &call, work)
+    }
+
     /// Ends the read. Further calls do nothing, also in a child of the process.
     fn close(&self) {
         if !self.process.forked()

@@ -14,7 +14,6 @@ use crate::errors::{Failure, to_py};
 use crate::operation::{Operation, Success};
 use crate::process::Process;
 use crate::rows::Rows;
-use crate::tuples::Tuples;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
@@ -178,15 +177,15 @@ impl NativeAttempts {
     }
 }
 
-/// The result of a write in a transaction. Reading a counter before the commit can cause a
-/// conflict; after it, the counters hold the committed values.
+/// The result of a statement. In an optimistic transaction, reading a counter before the commit can
+/// cause a conflict; after it, the counters hold the committed values.
 #[pyclass(frozen, module = "quorumlite")]
-pub(crate) struct TransactionResult(Arc<quorumlite::TransactionResult>);
+pub(crate) struct TransactionResult(quorumlite::TransactionResult);
 
 impl TransactionResult {
     /// Takes the core's result over.
     pub(crate) fn new(result: quorumlite::TransactionResult) -> Self {
-        TransactionResult(Arc::new(result))
+        TransactionResult(result)
     }
 }
 
@@ -202,11 +201,6 @@ impl TransactionResult {
     #[getter]
     fn last_insert_rowid(&self) -> i64 {
         self.0.last_insert_rowid()
-    }
-
-    /// Its rows for `dbapi2`; none if the statement has no columns.
-    fn _tuples(&self) -> Option<Tuples> {
-        (!self.0.rows().columns().is_empty()).then(|| Tuples::new(self.0.clone()))
     }
 
     /// The rows of a RETURNING clause.

@@ -1,11 +1,10 @@
 //! [`Tuples`]: a session's result rows in the form of PEP 249.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
-use quorumlite::TransactionResult;
+use quorumlite::Rows;
 
 use crate::calls::converting;
 use crate::rows::tuple_of;
@@ -13,13 +12,13 @@ use crate::rows::tuple_of;
 /// An iterator over rows as plain tuples.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct Tuples {
-    result: Arc<TransactionResult>,
+    rows: Rows,
     next: AtomicUsize,
 }
 
 impl Tuples {
-    pub(crate) fn new(result: Arc<TransactionResult>) -> Tuples {
-        Tuples { result, next: AtomicUsize::new(0) }
+    pub(crate) fn new(rows: Rows) -> Tuples {
+        Tuples { rows, next: AtomicUsize::new(0) }
     }
 }
 
@@ -27,12 +26,12 @@ impl Tuples {
 impl Tuples {
     #[getter]
     fn columns<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
-        converting(py, || PyTuple::new(py, self.result.rows().columns().iter()))
+        converting(py, || PyTuple::new(py, self.rows.columns().iter()))
     }
 
     #[getter]
     fn declared_types<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
-        let types: Vec<_> = self.result.rows().declared_types().collect();
+        let types: Vec<_> = self.rows.declared_types().collect();
         converting(py, || PyTuple::new(py, types))
     }
 
@@ -41,7 +40,7 @@ impl Tuples {
     }
 
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyTuple>>> {
-        let row = self.result.rows().values().get(self.next.fetch_add(1, Ordering::Relaxed));
+        let row = self.rows.values().get(self.next.fetch_add(1, Ordering::Relaxed));
         row.map(|values| tuple_of(py, values)).transpose()
     }
 }

@@ -62,7 +62,7 @@ def run_python(tmp_path: Path) -> RunPython:
     """Run a script in a separate interpreter, so that its exit is tested too."""
 
     def run(
-        script: str, *args: object, options: tuple[str, ...] = ()
+        script: str, *args: object, options: tuple[str, ...] = (), timeout: float = HANG
     ) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [sys.executable, *options, "-c", textwrap.dedent(script), *map(str, args)],
@@ -70,7 +70,7 @@ def run_python(tmp_path: Path) -> RunPython:
             env=os.environ | {"PYTHONFAULTHANDLER": "1"},
             capture_output=True,
             text=True,
-            timeout=HANG,
+            timeout=timeout,
             check=False,
         )
 

@@ -163,13 +163,14 @@ def test_concurrent_runs_migrate_once(connect: Callable[[], Any]) -> None:
     def add_after_another(operations: Operations) -> None:
         assert operations.get_bind().exec_driver_sql("SELECT name FROM person").all()
         with connect() as other:
-            migrate(other, add)
+            other.connection.execute("PRAGMA busy_timeout = 10")
+            with pytest.raises(sqlalchemy.exc.OperationalError, match="database is locked"):
+                migrate(other, add)
+            assert other.exec_driver_sql("PRAGMA foreign_keys").scalar() == 1
         add(operations)
 
     with connect() as connection:
-        with pytest.raises(sqlalchemy.exc.OperationalError) as caught:
-            migrate(connection, add_after_another)
-        assert isinstance(caught.value.orig, quorumlite.ConflictError)
+        migrate(connection, add_after_another)
         assert connection.exec_driver_sql("SELECT name FROM person").all() == [("ann!",)]
 
 

@@ -11,7 +11,7 @@ import sys
 import threading
 import weakref
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import pytest
@@ -81,6 +81,7 @@ def test_a_url_names_a_directory_and_its_options(tmp_path: Path) -> None:
         ("quorumlite:///data?secret=hidden&voters=x", "voters in the URL must be a number"),
         ("quorumlite:///data?secret=hidden&lisen=a:1", "no option lisen"),
         ("quorumlite:///data?secret=hidden&secret=b", "more than once"),
+        ("quorumlite:///data?idle_timeout=hidden", "idle_timeout in the URL must be a number"),
         ("quorumlite:///data?secret=a#hidden", "%23"),
     ):
         with pytest.raises(quorumlite.Error, match=message) as caught:
@@ -101,10 +102,10 @@ def test_a_conflict_is_a_retryable_operational_error(node: quorumlite.Node) -> N
     first.commit()
     for connection in (first, second):
         (value,) = connection.execute("BEGIN").execute("SELECT v FROM t").fetchone()
-        connection.execute("UPDATE t SET v = ?", [value + 1])
+    first.execute("UPDATE t SET v = ?", [value + 1])
     first.commit()
-    with pytest.raises(dbapi2.OperationalError) as caught, second:
-        pass
+    with pytest.raises(dbapi2.OperationalError, match="database is locked") as caught, second:
+        second.execute("UPDATE t SET v = ?", [value + 1])
     assert isinstance(caught.value, quorumlite.ConflictError)
     assert caught.value.sqlite_errorname == "SQLITE_BUSY_SNAPSHOT"
     assert caught.value.sqlite_errorcode == 517
@@ -114,8 +115,8 @@ def test_a_conflict_is_a_retryable_operational_error(node: quorumlite.Node) -> N
     second.close()
 
 
-def test_inserts_conflict_only_where_their_rowids_were_read(node: quorumlite.Node) -> None:
-    first, second = dbapi2.connect(node), dbapi2.connect(node)
+def test_optimistic_inserts_conflict_only_if_rowids_were_read(node: quorumlite.Node) -> None:
+    first, second = (dbapi2.connect(node, transaction_mode="optimistic") for _ in range(2))
     cursors = [c.execute("INSERT INTO t(v) VALUES ('x')") for c in (first, second)]
     first.commit()
     second.commit()
@@ -262,7 +263,7 @@ def test_a_child_closes_the_connections_of_its_parent(run_python: RunPython) -> 
 
 def test_a_commit_that_failed_does_not_succeed_the_second_time(tmp_path: Path) -> None:
     with quorumlite.open(tmp_path / "node") as node:
-        first, second = dbapi2.connect(node), dbapi2.connect(node)
+        first, second = (dbapi2.connect(node, transaction_mode="optimistic") for _ in range(2))
         first.execute("CREATE TABLE t(v)")
         first.execute("INSERT INTO t VALUES (1)")
         first.commit()
@@ -272,10 +273,11 @@ def test_a_commit_that_failed_does_not_succeed_the_second_time(tmp_path: Path) -
         with pytest.raises(dbapi2.OperationalError):
             second.commit()
         # As a loop that tries again after "database is locked" would do.
-        for again in (second.commit, lambda: second.execute("UPDATE t SET v = 7")):
-            with pytest.raises(dbapi2.ProgrammingError, match="call rollback"):
+        for again in (second.commit, lambda: second.execute("END")):
+            with pytest.raises(quorumlite.ConflictError):
                 again()
-        second.rollback()
+        # The connection is usable without a rollback.
+        assert second.execute("SELECT v FROM t").fetchall() == [(2,)]
         second.execute("UPDATE t SET v = v + 1")
         second.commit()
         assert first.execute("SELECT v FROM t").fetchall() == [(3,)]
@@ -286,7 +288,7 @@ def test_failed_commit_without_isolation_level(tmp_path: Path) -> None:
         first = dbapi2.connect(node, isolation_level=None)
         second = dbapi2.connect(node, isolation_level=None)
         first.executescript("CREATE TABLE t(v); INSERT INTO t VALUES (1)")
-        second.execute("BEGIN")
+        second.execute("BEGIN CONCURRENT")
         second.execute("UPDATE t SET v = v + 1 RETURNING v").fetchall()
         first.execute("UPDATE t SET v = 5")
         with pytest.raises(dbapi2.OperationalError):
@@ -356,7 +358,7 @@ def test_a_conflict_requires_a_full_retry(node: quorumlite.Node) -> None:
         attempts = 0
         while True:
             attempts += 1
-            connection.execute("BEGIN")
+            connection.execute("BEGIN CONCURRENT")
             (n,) = connection.execute("SELECT n FROM again").fetchone()
             connection.execute("UPDATE again SET n = ?", (n + 1,))
             if attempts == 1:
@@ -370,22 +372,22 @@ def test_a_conflict_requires_a_full_retry(node: quorumlite.Node) -> None:
     assert node.query("SELECT n FROM again")[0][0] == 11
 
 
-def test_a_transaction_that_executemany_has_lost_is_not_committed() -> None:
+def test_the_rest_of_an_interrupted_transaction_is_not_committed(node: quorumlite.Node) -> None:
     endless = (
-        "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT ? UNION ALL SELECT i + 1 FROM n)"
-        " SELECT i FROM n"
+        "INSERT INTO t(v) WITH RECURSIVE n(i) AS (SELECT ? UNION ALL SELECT i + 1 FROM n)"
+        " SELECT max(i) FROM n"
     )
-    with (
-        quorumlite.open(":memory:", timeout=1) as node,
-        contextlib.closing(dbapi2.connect(node)) as connection,
-    ):
-        node.execute("CREATE TABLE t(a)", timeout=30)
-        connection.execute("INSERT INTO t VALUES ('first')")
-        with pytest.raises(dbapi2.OperationalError):
-            connection.executemany(endless, [(1,), (2,)])
-        if not connection.in_transaction:
-            with pytest.raises(dbapi2.ProgrammingError, match="rolled back"):
-                connection.execute("INSERT INTO t VALUES ('second')")
+    connection = dbapi2.connect(node, isolation_level=None, check_same_thread=False)
+    with contextlib.closing(connection), ThreadPoolExecutor(1) as pool:
+        connection.executescript("BEGIN; INSERT INTO t(v) VALUES ('first'); SAVEPOINT s")
+        running = pool.submit(connection.executemany, endless, [(1,), (2,)])
+        while not wait([running], 0.05).done:
+            connection.interrupt()
+        assert isinstance(running.exception(), dbapi2.OperationalError)
+        for sql in ("SELECT 1", "ROLLBACK TO s", "INSERT INTO t(v) VALUES ('second')", "COMMIT"):
+            with pytest.raises(dbapi2.DatabaseError):
+                connection.execute(sql)
+        assert connection.execute("SELECT v FROM t").fetchall() == []
 
 
 @pytest.mark.parametrize(

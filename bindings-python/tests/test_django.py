@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 import quorumlite
-from conftest import RunPython, check
+from conftest import HANG, RunPython, check
 from quorumlite import dbapi2
 
 functions = pytest.importorskip(
@@ -54,8 +54,8 @@ def shop(tmp_path: Path, run_python: RunPython) -> Any:
     (tmp_path / "shop" / "__init__.py").touch()
     (tmp_path / "shop" / "models.py").write_text(MODELS % (20, False))
 
-    def run(script: str, options: str = "{}") -> str:
-        return check(run_python(SETTINGS % options + textwrap.dedent(script)))
+    def run(script: str, options: str = "{}", timeout: float = HANG) -> str:
+        return check(run_python(SETTINGS % options + textwrap.dedent(script), timeout=timeout))
 
     return run
 
@@ -146,6 +146,59 @@ def test_a_conflict_is_an_operational_error(shop: Any) -> None:
         """
     )
     assert printed.split() == ["ConflictError", "True", "bob"]
+
+
+def test_threads_get_or_create_distinct_keys(shop: Any) -> None:
+    printed = shop(
+        """
+        from concurrent.futures import ThreadPoolExecutor
+        call_command("migrate", run_syncdb=True, verbosity=0)
+        from shop.models import Author
+
+        def request(i):
+            author, _ = Author.objects.get_or_create(name=str(i))
+            connection.close()
+            return author.pk, str(i)
+
+        with ThreadPoolExecutor(8) as pool:
+            created = dict(pool.map(request, range(64)))
+        print(len(created), created == dict(Author.objects.values_list("pk", "name")))
+        """
+    )
+    assert printed.split() == ["64", "True"]
+
+
+@pytest.mark.slow
+@pytest.mark.release
+def test_a_table_of_300_000_rows(shop: Any) -> None:
+    printed = shop(
+        """
+        from django.apps import apps
+        from django.db.migrations import AddField
+        from django.db.migrations.state import ProjectState
+        call_command("migrate", run_syncdb=True, verbosity=0)
+        from shop.models import Author
+
+        Author.objects.bulk_create(Author(name="a" * 280) for _ in range(300_000))
+        print(sum(len(author.name) for author in Author.objects.iterator()))
+        with transaction.atomic():
+            for author in Author.objects.iterator():
+                author.name = "b" * 280
+                author.save()
+
+        add = AddField("author", "age", models.IntegerField(default=2))
+        before = ProjectState.from_apps(apps)
+        after = before.clone()
+        add.state_forwards("shop", after)
+        with connection.schema_editor() as editor:
+            add.database_forwards("shop", editor, before, after)
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT sum(age) FROM shop_author WHERE name > 'b'")
+            print(*cursor.fetchone())
+        """,
+        timeout=10 * HANG,
+    )
+    assert printed.split() == ["84000000", "600000"]
 
 
 def test_sql_functions_used_by_django(shop: Any) -> None:

@@ -133,3 +133,14 @@ def test_a_generator_may_reuse_its_buffer(connection: dbapi2.Connection) -> None
     connection.executemany("INSERT INTO t(b, c) VALUES (?, ?)", rows())
     found = connection.execute("SELECT b, c FROM t").fetchall()
     assert found == [(bytes([i]),) * 2 for i in range(3)]
+
+
+def test_large_rows_are_written_as_the_iterator_advances(connection: dbapi2.Connection) -> None:
+    def rows() -> Iterator[Any]:
+        for i in range(40):
+            assert connection.total_changes >= i - 2
+            yield (bytes(600_000),)
+
+    with connection:
+        assert connection.executemany("INSERT INTO t(b) VALUES (?)", rows()).rowcount == 40
+    assert connection.execute("SELECT sum(length(b)) FROM t").fetchone() == (24_000_000,)

@@ -39,9 +39,7 @@ def test_migrations_from_sql_functions_or_files(node: Node, tmp_path: Path) -> N
     seen = []
 
     def fill(tx: Transaction) -> None:
-        seen.append(len(tx.query("SELECT * FROM t")))
-        if len(seen) == 2:
-            node.execute("INSERT INTO t(v) VALUES ('a conflict')")
+        seen.append(node.status().write_lock_holder is not None)
         tx.execute("INSERT INTO u VALUES (?)", [seen[-1]])
 
     def fail(tx: Transaction) -> None:
@@ -56,7 +54,8 @@ def test_migrations_from_sql_functions_or_files(node: Node, tmp_path: Path) -> N
         node.migrate([*both, (3, "fail", fail)])
     with pytest.raises(TypeError, match="is async"):
         node.migrate([*both, (3, "never", lambda tx: (c := never(tx), c.close())[0])])
-    assert (seen, node.query("SELECT n FROM u")[0][0]) == ([0, 0, 1], 1)
+    # The dry run does not take the write lock.
+    assert (seen, node.query("SELECT n FROM u")[0][0]) == ([False, True], 1)
     assert node.lock_holder("quorumlite_migrations") is None
     (tmp_path / "001_u.sql").write_text("CREATE TABLE u(n)\n")
     assert node.migrate(tmp_path) == MigrationReport((), (), (1,), (2,))

@@ -71,7 +71,7 @@ def test_a_session_for_asyncio(tmp_path: Path) -> None:
 
 def test_one_rollback_may_follow_a_failed_commit(node: quorumlite.Node) -> None:
     node.execute("CREATE TABLE counter AS SELECT 1 AS n")
-    with node.session() as session:
+    with node.session(transaction_mode="optimistic") as session:
         for sql in ("BEGIN", "SELECT n FROM counter", "UPDATE counter SET n = 2"):
             session.execute(sql)
         node.execute("UPDATE counter SET n = 10")

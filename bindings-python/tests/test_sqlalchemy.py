@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -33,7 +34,9 @@ def test_an_engine_is_made_of_a_url_with_options(tmp_path: Path) -> None:
 
 
 def test_a_conflict_is_wrapped_in_an_operational_error(tmp_path: Path) -> None:
-    engine = sqlalchemy.create_engine(f"sqlite+quorumlite:///{tmp_path}/app")
+    engine = sqlalchemy.create_engine(
+        f"sqlite+quorumlite:///{tmp_path}/app?transaction_mode=optimistic"
+    )
     with engine.begin() as connection:
         connection.exec_driver_sql("CREATE TABLE t(v)")
         connection.exec_driver_sql("INSERT INTO t VALUES (1)")
@@ -44,7 +47,66 @@ def test_a_conflict_is_wrapped_in_an_operational_error(tmp_path: Path) -> None:
         with pytest.raises(sqlalchemy.exc.OperationalError) as caught:
             second.commit()
     assert isinstance(caught.value.orig, quorumlite.ConflictError)
+    with engine.connect() as first, engine.connect() as second:
+        assert [c.exec_driver_sql("SELECT v FROM t").scalar() for c in (first, second)] == [2, 2]
     engine.dispose()
+
+
+def test_a_failed_commit_leaves_no_transaction_in_the_pool(tmp_path: Path) -> None:
+    engine = sqlalchemy.create_engine(f"sqlite+quorumlite:///{tmp_path}/app")
+    with engine.connect() as connection:
+        connection.exec_driver_sql(
+            "CREATE TABLE t(id PRIMARY KEY, up REFERENCES t DEFERRABLE INITIALLY DEFERRED)"
+        )
+        connection.exec_driver_sql("INSERT INTO t VALUES (1, 2)")
+        with pytest.raises(sqlalchemy.exc.IntegrityError):
+            connection.commit()
+    with engine.begin() as connection:
+        connection.exec_driver_sql("INSERT INTO t VALUES (2, NULL)")
+        assert connection.exec_driver_sql("SELECT id FROM t").all() == [(2,)]
+    engine.dispose()
+
+
+@pytest.mark.parametrize("threads", [2, 8])
+def test_threads_add_and_commit(tmp_path: Path, threads: int) -> None:
+    orm = pytest.importorskip("sqlalchemy.orm")
+
+    class Note(orm.declarative_base()):
+        __tablename__ = "note"
+        id = sqlalchemy.Column(sqlalchemy.Integer, primary_key=True)
+        number = sqlalchemy.Column(sqlalchemy.Integer)
+
+    def add(number: int) -> tuple[int, int]:
+        with orm.Session(engine) as session:
+            session.add(note := Note(number=number))
+            session.commit()
+            return note.id, number
+
+    engine = sqlalchemy.create_engine(f"sqlite+quorumlite:///{tmp_path}/app")
+    Note.metadata.create_all(engine)
+    with ThreadPoolExecutor(threads) as pool:
+        added = sorted(pool.map(add, range(64)))
+    with engine.connect() as connection:
+        assert connection.exec_driver_sql("SELECT id, number FROM note ORDER BY id").all() == added
+    engine.dispose()
+
+
+def test_an_asynchronous_engine_reads_many_batches() -> None:
+    asyncio_ = pytest.importorskip("sqlalchemy.ext.asyncio")
+    query = sqlalchemy.text(
+        "WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 2999) "
+        "SELECT i, zeroblob(2000) FROM n"
+    )
+
+    async def main() -> None:
+        engine = asyncio_.create_async_engine("sqlite+quorumlite://")
+        async with engine.connect() as connection:
+            assert [row.i for row in await connection.execute(query)] == list(range(3000))
+            async with connection.stream(query) as rows:
+                assert [row.i async for row in rows] == list(range(3000))
+        await engine.dispose()
+
+    asyncio.run(main())
 
 
 def test_the_secret_is_the_password_of_the_url(tmp_path: Path) -> None:

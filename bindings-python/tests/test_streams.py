@@ -64,9 +64,9 @@ def test_streams_of_a_transaction_share_its_snapshot(node: quorumlite.Node) -> N
     # The stream holds the only reference to its transaction.
     rows = node.transaction(read_only=True).query_stream(NUMBERS, [5000])
     assert sum(1 for _ in rows) == 5000
-    with node.transaction() as tx, pytest.raises(quorumlite.ConfigError) as e:
-        tx.query_stream("SELECT 1")
-    assert e.value.code == "CONFIG_TRANSACTION_STREAM"
+    with node.transaction() as tx:
+        tx.execute("INSERT INTO t(v) VALUES ('own')")
+        assert list(tx.query_stream("SELECT v FROM t")) == [("own",)]
 
 
 def test_threads_share_a_stream(node: quorumlite.Node) -> None:

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 _WRITES = re.compile(r"\b(?:INSERT|UPDATE|DELETE|REPLACE)\b", re.IGNORECASE)
+_LOCKING = ("BEGIN", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "CREATE", "ALTER", "DROP")
 
 
 class ConnectionClosedError(ProgrammingError, ValueError):
@@ -53,7 +54,7 @@ class Cursor:
 
     async def executemany(self, sql: str, parameters: ManyParameters) -> Self:
         """Run a statement once for each item; see ``dbapi2.Cursor.executemany``."""
-        await self._conn._call(lambda: self._cursor.executemany(sql, parameters))
+        await self._conn._call(lambda: self._cursor.executemany(sql, parameters), sql)
         return self
 
     async def executescript(self, sql_script: str) -> Self:
@@ -135,8 +136,9 @@ class Cursor:
 class Connection:
     """An asynchronous ``dbapi2.Connection``, created by ``connect``.
 
-    A dedicated thread runs its calls in order, from any task or event loop. Cancellation stops only
-    a read outside a transaction; use ``interrupt`` to stop other statements.
+    A dedicated thread runs its calls in order, from any task or event loop. Cancellation stops a
+    read outside a transaction, and a statement that may be waiting for the write lock. It never
+    discards a transaction's earlier writes; use ``interrupt`` to stop any statement.
     """
 
     _connection: dbapi2.Connection | None = None
@@ -219,9 +221,17 @@ class Connection:
         if self._tx.is_forked:
             # The worker has stopped. This raises the reason.
             _ = self._connection.in_transaction
-        only_reads = sql is not None and _only_reads(sql)
-        interrupt = self._end_read if only_reads else None
+        interrupt = None
+        if sql is not None and _only_reads(sql):
+            interrupt = self._end_read
+        elif sql is not None and first_keyword(sql) in _LOCKING and not self._conn._has_writes():
+            interrupt = self._end_first_write
         return await run(self._start, function, interrupt)
+
+    def _end_first_write(self) -> None:
+        connection = self._connection
+        if connection and not connection._has_writes():
+            connection.interrupt()
 
     def _end_read(self) -> None:
         # The rest of a transaction may build on it, and on what was written.
@@ -254,7 +264,7 @@ class Connection:
 
     def executemany(self, sql: str, parameters: ManyParameters) -> Request[Cursor]:
         """Run a statement once for each item; see ``dbapi2.Cursor.executemany``."""
-        return Request(self._run(lambda: self._conn.executemany(sql, parameters)))
+        return Request(self._run(lambda: self._conn.executemany(sql, parameters), sql))
 
     def executescript(self, sql_script: str) -> Request[Cursor]:
         """Run many statements; see ``dbapi2.Cursor.executescript``."""
@@ -278,11 +288,7 @@ class Connection:
         )
 
     async def commit(self) -> None:
-        """Commit the open transaction, if there is one.
-
-        Raises:
-            ConflictError: Another write changed what it read. Nothing was applied: retry.
-        """
+        """Commit the open transaction, if there is one; see ``dbapi2.Connection.commit``."""
         await self._call(self._conn.commit)
 
     async def rollback(self) -> None:

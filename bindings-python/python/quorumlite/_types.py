@@ -18,7 +18,7 @@ Statement: TypeAlias = str | tuple[str] | tuple[str, Params] | list[Any]
 """A statement of a batch: ``"sql"`` or ``("sql", params)``."""
 
 # Unions of Literals and not Literals of many: stubtest wants the same at run time as in types.
-TransactionMode: TypeAlias = Literal["optimistic"] | Literal["immediate"]
+TransactionMode: TypeAlias = Literal["optimistic"] | Literal["deferred"] | Literal["immediate"]
 """How a transaction handles concurrent writers."""
 
 BackupFormat: TypeAlias = Literal["sqlite"] | Literal["sql"]

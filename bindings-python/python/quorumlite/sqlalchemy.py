@@ -9,15 +9,15 @@ The secret stands where others have a password, as SQLAlchemy keeps that out of 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 from urllib.parse import urlencode
 
 from sqlalchemy.dialects.sqlite.pysqlite import SQLiteDialect_pysqlite
 from sqlalchemy.engine import URL
 
-from ._errors import ConfigError
-from ._quorumlite import parse_url
-from .dbapi2._database import OPTIONS
+from ._errors import ConfigError, Error
+from .dbapi2._database import OPTIONS, SESSION_OPTIONS, url_options
 
 # The other arguments of `connect`.
 _SQLITE3_OPTIONS = frozenset(
@@ -47,11 +47,9 @@ class Dialect(SQLiteDialect_pysqlite):
         return dbapi2
 
     @classmethod
-    def get_async_dialect_cls(cls, url: URL) -> type[Dialect]:
+    def get_async_dialect_cls(cls, url: URL) -> Any:
         """Return the dialect that ``create_async_engine`` uses for the same URL."""
-        from .sqlalchemy_aio import AsyncDialect
-
-        return AsyncDialect
+        return url.set(drivername="sqlite+quorumlite_aio").get_dialect()
 
     def create_connect_args(self, url: URL) -> Any:
         """Take the options of ``quorumlite.open`` out of the URL."""
@@ -60,7 +58,9 @@ class Dialect(SQLiteDialect_pysqlite):
                 "SQLAlchemy shows the options of a URL in logs: write the secret as its password, "
                 "sqlite+quorumlite://:secret@/directory"
             )
-        ours = {name: value for name, value in url.query.items() if name in OPTIONS}
+        ours = {
+            name: value for name, value in url.query.items() if name in OPTIONS | SESSION_OPTIONS
+        }
         rest = url.difference_update_query(ours).query
         unknown = sorted(set(rest) - _SQLITE3_OPTIONS)
         if unknown:
@@ -72,8 +72,21 @@ class Dialect(SQLiteDialect_pysqlite):
             )
         arguments, options = super().create_connect_args(plain)
         secret = {} if url.password is None else {"secret": str(url.password)}
-        parsed = parse_url(f"quorumlite:?{urlencode(ours, doseq=True)}")
+        parsed = url_options(f"quorumlite:?{urlencode(ours, doseq=True)}")
         return arguments, dict(options) | {name: parsed[name] for name in ours} | secret
+
+    def do_commit(self, dbapi_connection: Any) -> None:
+        """Commit, or roll back if that fails.
+
+        SQLAlchemy may return the connection to its pool without a rollback. After a deferred
+        foreign key violation, it would keep the write lock and pass its writes to the next user.
+        """
+        try:
+            dbapi_connection.commit()
+        except Error:
+            with suppress(Error):
+                dbapi_connection.rollback()
+            raise
 
     def on_connect(self) -> Callable[[Any], None]:
         """Define no functions: `regexp` and `floor` are there, the same on all nodes."""

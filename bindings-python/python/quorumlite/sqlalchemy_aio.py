@@ -1,11 +1,12 @@
 """SQLAlchemy's dialect `sqlite+quorumlite_aio`, for `create_async_engine`.
 
-What a statement reads is fetched with it: one call of the connection's thread, and not four.
+A statement and the fetching of its rows share one call on the connection's thread.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from sqlalchemy import pool, util
@@ -19,6 +20,7 @@ from .sqlalchemy import Dialect
 if TYPE_CHECKING:
     from typing_extensions import Self
 
+    from ._quorumlite import Tuples
     from .dbapi2._statement import ManyParameters, Parameters
 
 _T = TypeVar("_T")
@@ -28,20 +30,36 @@ _wait: Callable[[Awaitable[Any]], Any] = getattr(util, "await_", None) or util.a
 
 
 class _Cursor(dbapi2.Cursor):
-    """A cursor whose statements run in the thread of its connection; its rows are here then."""
+    """Runs statements on the connection's thread.
 
-    def __init__(self, outer: Connection) -> None:
+    SQLAlchemy can wait for rows only from a server-side cursor, so others fetch all rows at once.
+    """
+
+    def __init__(self, outer: Connection, server_side: bool) -> None:
         super().__init__(outer._conn)
-        self._outer = outer
+        self._outer, self._server_side = outer, server_side
+        self._buffered: deque[Tuples] = deque()
 
     def execute(self, sql: str, parameters: Parameters = (), /) -> Self:
-        execute = super().execute
-        _wait(self._outer._call(lambda: execute(sql, parameters), sql))
+        _wait(self._outer._call(lambda: self._execute_and_buffer(sql, parameters), sql))
         return self
+
+    def _execute_and_buffer(self, sql: str, parameters: Parameters) -> None:
+        self._buffered.clear()
+        super().execute(sql, parameters)
+        if not self._server_side:
+            self._buffered.extend(super()._batches())
+
+    def _batches(self) -> Iterator[Tuples]:
+        while self._buffered:
+            yield self._buffered.popleft()
+        if self._server_side:
+            batches = super()._batches()
+            yield from iter(lambda: _wait(self._outer._call(lambda: next(batches, None))), None)
 
     def executemany(self, sql: str, seq_of_parameters: ManyParameters, /) -> Self:
         executemany = super().executemany
-        _wait(self._outer._call(lambda: executemany(sql, seq_of_parameters)))
+        _wait(self._outer._call(lambda: executemany(sql, seq_of_parameters), sql))
         return self
 
     async def _async_soft_close(self) -> None:
@@ -58,8 +76,8 @@ class _Connection(AdaptedConnection):
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    def cursor(self) -> _Cursor:
-        return _Cursor(self._connection)
+    def cursor(self, server_side: bool = False) -> _Cursor:
+        return _Cursor(self._connection, server_side)
 
     def execute(self, sql: str, parameters: Parameters = ()) -> _Cursor:
         return self.cursor().execute(sql, parameters)
@@ -113,8 +131,7 @@ class _Module:
 
 class _ExecutionContext(SQLiteExecutionContext):
     def create_server_side_cursor(self) -> Any:
-        # Needed by `stream()`. The rows are still buffered on the client.
-        return self._dbapi_connection.cursor()
+        return self._dbapi_connection.cursor(server_side=True)
 
 
 class AsyncDialect(Dialect):

@@ -226,8 +226,8 @@ class AsyncNode(AsyncClusterMethods):
 
         Args:
             read_only: Allow only reads, all from one snapshot.
-            mode: ``"immediate"`` avoids conflicts: the first statement waits for a write
-                reservation, which holds other writers back for up to 250 ms.
+            mode: ``"deferred"`` takes the cluster's write lock at the first write, and
+                ``"immediate"`` at the first statement. Other writers then wait for the commit.
             consistency: How fresh the snapshot must be; see ``query``.
             timeout: Seconds for each call.
             idle_timeout: Seconds without a statement before the snapshot is released; 5 by default.
@@ -256,7 +256,7 @@ class AsyncNode(AsyncClusterMethods):
         """Run ``await work(tx)`` in a transaction, commit, and return its result.
 
         **``work`` may run more than once**, so its other side effects must be safe to repeat. A
-        conflict is retried up to ``retries`` times, with a write reservation after two conflicts.
+        conflict is retried up to ``retries`` times, with the write lock after two conflicts.
         Any other exception rolls back. The other arguments are as for ``transaction``.
 
         Raises:
@@ -282,6 +282,7 @@ class AsyncNode(AsyncClusterMethods):
         idle_timeout: float | None = None,
         total_timeout: float | None = None,
         after: int = 0,
+        transaction_mode: TransactionMode = "deferred",
     ) -> AsyncSession:
         """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
 
@@ -292,19 +293,23 @@ class AsyncNode(AsyncClusterMethods):
 
         Args:
             consistency: How fresh reads and transaction snapshots must be; see ``query``.
-            timeout: Seconds for each statement.
+            timeout: Seconds for each statement. By default, writes and transactions that make
+                progress have no deadline.
             idle_timeout: Seconds that a transaction may pause between statements; 60 by default.
-            total_timeout: Seconds that a transaction may last; 300 by default.
+            total_timeout: Seconds that a transaction may last; unlimited by default.
             after: A log index that every read must include, such as another session's ``index``.
+            transaction_mode: When a plain BEGIN takes the write lock: at the first write
+                (``"deferred"``) or at once (``"immediate"``). ``"optimistic"`` does without it.
         """
-        native = self._native.session(consistency, timeout, idle_timeout, total_timeout, after)
+        native = self._native.session(
+            consistency, timeout, idle_timeout, total_timeout, after, transaction_mode
+        )
         return AsyncSession._wrap(native, self)
 
     async def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:
         """Run a SQL script, such as the output of ``.dump``.
 
-        A script without BEGIN and COMMIT is one transaction. A transaction over 16 MB or 100,000
-        statements is split into atomic chunks. ``timeout`` is in seconds per write, 60 by default.
+        A script without BEGIN and COMMIT is one transaction. ``timeout`` is in seconds per write.
         Errors are as for ``execute``, and name the line.
         """
         return ScriptSummary(*await run(self._native.execute_script, script, timeout))

@@ -20,8 +20,8 @@ class AsyncSession(Handle[NativeSession]):
     """A SQLite-style connection, created by ``AsyncNode.session``.
 
     It accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE as SQL. Outside a transaction, each
-    statement commits by itself. Transactions use optimistic concurrency: they block no other
-    writer, and COMMIT may raise ``ConflictError``. In that case, retry from BEGIN.
+    statement commits by itself. A transaction takes the cluster's write lock at its first write,
+    and other writers wait in order. ``BEGIN CONCURRENT`` is optimistic instead.
 
     ``last_insert_rowid()``, ``changes()`` and ``total_changes()`` are per session, also in SQL.
     Statements run one at a time. Cancelling a statement rolls the open transaction back, and the
@@ -39,7 +39,8 @@ class AsyncSession(Handle[NativeSession]):
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
             IntegrityError: A constraint failed.
-            ConflictError: COMMIT conflicted with another write, and nothing was applied.
+            BusyError: The write lock was not free within ``PRAGMA busy_timeout``.
+            ConflictError: Another write changed what the transaction read: retry from BEGIN.
         """
         if IS_ASYNC:
             start = self._native.execute
@@ -74,7 +75,7 @@ class AsyncSession(Handle[NativeSession]):
     def last_insert_rowid(self) -> int:
         """The rowid of the last row that this session inserted, or 0.
 
-        Reading this before COMMIT can cause a conflict: the row must then get the same rowid.
+        In an optimistic transaction, reading this before COMMIT can cause a conflict.
         """
         return self._native.last_insert_rowid
 

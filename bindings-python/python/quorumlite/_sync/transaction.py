@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 class Transaction(Handle[NativeTransaction]):
     """An interactive transaction, created by ``Node.transaction``.
 
-    It uses optimistic concurrency. Statements run on a local snapshot taken at the first one, see
+    It is optimistic by default. Statements run on a local snapshot taken at the first one, see
     the transaction's own writes, and block no other writer. At commit, every node runs them again.
     If any result differs, nothing is applied and ``ConflictError`` is raised; other writes that
     change no result are not conflicts. ``rows_affected`` and ``last_insert_rowid`` are compared
@@ -54,7 +54,7 @@ class Transaction(Handle[NativeTransaction]):
         return self._native.query(sql, params).wait()
 
     def query_stream(self, sql: str, params: Params = None) -> RowStream:
-        """Stream a result of any size from the snapshot of a ``read_only`` transaction.
+        """Stream a result of any size that includes this transaction's writes.
 
         Other reads may run while the stream is open. It ends with the transaction, even if rows
         remain. Fetching rows resets ``idle_timeout``. Errors are as for ``query``.

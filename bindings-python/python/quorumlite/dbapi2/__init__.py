@@ -96,7 +96,7 @@ def connect(
             ``quorumlite:///data/n1?listen=127.0.0.1:7001&join=127.0.0.1:7002&secret=…``; or a
             ``quorumlite.Node`` or ``AsyncNode``. All connections to one directory share a node,
             which is open for as long as one of them is.
-        timeout: As ``PRAGMA busy_timeout``, in seconds.
+        timeout: Seconds to wait for the write lock. It does not limit how long a statement runs.
         detect_types: ``PARSE_DECLTYPES``, ``PARSE_COLNAMES``, or both: what uses converters.
         isolation_level: How a transaction begins by itself before a statement that changes rows:
             ``""``, ``"DEFERRED"``, ``"IMMEDIATE"`` or ``"EXCLUSIVE"``; ``None``: not at all.
@@ -105,8 +105,9 @@ def connect(
         cached_statements: How many texts of statements it remembers.
         uri: Whether ``database`` may be a ``file:`` URI.
         autocommit: See ``Connection.autocommit``.
-        options: Those of ``quorumlite.open``, and the ``idle_timeout`` and ``total_timeout`` of
-            ``Node.session``.
+        options: Those of ``quorumlite.open``, and these of ``Node.session``: ``consistency``
+            (``"acknowledged"`` by default), ``transaction_mode``, ``idle_timeout`` and
+            ``total_timeout``. A URL may contain them too.
     """
     given = {
         name: value

@@ -92,6 +92,7 @@ class Blob:
         with self._connection._lock:
             self._connection._begin_alone()
             self._connection._run(sql, [at, data, at + len(data) + 1, self._row])
+            self._connection._wrote = True
         self._value[at : at + len(data)] = data
 
     def read(self, length: int = -1, /) -> bytes:

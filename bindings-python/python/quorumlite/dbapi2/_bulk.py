@@ -3,38 +3,40 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from itertools import islice
+from sys import getsizeof
 from typing import Any
 
-from .._quorumlite import are_plain
-from ._types import plain_types
+from .._quorumlite import plain_size
+from ._types import adapted_plain
 
-# The number of rows per write.
-_BATCH = 4096
+# The limits of one batch. A larger row is a batch by itself.
+_MAX_ROWS = 4096
+_MAX_BYTES = 1 << 20
 
 
 def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[Any]]:
     """Yield batches of bound values. As in SQLite, the items before an error still run."""
-    plain, left = plain_types(), iter(items)
-    fixed = plain - {bytearray}
-    while True:
-        batch: list[Any] = []
-        some: Iterable[Any] = islice(left, _BATCH)
-        # A generator may yield the same list repeatedly with different values.
-        if type(items) in (list, tuple):
-            some = list(some)
-            if are_plain(some, tuple(plain)):
-                batch, some = some, ()
-        try:
-            for item in some:
-                is_fixed = type(item) in (tuple, list) and fixed.issuperset(map(type, item))
-                batch.append(tuple(item) if is_fixed else _copy_buffers(bound(item)))
-        except Exception:
-            if batch:
+    batch: list[Any] = []
+    total = 0
+    try:
+        for item in items:
+            size = None if adapted_plain else plain_size(item)
+            if size is None:
+                values = _copy_buffers(bound(item))
+                size = sum(map(getsizeof, values.values() if type(values) is dict else values))
+            else:
+                # A generator may yield the same list repeatedly with different values.
+                values = tuple(item)
+            total += size
+            if (total > _MAX_BYTES and batch) or len(batch) == _MAX_ROWS:
                 yield batch
-            raise
-        if not batch:
-            return
+                batch, total = [], size
+            batch.append(values)
+    except Exception:
+        if batch:
+            yield batch
+        raise
+    if batch:
         yield batch
 
 

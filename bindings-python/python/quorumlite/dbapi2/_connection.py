@@ -15,7 +15,7 @@ from .._sync.session import Session
 from ._blob import Blob
 from ._callbacks import Callbacks, report
 from ._cursor import Cursor
-from ._database import open_database
+from ._database import open_database, split_options
 from ._dump import dump
 from ._errors import Warning as _Warning
 from ._errors import closed, translated, unsupported
@@ -28,12 +28,14 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
-    from .._quorumlite import Operation, TransactionResult, Tuples
+    from .._async.node import AsyncNode
+    from .._quorumlite import NativeStream, Operation, TransactionResult, Tuples
     from .._results import StatementInfo
     from .._sync.node import Node
-    from ..aio import AsyncNode
     from ._database import Database
     from ._statement import ManyParameters, Parameters
+
+    _Executed = tuple[TransactionResult, Tuples | None, NativeStream | None]
 
 _T = TypeVar("_T")
 _CursorT = TypeVar("_CursorT", bound=Cursor)
@@ -48,15 +50,14 @@ _QUERIES = 256
 _ENDED = ("COMMAND_VOIDED", "SQLITE_INTERRUPT")
 # A failed batch is retried in this many parts.
 _RETRY_PARTS = 16
-# A batch can be too large even if none of its statements is.
-_TOO_LARGE = ("BUSY_COMMAND_TOO_LARGE", "MESSAGE_TOO_LARGE")
+_WRITES_NOTHING = frozenset(("SELECT", "VALUES", "EXPLAIN", "SAVEPOINT"))
 
 
 class Connection:
     """A connection with the API of ``sqlite3.Connection``, created by ``connect``.
 
-    Transactions use optimistic concurrency and block no other writer. ``commit`` may raise
-    ``ConflictError``, an ``OperationalError``: retry the whole transaction.
+    A transaction takes the cluster's write lock at its first write. Other writers wait for it in
+    order, and raise ``OperationalError`` ("database is locked") after ``timeout`` seconds.
     """
 
     Warning = _Warning
@@ -104,8 +105,12 @@ class Connection:
         self._cached = lru_cache(max(cached_statements, 0))(Statement._of)
         # Makes checking for an open transaction and acting on the result atomic.
         self._lock = RLock()
-        # The error that ended the transaction, until the application rolls back.
+        # The error that ended the transaction, until the application commits or rolls back.
         self._lost: errors.Error | None = None
+        # Whether a COMMIT has reported `_lost`. Only a repeated COMMIT then still fails.
+        self._commit_failed = False
+        # Whether a statement may have written since the last BEGIN.
+        self._wrote = False
         self._trace: Callable[[str], object] | None = None
         # Known queries, which may use the fast path.
         self._queries: set[str] = set()
@@ -113,14 +118,21 @@ class Connection:
         self._interrupts = 0
         self.row_factory = None
         self.text_factory = str
-        idle, total = (options.pop(name, None) for name in ("idle_timeout", "total_timeout"))
         try:
-            self._node, self._owned, read_only = open_database(database, uri, options)
-            native = self._node._native.session(None, None, idle, total, 0)
-            self._session = Session._wrap(native, self._node)
+            database, of_node, of_session = split_options(database, options)
+            self._node, self._owned, read_only = open_database(database, uri, of_node)
+            self._consistency = of_session["consistency"] or "acknowledged"
+            of_session["consistency"] = self._consistency
+            try:
+                self._native = self._node._native.session(timeout=None, after=0, **of_session)
+            except BaseException:
+                if self._owned is not None:
+                    self._owned.close()
+                raise
         except errors.Error as error:
             raise translated(error) from None
-        self._callbacks = Callbacks(self._node._native, self._session._native)
+        self._session = Session._wrap(self._native, self._node)
+        self._callbacks = Callbacks(self._node._native, self._native)
         self._initialized = True
         if timeout != 5.0:
             self._session.execute(f"PRAGMA busy_timeout = {int(timeout * 1000)}")
@@ -200,14 +212,31 @@ class Connection:
     def _last_insert_rowid(self) -> int:
         return 0 if self._session is None else self._session.last_insert_rowid
 
-    def _wait(self, start: Callable[[], Operation[_T]]) -> _T:
-        interrupts = self._interrupts
-        operation = None
+    def _has_writes(self) -> bool:
+        """Whether a rollback could discard writes."""
+        return self._wrote and self._native.in_transaction
+
+    def _send(self, start: Callable[..., Operation[_T]], *arguments: Any) -> _T:
+        """Run an operation under `_lock`, and record whether its failure ended the transaction."""
+        self._callbacks.check_outside()
+        was_open, interrupts = self._native.in_transaction, self._interrupts
         try:
-            operation = start()
-            self._running.add(operation)
-            return self._callbacks.wait(operation)
+            operation = start(*arguments)
+            if operation.done:
+                return operation.wait()
+            try:
+                self._running.add(operation)
+                if interrupts != self._interrupts:
+                    operation.cancel()
+                return self._callbacks.wait(operation)
+            finally:
+                self._running.discard(operation)
         except errors.Error as error:
+            # OR ROLLBACK also ends a transaction in SQLite. After other errors SQLite keeps it
+            # open, so the remaining statements must not be committed on their own.
+            expected = error.kind in ("Sql", "Constraint")
+            if was_open and not expected and not self._native.in_transaction:
+                self._lost, self._commit_failed = self._translated(error, interrupts), False
             raise self._translated(error, interrupts) from error.__cause__
         except OverflowError as error:
             raise OverflowError(
@@ -217,29 +246,28 @@ class Connection:
             if isinstance(error.__cause__, UnicodeEncodeError):
                 raise error.__cause__ from None
             raise
-        finally:
-            if operation is not None:
-                self._running.discard(operation)
 
     def _run(self, sql: str, values: Any = None) -> TransactionResult:
-        native = self._check()._native
-        return self._send(lambda: native.execute_inline(sql, values), commits=sql == "COMMIT")
+        self._check()
+        with self._lock:
+            return self._send(self._native.execute_inline, sql, values)
 
-    def _send(self, start: Callable[[], Operation[_T]], *, commits: bool = False) -> _T:
-        """Run an operation, and record whether its failure ended the transaction."""
-        session = self._check()
-        self._callbacks.check_outside()
-        was_open = session.in_transaction
-        try:
-            with self._lock:
-                return self._wait(start)
-        except errors.Error as error:
-            # OR ROLLBACK also ends a transaction in SQLite. After other errors SQLite keeps it
-            # open, so the remaining statements must not be committed on their own.
-            expected = error.kind in ("Sql", "Constraint") and not commits
-            if was_open and not expected and not session.in_transaction:
-                self._lost = error
-            raise
+    def _batches(self, stream: NativeStream) -> Iterator[Tuples]:
+        """Yield the remaining rows of a stream in batches."""
+        interrupts = self._interrupts
+        while True:
+            if interrupts != self._interrupts:
+                stream.close()
+            try:
+                with self._lock:
+                    rows = self._send(stream.next_tuples)
+            except BaseException:
+                # A batch may be lost, so later fetches must fail too.
+                stream.close()
+                raise
+            if rows is None:
+                return
+            yield rows
 
     def _show(self, sql: str, values: Any = ()) -> None:
         if (trace := self._trace) is not None:
@@ -248,12 +276,30 @@ class Connection:
             except Exception as error:
                 report(error, trace)
 
-    def _control(self, sql: str) -> None:
-        self._show(sql)
-        self._run(sql)
+    def _control(self, sql: str) -> _Executed:
+        """Begin or end a transaction."""
+        if self._trace is not None:
+            self._show(sql)
+        executed = self._send(self._native.execute_streaming, sql, None)
+        self._wrote = False
+        return executed
+
+    def _commit(self, sql: str = "COMMIT") -> _Executed:
+        if self._lost is not None:
+            self._commit_failed = True
+            raise self._lost
+        was_open = self._native.in_transaction
+        try:
+            return self._control(sql)
+        except errors.Error as error:
+            if was_open and not self._native.in_transaction:
+                self._lost, self._commit_failed = error, True
+            raise
 
     def _check_lost(self) -> None:
-        if self._lost is None:
+        """Refuse the remaining statements of a transaction that an error has ended."""
+        if self._lost is None or self._commit_failed:
+            self._lost = None
             return
         what = (
             "it is not known whether the transaction was committed ({}): call rollback(), and look "
@@ -266,55 +312,77 @@ class Connection:
             what.format(self._lost), kind="Config", code="CONFIG_TRANSACTION_OVER"
         ) from self._lost
 
-    def _execute(self, statement: Statement, values: Any) -> TransactionResult:
-        self._show(statement.sql, values)
+    def _execute(self, statement: Statement, values: Any) -> _Executed:
+        if statement.commits and not values:
+            return self._commit(statement.sql)
+        if self._trace is not None:
+            self._show(statement.sql, values)
+        execute = self._native.execute_streaming
         if self._lost is not None:
-            if statement.keyword == "ROLLBACK" and not self.in_transaction:
-                self._lost = None
-                return self._run("SELECT 1 WHERE 0")
-            self._check_lost()
+            if not statement.rolls_back:
+                self._check_lost()
+            self._lost = None
+            if statement.rolls_back and not self._native.in_transaction:
+                # SQLite would still have a transaction to roll back.
+                self._send(execute, "BEGIN DEFERRED", None)
         try:
-            return self._run(statement.sql, values)
+            executed = self._send(execute, statement.sql, values)
         except errors.ProgrammingError as error:
             if error.code != "SQL_PARAMETERS" or isinstance(values, dict):
                 raise
             named = statement.by_position(values, self._describe)
             if named is None:
                 raise
-        return self._run(statement.sql, named)
+            executed = self._send(execute, statement.sql, named)
+        if statement.keyword not in _WRITES_NOTHING:
+            self._wrote = statement.keyword != "BEGIN"
+        return executed
 
     def _execute_batch(self, statement: Statement, batch: list[Any]) -> list[TransactionResult]:
         """Run the statement for each item. As in SQLite, an error keeps earlier writes."""
-        native = self._check()._native
         in_transaction = self.in_transaction
         if self._trace is None and len(batch) > 1:
             try:
-                return self._send(lambda: native.execute_many(statement.sql, batch))
+                results = self._send(self._native.execute_many, statement.sql, batch)
+                self._wrote = True
+                return results
             except (OverflowError, TypeError, ValueError):
                 # A value that cannot be stored: nothing was sent.
                 pass
             except (errors.IntegrityError, errors.OperationalError, errors.ProgrammingError) as e:
-                # Nothing was written if a statement failed or the batch was too large. A batch that
-                # stalled the cluster must not be sent again.
-                alone = e.kind in ("Sql", "Constraint") or e.code in _TOO_LARGE
+                # Nothing was written if a statement failed. A batch that stalled the cluster must
+                # not be sent again.
+                alone = e.kind in ("Sql", "Constraint")
                 if not alone or e.code in _ENDED or in_transaction != self.in_transaction:
                     raise
             if len(batch) > _RETRY_PARTS:
                 size = len(batch) // _RETRY_PARTS
                 parts = (batch[i : i + size] for i in range(0, len(batch), size))
                 return [done for part in parts for done in self._execute_batch(statement, part)]
-        return [self._execute(statement, values) for values in batch]
+        return [self._execute(statement, values)[0] for values in batch]
 
-    def _begin_for(self, statement: Statement) -> None:
-        if statement.keyword != "ROLLBACK":
+    def _begin_for(self, statement: Statement) -> bool:
+        """Begin the implicit transaction that a statement needs, and return whether one began."""
+        if self._lost is not None:
+            if statement.commits or statement.rolls_back:
+                return False
             self._check_lost()
-        if self._autocommit is True or self.in_transaction:
-            return
+        if self._autocommit is True or self._native.in_transaction:
+            return False
         if self._autocommit is False:
             # An error ended the previous transaction.
             self._control("BEGIN")
         elif self._isolation_level is not None and statement.begins:
             self._control(f"BEGIN {self._isolation_level}")
+        else:
+            return False
+        return True
+
+    def _undo_begin(self, error: BaseException) -> None:
+        """Roll back an implicit transaction whose first statement was interrupted."""
+        interrupted = isinstance(error, errors.Error) and error.code == "CANCELLED"
+        if (interrupted or isinstance(error, KeyboardInterrupt)) and not self._wrote:
+            self.rollback()
 
     def _begin_alone(self) -> None:
         """Begin a transaction if ``autocommit`` requires one, ignoring ``isolation_level``."""
@@ -328,7 +396,7 @@ class Connection:
 
     def _commit_for_script(self) -> None:
         if self._autocommit == LEGACY_TRANSACTION_CONTROL and self.in_transaction:
-            self._control("COMMIT")
+            self._commit()
 
     # Statements.
 
@@ -350,12 +418,16 @@ class Connection:
     def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
         """Run one statement in a new cursor; see ``Cursor.execute``."""
         # A subclass may have cursors of its own.
-        rows = self._read_plain(sql, parameters) if type(self) is Connection else None
-        if rows is None:
+        if type(self) is not Connection:
             return self.cursor().execute(sql, parameters)
         cursor = object.__new__(Cursor)
-        cursor._connection, cursor._rows, cursor.row_factory = self, rows, self.row_factory
-        cursor._has_run = True
+        cursor._connection, cursor.row_factory = self, self.row_factory
+        rows = self._read_plain(sql, parameters)
+        if rows is None:
+            self._check()
+            cursor._execute(self, sql, parameters)
+        else:
+            cursor._rows, cursor._has_run = rows, True
         return cursor
 
     def executemany(self, sql: str, parameters: ManyParameters, /) -> Cursor:
@@ -407,7 +479,7 @@ class Connection:
         value = _checked_autocommit(value)
         with self._lock:
             if value is True and self.in_transaction:
-                self._control("COMMIT")
+                self._commit()
             elif value is False and not self.in_transaction:
                 self._control("BEGIN")
             self._autocommit = value
@@ -416,8 +488,9 @@ class Connection:
         """Commit the open transaction, if there is one.
 
         Raises:
-            ConflictError: Another write changed what it read. Nothing was applied: call
-                ``rollback()`` and retry.
+            IntegrityError: A deferred foreign key is violated. The transaction stays open.
+            OperationalError: The transaction has ended. A repeated ``commit`` raises the same
+                error; other statements run normally, with or without a ``rollback``.
         """
         self._end("COMMIT")
 
@@ -430,12 +503,13 @@ class Connection:
         if self._autocommit is True:
             return
         with self._lock:
-            if how == "ROLLBACK":
-                self._lost = None
-            self._check_lost()
             try:
-                if self.in_transaction:
-                    self._control(how)
+                if how == "ROLLBACK":
+                    self._lost = None
+                    if self._native.in_transaction:
+                        self._control(how)
+                elif self._lost is not None or self._native.in_transaction:
+                    self._commit()
             finally:
                 if self._autocommit is False and not self.in_transaction:
                     self._control("BEGIN")
@@ -476,7 +550,8 @@ class Connection:
         self._callbacks.check_outside()
         forked = session._native.forked
         if not forked and self._autocommit is False and session.in_transaction:
-            self._control("ROLLBACK")
+            with self._lock:
+                self._control("ROLLBACK")
         self._session = None
         owned, self._owned = self._owned, None
         try:
@@ -619,9 +694,13 @@ class Connection:
         The target is a connection of this module or of ``sqlite3``. For example,
         ``backup(sqlite3.connect("copy.db"))`` writes a standard SQLite file.
         """
+        import sqlite3
+
         from . import _image
 
         self._check()
+        if not isinstance(target, (Connection, sqlite3.Connection)):
+            raise TypeError(f"the target must be a connection, not {type(target).__name__}")
         _image.backup(self, target, pages, progress, name, sleep)
 
     def _unsupported(self, what: str, advice: str) -> errors.NotSupportedError:

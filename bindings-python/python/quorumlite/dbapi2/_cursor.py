@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from itertools import islice
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
 from .._errors import ProgrammingError
-from .._quorumlite import split_script
+from .._quorumlite import plain_size, split_script
 from ._bulk import batches
 from ._frames import rows_of
 from ._result import Converters, converters_of, declared_types, described, python_row
+from ._types import adapted_plain
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-    from .._quorumlite import TransactionResult, Tuples
+    from .._quorumlite import NativeStream, TransactionResult, Tuples
     from ._connection import Connection
     from ._statement import ManyParameters, Parameters
 
@@ -31,6 +32,8 @@ class Cursor:
     _connection: Connection | None = None
     _description: tuple[tuple[Any, ...], ...] | None = None
     _rows: Tuples | None = None
+    # The rows after `_rows`, if the result is large.
+    _stream: NativeStream | None = None
     _converters: Converters = None
     _counted: Iterable[TransactionResult] | None = None
     _last: TransactionResult | None = None
@@ -63,7 +66,7 @@ class Cursor:
         return connection
 
     def _forget(self) -> None:
-        self._description = self._rows = self._converters = self._counted = None
+        self._description = self._rows = self._stream = self._converters = self._counted = None
 
     @property
     def connection(self) -> Connection:
@@ -81,20 +84,14 @@ class Cursor:
 
     @property
     def rowcount(self) -> int:
-        """The rows that an INSERT, UPDATE, DELETE or REPLACE changed; otherwise -1.
-
-        Reading this before COMMIT can cause a conflict.
-        """
+        """The rows that an INSERT, UPDATE, DELETE or REPLACE changed; otherwise -1."""
         if self._counted is None:
             return -1
         return sum(result.rows_affected for result in self._counted)
 
     @property
     def lastrowid(self) -> int | None:
-        """The connection's last inserted rowid after ``execute``.
-
-        Reading this before COMMIT can cause a conflict.
-        """
+        """The connection's last inserted rowid after ``execute``."""
         if not self._has_run:
             return None
         # If this statement inserted nothing, the rowid is that of an earlier one.
@@ -108,26 +105,35 @@ class Cursor:
             self._forget()
             if (rows := connection._read_plain(sql, parameters)) is not None:
                 self._rows, self._last, self._has_run = rows, None, True
-                return self
-            statement = connection._statement(sql)
-            if statement.is_blank:
-                return self
-            values = statement.bound(parameters, connection._describe)
-            with connection._lock:
-                connection._begin_for(statement)
-                result = connection._execute(statement, values)
-            self._rows = rows = result._tuples()
-            if rows is not None and (detect_types := connection._detect_types):
-                declared = declared_types(connection, statement, rows)
-                self._converters = converters_of(declared, rows.columns, detect_types)
-            if statement.keyword in ("SELECT", "WITH"):
-                connection._has_read(sql)
-            if statement.changes_rows:
-                self._counted = (result,)
-            self._last, self._has_run = result, True
+            else:
+                self._execute(connection, sql, parameters)
         finally:
             self._busy = False
         return self
+
+    def _execute(self, connection: Connection, sql: str, values: Any) -> None:
+        # Other writers wait while this runs in a transaction, so it makes few calls.
+        statement = connection._statement(sql)
+        if statement.is_blank:
+            return
+        if adapted_plain or plain_size(values) is None:
+            values = statement.bound(values, connection._describe)
+        with connection._lock:
+            began = connection._begin_for(statement)
+            try:
+                result, rows, self._stream = connection._execute(statement, values)
+            except BaseException as error:
+                if began:
+                    connection._undo_begin(error)
+                raise
+        self._rows, self._last, self._has_run = rows, result, True
+        if statement.changes_rows:
+            self._counted = (result,)
+        elif statement.keyword in ("SELECT", "WITH"):
+            connection._has_read(sql)
+        if rows is not None and (detect_types := connection._detect_types):
+            declared = declared_types(connection, statement, rows)
+            self._converters = converters_of(declared, rows.columns, detect_types)
 
     def executemany(self, sql: str, seq_of_parameters: ManyParameters, /) -> Self:
         """Run a write once for each item of ``seq_of_parameters``.
@@ -145,9 +151,14 @@ class Cursor:
             items = rows_of(seq_of_parameters, lambda: statement.names(describe))
             counted: list[TransactionResult] = []
             with connection._lock:
-                connection._begin_for(statement)
-                for batch in batches(items, lambda item: statement.bound(item, describe)):
-                    counted += connection._execute_batch(statement, batch)
+                began = connection._begin_for(statement)
+                try:
+                    for batch in batches(items, lambda item: statement.bound(item, describe)):
+                        counted += connection._execute_batch(statement, batch)
+                except BaseException as error:
+                    if began:
+                        connection._undo_begin(error)
+                    raise
             if statement.changes_rows:
                 self._counted = counted
         finally:
@@ -172,8 +183,10 @@ class Cursor:
                 connection._begin_script()
                 for sql in split_script(sql_script):
                     statement = connection._statement(sql.strip())
-                    if not statement.is_blank:
-                        connection._execute(statement, [])
+                    if not statement.is_blank and (rest := connection._execute(statement, [])[2]):
+                        # A later row may raise an error.
+                        for _ in connection._batches(rest):
+                            pass
         finally:
             self._busy = False
         return self
@@ -181,24 +194,51 @@ class Cursor:
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> Any:
+    def _batches(self) -> Iterator[Tuples]:
+        return iter(()) if self._stream is None else self.connection._batches(self._stream)
+
+    def _next_row(self) -> Any:
+        """Fetch and convert a row, or raise `StopIteration`."""
         connection = self._begin()
         try:
             if self._rows is None:
                 raise StopIteration
-            row = python_row(next(self._rows), connection.text_factory, self._converters)
+            while (values := next(self._rows, None)) is None:
+                if self._stream is None:
+                    raise StopIteration
+                # The first batch has the final column names.
+                _ = self.description
+                self._rows = next(self._batches())
+            row = python_row(values, connection.text_factory, self._converters)
             factory = self.row_factory
         finally:
             self._busy = False
         return row if factory is None else factory(self, row)
 
+    def __next__(self) -> Any:
+        connection, rows = self._connection, self._rows
+        if (
+            connection is not None
+            and rows is not None
+            and not self._busy
+            and self._converters is None
+            and self.row_factory is None
+            and connection.text_factory is str
+        ):
+            connection._check()
+            for row in rows:
+                return row
+        return self._next_row()
+
     def fetchone(self) -> Any:
         """Return the next row, or ``None`` after the last one."""
+        # This repeats the test of `__next__`, because another call would slow down point reads.
         connection, rows = self._connection, self._rows
         if (
             connection is None
             or rows is None
             or self._busy
+            or self._stream is not None
             or self._converters is not None
             or self.row_factory is not None
             or connection.text_factory is not str
@@ -217,7 +257,10 @@ class Cursor:
         """Return the remaining rows."""
         connection = self._begin()
         try:
-            rows, factory, text = self._rows or (), self.row_factory, connection.text_factory
+            rows: Iterable[tuple[Any, ...]] = self._rows or ()
+            if self._stream is not None:
+                rows = chain(rows, chain.from_iterable(self._batches()))
+            factory, text = self.row_factory, connection.text_factory
             if text is str and self._converters is None:
                 values = list(rows)
             else:

@@ -6,11 +6,11 @@ import os
 from typing import Any, TypeAlias
 from urllib.parse import parse_qsl, unquote_to_bytes, urlsplit
 
-from .._errors import OperationalError
+from .._async.node import AsyncNode
+from .._errors import ConfigError, OperationalError
 from .._node import open
 from .._quorumlite import parse_url
 from .._sync.node import Node
-from ..aio import AsyncNode
 from . import _constants as codes
 
 Database: TypeAlias = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Node | AsyncNode
@@ -20,6 +20,43 @@ NODES = (Node, AsyncNode)
 _FILES = (".db", ".sqlite", ".sqlite3")
 OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout"}
 """The options of ``open`` that a URL may have. ``timeout`` has another meaning in `sqlite3`."""
+SESSION_OPTIONS = frozenset(("consistency", "transaction_mode", "idle_timeout", "total_timeout"))
+"""The options that apply to one connection."""
+
+
+def url_options(url: str) -> dict[str, Any]:
+    """Return the node and session options of a ``quorumlite:`` URL, including ``dir``."""
+    base, _, query = url.partition("?")
+    options: dict[str, Any] = {}
+    others = []
+    for pair in query.split("&"):
+        name, _, text = pair.partition("=")
+        if name not in SESSION_OPTIONS:
+            others.append(pair)
+        elif name in options:
+            raise _invalid_url(f"{name} appears in the URL more than once")
+        else:
+            try:
+                options[name] = float(text) if name.endswith("_timeout") else text
+            except ValueError:
+                raise _invalid_url(f"{name} in the URL must be a number") from None
+    return parse_url(f"{base}?{'&'.join(others)}") | options
+
+
+def _invalid_url(message: str) -> ConfigError:
+    return ConfigError(message, kind="Config", code="CONFIG_URL")
+
+
+def split_options(
+    database: Database, options: dict[str, Any]
+) -> tuple[Database, dict[str, Any], dict[str, Any]]:
+    """Resolve a URL. Return the database, the node's options and the session's options."""
+    if not isinstance(database, NODES) and (url := os.fsdecode(database)).startswith("quorumlite:"):
+        from_url = url_options(url)
+        database = from_url.pop("dir")
+        options = from_url | options
+    of_node = {name: value for name, value in options.items() if name not in SESSION_OPTIONS}
+    return database, of_node, {name: options.get(name) for name in SESSION_OPTIONS}
 
 
 def open_database(
@@ -32,11 +69,7 @@ def open_database(
         return database, None, False
     name = os.fsdecode(database)
     read_only = False
-    if name.startswith("quorumlite:"):
-        from_url = parse_url(name)
-        name = from_url.pop("dir")
-        options = from_url | options
-    elif uri and name.startswith("file:") and not _is_memory(name):
+    if uri and name.startswith("file:") and not _is_memory(name):
         name, read_only = _file(name)
     # Code that was written for `sqlite3` counts on this error.
     if name.endswith(_FILES) and not os.path.isdir(folder := os.path.dirname(name) or "."):

@@ -47,7 +47,7 @@ def _reading(connection: Connection) -> Iterator[Read]:
         yield lambda sql, values: connection._run(sql, values).rows
         return
     attempts = connection._node._native.attempts(
-        0, "optimistic", True, None, None, _IDLE, _TOTAL, None
+        0, "optimistic", True, connection._consistency, None, _IDLE, _TOTAL, None
     )
     transaction = Transaction._wrap(attempts.begin())
 

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Any
 from .._errors import DatabaseError, Error, OperationalError
 from .._sync.backup import write_backup
 from . import _constants as codes
-from ._connection import Connection
 from ._dump import quoted, statements
 from ._errors import translated, unsupported
 
 if TYPE_CHECKING:
     from .._quorumlite import Rows
+    from ._connection import Connection
 
 # A dump omits these values, but applications rely on them.
 _NUMBERS = ("user_version", "application_id")
@@ -35,6 +35,7 @@ def _copied(connection: Connection) -> Iterator[Path]:
             _write(connection, path)
         else:
             try:
+                _catch_up(connection)
                 write_backup(connection._node._native, path)
             except Error as error:
                 raise translated(error) from None
@@ -53,7 +54,12 @@ def _write(connection: Connection, path: Path) -> None:
 
 def _query(connection: Connection, sql: str) -> Rows:
     """Query the node directly, so that an unused transaction takes no snapshot."""
-    return connection._node._native.query_wait(sql, None, None, None, None)
+    return connection._node._native.query_wait(sql, None, connection._consistency, None, None)
+
+
+def _catch_up(connection: Connection) -> None:
+    """Wait until the node's file has the writes that a read of the connection would see."""
+    _query(connection, "SELECT 1 FROM sqlite_schema LIMIT 1")
 
 
 def _number(connection: Connection, name: str) -> int:
@@ -66,6 +72,7 @@ def serialized(connection: Connection) -> bytes:
         with _copied(connection) as path:
             return path.read_bytes()
     try:
+        _catch_up(connection)
         return connection._node._native.serialize().wait()
     except Error as error:
         raise translated(error) from None
@@ -110,8 +117,6 @@ def backup(
         with _copied(source) as path, closing(sqlite3.connect(path)) as copy:
             copy.backup(target, pages=pages, progress=progress, sleep=sleep)
         return
-    if not isinstance(target, Connection):
-        raise TypeError(f"the target must be a connection, not {type(target).__name__}")
     if target is source:
         raise ValueError("target cannot be the same connection instance")
     # As in `sqlite3`, another thread may have made it.
@@ -125,7 +130,7 @@ def backup(
 
 
 def _load(target: Connection, dump: Iterable[str], numbers: list[int]) -> None:
-    """Replace the contents with a dump. A large dump takes several writes."""
+    """Replace the contents with a dump."""
     found = _query(
         target,
         "SELECT type, name FROM sqlite_schema WHERE type IN ('table', 'view') "

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeAlias, final
@@ -38,19 +39,26 @@ Describe: TypeAlias = Callable[[str], StatementInfo]
 
 _CHANGES = frozenset(("INSERT", "UPDATE", "DELETE", "REPLACE"))
 _READS = frozenset(("SELECT", "VALUES", "EXPLAIN", "PRAGMA"))
+_TO = re.compile(r"\bTO\b", re.IGNORECASE)
 
 
 @final
 class Statement:
     """The text of a statement; calling a connection makes one."""
 
-    __slots__ = ("_names", "is_blank", "keyword", "sql")
+    __slots__ = ("_names", "begins", "changes_rows", "commits", "is_blank", "keyword", "sql")
 
     sql: str
     keyword: str
     """The first keyword, in upper case."""
     is_blank: bool
     """Whether there is nothing to run."""
+    changes_rows: bool
+    """Whether it has a ``rowcount``."""
+    begins: bool
+    """Whether an implicit transaction begins before it."""
+    commits: bool
+    """Whether it is COMMIT or END."""
     _names: tuple[str | None, ...] | None
 
     def __new__(cls) -> Self:
@@ -69,18 +77,17 @@ class Statement:
         keyword = first_keyword(sql)
         statement.keyword = keyword or ""
         statement.is_blank = keyword is None
+        statement.changes_rows = keyword in _CHANGES
+        # The guard of a lock has no effect outside a transaction.
+        statement.begins = keyword in _CHANGES or sql.startswith("PRAGMA quorumlite_lock_held")
+        statement.commits = keyword in ("COMMIT", "END")
         statement._names = None
         return statement
 
     @property
-    def changes_rows(self) -> bool:
-        """Whether it has a ``rowcount``."""
-        return self.keyword in _CHANGES
-
-    @property
-    def begins(self) -> bool:
-        """Whether a transaction begins before it: the guard of a lock is of no use outside one."""
-        return self.changes_rows or self.sql.startswith("PRAGMA quorumlite_lock_held")
+    def rolls_back(self) -> bool:
+        """Whether it rolls back the whole transaction, rather than to a savepoint."""
+        return self.keyword == "ROLLBACK" and not _TO.search(self.sql)
 
     def only_reads(self, describe: Describe) -> bool:
         """Whether ``executemany`` refuses it."""

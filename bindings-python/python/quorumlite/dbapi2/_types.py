@@ -72,11 +72,6 @@ def adapt(obj: Any, proto: Any = PrepareProtocol, alt: Any = _MISSING, /) -> Any
     return alt
 
 
-def plain_types() -> frozenset[type]:
-    """Return the types whose values are stored as they are."""
-    return _PLAIN.difference(kind for kind, _ in adapters)
-
-
 def stored(value: Any, place: int | str) -> Any:
     """Convert ``value`` for binding; ``place`` names the parameter in messages."""
     kind = type(value)

@@ -14,7 +14,7 @@ from django.utils.asyncio import async_unsafe  # type: ignore[import-untyped]
 from django.utils.dateparse import parse_date, parse_datetime, parse_time  # type: ignore[import-untyped]
 
 from .. import dbapi2 as Database  # noqa: N812
-from ..dbapi2._database import OPTIONS
+from ..dbapi2._database import OPTIONS, SESSION_OPTIONS
 from . import _nodes
 from .client import DatabaseClient
 from .creation import DatabaseCreation
@@ -67,18 +67,19 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
     client_class = DatabaseClient
     creation_class = DatabaseCreation
     features_class = DatabaseFeatures
+    transaction_modes = sqlite3.DatabaseWrapper.transaction_modes | {"CONCURRENT"}
 
     @async_unsafe
     def get_new_connection(self, conn_params: dict[str, Any]) -> Database.Connection:
         """Connect; the first connection of the process opens the node."""
         options = dict(conn_params)
         database = os.fspath(options.pop("database"))
-        ours = {name: options.pop(name) for name in OPTIONS & options.keys()}
+        ours = {name: options.pop(name) for name in (OPTIONS - SESSION_OPTIONS) & options.keys()}
         if "node_timeout" in options:
             ours["timeout"] = options.pop("node_timeout")
         if self.is_in_memory_db():
             # Tests keep a transaction open throughout, also while paused in a debugger.
-            options = {"idle_timeout": _DAY, "total_timeout": _DAY} | options
+            options = {"idle_timeout": _DAY} | options
         is_file = database.startswith("file:") and "mode=memory" not in database
         if database == ":memory:" or is_file:
             # A private in-memory database, or a file: URI.
