@@ -162,6 +162,8 @@ pub(crate) struct Status {
     pub snapshot: Option<SnapshotProgress>,
     pub voters: Option<u32>,
     pub members: Vec<Member>,
+    pub write_lock_holder: Option<String>,
+    pub write_lock_held_us: Option<u64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -200,6 +202,8 @@ impl From<quorumlite::Status> for Status {
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
+            write_lock_holder: from.write_lock_holder,
+            write_lock_held_us: from.write_lock_held_us,
         }
     }
 }
@@ -395,6 +399,8 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("snapshot", self.snapshot)?;
         dict.set_item("voters", self.voters)?;
         dict.set_item("members", self.members)?;
+        dict.set_item("write_lock_holder", self.write_lock_holder)?;
+        dict.set_item("write_lock_held_us", self.write_lock_held_us)?;
         Ok(dict)
     }
 }

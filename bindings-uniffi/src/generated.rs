@@ -35,6 +35,7 @@ pub enum Consistency {
     Weak,
     Linearizable,
     Strong,
+    Acknowledged,
 }
 
 impl From<Consistency> for quorumlite::Consistency {
@@ -45,6 +46,7 @@ impl From<Consistency> for quorumlite::Consistency {
             Consistency::Weak => Self::Weak,
             Consistency::Linearizable => Self::Linearizable,
             Consistency::Strong => Self::Strong,
+            Consistency::Acknowledged => Self::Acknowledged,
         }
     }
 }
@@ -57,6 +59,7 @@ impl From<quorumlite::Consistency> for Consistency {
             quorumlite::Consistency::Weak => Self::Weak,
             quorumlite::Consistency::Linearizable => Self::Linearizable,
             quorumlite::Consistency::Strong => Self::Strong,
+            quorumlite::Consistency::Acknowledged => Self::Acknowledged,
         }
     }
 }
@@ -283,6 +286,8 @@ pub struct Status {
     pub snapshot: Option<SnapshotProgress>,
     pub voters: Option<u32>,
     pub members: Vec<Member>,
+    pub write_lock_holder: Option<String>,
+    pub write_lock_held_us: Option<u64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -321,6 +326,8 @@ impl From<quorumlite::Status> for Status {
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
+            write_lock_holder: from.write_lock_holder,
+            write_lock_held_us: from.write_lock_held_us,
         }
     }
 }

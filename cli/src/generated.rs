@@ -148,6 +148,8 @@ pub struct Status {
     pub snapshot: Option<SnapshotProgress>,
     pub voters: Option<u32>,
     pub members: Vec<Member>,
+    pub write_lock_holder: Option<String>,
+    pub write_lock_held_us: Option<u64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -186,6 +188,8 @@ impl From<quorumlite::Status> for Status {
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
+            write_lock_holder: from.write_lock_holder,
+            write_lock_held_us: from.write_lock_held_us,
         }
     }
 }

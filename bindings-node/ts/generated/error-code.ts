@@ -182,7 +182,7 @@ export const ErrorCode = {
    * written.
    */
   BUSY_RESULT_TOO_LARGE: "BUSY_RESULT_TOO_LARGE",
-  /** A write or batch exceeds 16 MiB or 100,000 statements. */
+  /** One statement with its parameters exceeds 16 MiB. */
   BUSY_COMMAND_TOO_LARGE: "BUSY_COMMAND_TOO_LARGE",
   /**
    * A checkpoint interrupted a long read twice, or a stream once; rows already returned are
@@ -215,18 +215,21 @@ export const ErrorCode = {
    * snapshot.
    */
   BUSY_TRANSACTION_TIME: "BUSY_TRANSACTION_TIME",
-  /** A transaction changes more than 16,384 pages (64 MiB) of the database. */
-  BUSY_TRANSACTION_TOO_LARGE: "BUSY_TRANSACTION_TOO_LARGE",
+  /**
+   * "database is locked": the write lock did not become free in time, and nothing was applied.
+   * The message names the node that holds it.
+   */
+  SQLITE_BUSY: "SQLITE_BUSY",
+  /**
+   * A holder of the write lock exceeded its `total_timeout`, or its `idle_timeout` while others
+   * waited, or could not replicate a chunk. Nothing of it was applied.
+   */
+  BUSY_WRITE_LOCK_LOST: "BUSY_WRITE_LOCK_LOST",
   /**
    * A session's temporary tables would exceed 64 MiB, or their copies for open savepoints 256
    * MiB; the statement has no effect.
    */
   BUSY_TEMP_TOO_LARGE: "BUSY_TEMP_TOO_LARGE",
-  /**
-   * This node's open transactions hold more than 512 MiB of changes; the statement did not run,
-   * and its transaction stays open.
-   */
-  BUSY_TRANSACTIONS_MEMORY: "BUSY_TRANSACTIONS_MEMORY",
   /**
    * The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was not
    * queued.
@@ -350,8 +353,6 @@ export const ErrorCode = {
   CONFIG_KEY_COMMITTED: "CONFIG_KEY_COMMITTED",
   /** A transaction or one of its streams was used after the commit or rollback. */
   CONFIG_TRANSACTION_OVER: "CONFIG_TRANSACTION_OVER",
-  /** A stream was requested in a transaction that is not read-only. */
-  CONFIG_TRANSACTION_STREAM: "CONFIG_TRANSACTION_STREAM",
   /** The transaction mode is unknown. */
   CONFIG_TRANSACTION_MODE: "CONFIG_TRANSACTION_MODE",
   /** The savepoint does not exist, or a later one is still open. */
@@ -535,7 +536,10 @@ export const ErrorCode = {
   CLOSED: "CLOSED",
   /** Two data directories with one `node_id` are joining at the same time. */
   MEMBER_REPLACED: "MEMBER_REPLACED",
-  /** A concurrent write changed a result that the transaction had read; nothing was applied. */
+  /**
+   * A concurrent write changed a result that the transaction had read, or its node lost the
+   * write lock while unreachable; nothing was applied.
+   */
   CONFLICT: "CONFLICT",
   /** A lock was lost before its release; a write that it guarded was not applied. */
   LOCK_LOST: "LOCK_LOST",

@@ -4,7 +4,7 @@
 export type Role = "voter" | "learner";
 
 /** How fresh the result of a read must be. */
-export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong";
+export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong" | "acknowledged";
 
 /** The type of an event. Later releases may add types. */
 export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "halted" | "resumed" | "command_voided" | "diverged" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "missed";
@@ -285,6 +285,13 @@ export interface Status {
   voters: number | null;
   /** All members, as of the last poll a few seconds ago. `Node.members` polls them now. */
   members: Member[];
+  /**
+   * The node whose transaction holds the write lock, or `null` if it is free. Nodes other than
+   * the holder and the leader learn of it after about 250 ms.
+   */
+  writeLockHolder: string | null;
+  /** How long that transaction has held the write lock, in microseconds. */
+  writeLockHeldUs: number | null;
 }
 
 /** A member of the cluster. */

@@ -157,7 +157,7 @@ class ErrorCode:
     """A read's result exceeds 64 MiB, or a write's RETURNING rows exceed 16 MiB and nothing was
     written."""
     BUSY_COMMAND_TOO_LARGE: Final = "BUSY_COMMAND_TOO_LARGE"
-    """A write or batch exceeds 16 MiB or 100,000 statements."""
+    """One statement with its parameters exceeds 16 MiB."""
     BUSY_READ_INTERRUPTED: Final = "BUSY_READ_INTERRUPTED"
     """A checkpoint interrupted a long read twice, or a stream once; rows already returned are
     correct but incomplete."""
@@ -180,14 +180,15 @@ class ErrorCode:
     BUSY_TRANSACTION_TIME: Final = "BUSY_TRANSACTION_TIME"
     """A transaction exceeded its ``idle_timeout`` (5 s) or ``total_timeout`` (60 s) and lost
     its snapshot."""
-    BUSY_TRANSACTION_TOO_LARGE: Final = "BUSY_TRANSACTION_TOO_LARGE"
-    """A transaction changes more than 16,384 pages (64 MiB) of the database."""
+    SQLITE_BUSY: Final = "SQLITE_BUSY"
+    """"database is locked": the write lock did not become free in time, and nothing was
+    applied. The message names the node that holds it."""
+    BUSY_WRITE_LOCK_LOST: Final = "BUSY_WRITE_LOCK_LOST"
+    """A holder of the write lock exceeded its ``total_timeout``, or its ``idle_timeout`` while
+    others waited, or could not replicate a chunk. Nothing of it was applied."""
     BUSY_TEMP_TOO_LARGE: Final = "BUSY_TEMP_TOO_LARGE"
     """A session's temporary tables would exceed 64 MiB, or their copies for open savepoints 256
     MiB; the statement has no effect."""
-    BUSY_TRANSACTIONS_MEMORY: Final = "BUSY_TRANSACTIONS_MEMORY"
-    """This node's open transactions hold more than 512 MiB of changes; the statement did not
-    run, and its transaction stays open."""
     BUSY_QUEUE: Final = "BUSY_QUEUE"
     """The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
     not queued."""
@@ -295,8 +296,6 @@ class ErrorCode:
     message."""
     CONFIG_TRANSACTION_OVER: Final = "CONFIG_TRANSACTION_OVER"
     """A transaction or one of its streams was used after the commit or rollback."""
-    CONFIG_TRANSACTION_STREAM: Final = "CONFIG_TRANSACTION_STREAM"
-    """A stream was requested in a transaction that is not read-only."""
     CONFIG_TRANSACTION_MODE: Final = "CONFIG_TRANSACTION_MODE"
     """The transaction mode is unknown."""
     CONFIG_SAVEPOINT: Final = "CONFIG_SAVEPOINT"
@@ -444,8 +443,8 @@ class ErrorCode:
     MEMBER_REPLACED: Final = "MEMBER_REPLACED"
     """Two data directories with one ``node_id`` are joining at the same time."""
     CONFLICT: Final = "CONFLICT"
-    """A concurrent write changed a result that the transaction had read; nothing was
-    applied."""
+    """A concurrent write changed a result that the transaction had read, or its node lost the
+    write lock while unreachable; nothing was applied."""
     LOCK_LOST: Final = "LOCK_LOST"
     """A lock was lost before its release; a write that it guarded was not applied."""
     LOAD_SUPERSEDED: Final = "LOAD_SUPERSEDED"

@@ -21,7 +21,7 @@ _F = TypeVar("_F", bound=Callable[..., Any])
 Role: TypeAlias = Literal["voter"] | Literal["learner"]
 """A node's role in its cluster."""
 
-Consistency: TypeAlias = Literal["none"] | Literal["session"] | Literal["weak"] | Literal["linearizable"] | Literal["strong"]
+Consistency: TypeAlias = Literal["none"] | Literal["session"] | Literal["weak"] | Literal["linearizable"] | Literal["strong"] | Literal["acknowledged"]
 """How fresh the result of a read must be."""
 
 
@@ -387,6 +387,11 @@ class Status(Record, Ready):
     application manages them. See ``Node.keep_voters``."""
     members: list[Member]
     """All members, as of the last poll a few seconds ago. ``Node.members`` polls them now."""
+    write_lock_holder: str | None
+    """The node whose transaction holds the write lock, or ``None`` if it is free. Nodes other
+    than the holder and the leader learn of it after about 250 ms."""
+    write_lock_held_us: int | None
+    """How long that transaction has held the write lock, in microseconds."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -424,6 +429,8 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["snapshot"] and make_snapshot_progress(fields["snapshot"]),
         fields["voters"],
         [*map(make_member, fields["members"])],
+        fields["write_lock_holder"],
+        fields["write_lock_held_us"],
     )
 
 

@@ -78,6 +78,10 @@ pub(super) struct Status {
     pub voters: Option<u32>,
     #[prost(message, repeated, tag = "68187679")]
     pub members: Vec<Member>,
+    #[prost(string, optional, tag = "62888435")]
+    pub write_lock_holder: Option<String>,
+    #[prost(uint64, optional, tag = "81903295")]
+    pub write_lock_held_us: Option<u64>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -116,6 +120,8 @@ impl From<quorumlite_base::status::Status> for Status {
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
+            write_lock_holder: from.write_lock_holder,
+            write_lock_held_us: from.write_lock_held_us,
         }
     }
 }
@@ -233,6 +239,8 @@ impl From<Status> for quorumlite_base::status::Status {
             snapshot: from.snapshot.map(Into::into),
             voters: from.voters,
             members: from.members.into_iter().map(Into::into).collect(),
+            write_lock_holder: from.write_lock_holder,
+            write_lock_held_us: from.write_lock_held_us,
         }
     }
 }

@@ -149,7 +149,7 @@ public enum ErrorCode {
     /// A read's result exceeds 64 MiB, or a write's RETURNING rows exceed 16 MiB and nothing
     /// was written.
     public static let `busyResultTooLarge` = "BUSY_RESULT_TOO_LARGE"
-    /// A write or batch exceeds 16 MiB or 100,000 statements.
+    /// One statement with its parameters exceeds 16 MiB.
     public static let `busyCommandTooLarge` = "BUSY_COMMAND_TOO_LARGE"
     /// A checkpoint interrupted a long read twice, or a stream once; rows already returned are
     /// correct but incomplete.
@@ -172,14 +172,15 @@ public enum ErrorCode {
     /// A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s) and lost its
     /// snapshot.
     public static let `busyTransactionTime` = "BUSY_TRANSACTION_TIME"
-    /// A transaction changes more than 16,384 pages (64 MiB) of the database.
-    public static let `busyTransactionTooLarge` = "BUSY_TRANSACTION_TOO_LARGE"
+    /// "database is locked": the write lock did not become free in time, and nothing was
+    /// applied. The message names the node that holds it.
+    public static let `sqliteBusy` = "SQLITE_BUSY"
+    /// A holder of the write lock exceeded its `total_timeout`, or its `idle_timeout` while
+    /// others waited, or could not replicate a chunk. Nothing of it was applied.
+    public static let `busyWriteLockLost` = "BUSY_WRITE_LOCK_LOST"
     /// A session's temporary tables would exceed 64 MiB, or their copies for open savepoints
     /// 256 MiB; the statement has no effect.
     public static let `busyTempTooLarge` = "BUSY_TEMP_TOO_LARGE"
-    /// This node's open transactions hold more than 512 MiB of changes; the statement did not
-    /// run, and its transaction stays open.
-    public static let `busyTransactionsMemory` = "BUSY_TRANSACTIONS_MEMORY"
     /// The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
     /// not queued.
     public static let `busyQueue` = "BUSY_QUEUE"
@@ -282,8 +283,6 @@ public enum ErrorCode {
     public static let `configKeyCommitted` = "CONFIG_KEY_COMMITTED"
     /// A transaction or one of its streams was used after the commit or rollback.
     public static let `configTransactionOver` = "CONFIG_TRANSACTION_OVER"
-    /// A stream was requested in a transaction that is not read-only.
-    public static let `configTransactionStream` = "CONFIG_TRANSACTION_STREAM"
     /// The transaction mode is unknown.
     public static let `configTransactionMode` = "CONFIG_TRANSACTION_MODE"
     /// The savepoint does not exist, or a later one is still open.
@@ -429,7 +428,8 @@ public enum ErrorCode {
     public static let `closed` = "CLOSED"
     /// Two data directories with one `node_id` are joining at the same time.
     public static let `memberReplaced` = "MEMBER_REPLACED"
-    /// A concurrent write changed a result that the transaction had read; nothing was applied.
+    /// A concurrent write changed a result that the transaction had read, or its node lost the
+    /// write lock while unreachable; nothing was applied.
     public static let `conflict` = "CONFLICT"
     /// A lock was lost before its release; a write that it guarded was not applied.
     public static let `lockLost` = "LOCK_LOST"

@@ -39,6 +39,10 @@ public enum Consistency: String, Sendable, Hashable, CaseIterable {
     case linearizable
     /// Sees the same as a linearizable read, but goes through the log.
     case strong
+    /// Sees every write acknowledged before the read began, and everything that a session read
+    /// sees. Unlike a linearizable read, it does not wait for a write that the leader is still
+    /// applying.
+    case acknowledged
 
     var native: QuorumliteFFI.Consistency {
         switch self {
@@ -47,6 +51,7 @@ public enum Consistency: String, Sendable, Hashable, CaseIterable {
         case .weak: .weak
         case .linearizable: .linearizable
         case .strong: .strong
+        case .acknowledged: .acknowledged
         }
     }
 
@@ -57,6 +62,7 @@ public enum Consistency: String, Sendable, Hashable, CaseIterable {
         case .weak: .weak
         case .linearizable: .linearizable
         case .strong: .strong
+        case .acknowledged: .acknowledged
         }
     }
 }
@@ -408,6 +414,11 @@ public struct Status: Sendable, Hashable {
     public let voters: UInt32?
     /// All members, as of the last poll a few seconds ago. `Node.members` polls them now.
     public let members: [Member]
+    /// The node whose transaction holds the write lock, or `nil` if it is free. Nodes other
+    /// than the holder and the leader learn of it after about 250 ms.
+    public let writeLockHolder: String?
+    /// How long that transaction has held the write lock, in microseconds.
+    public let writeLockHeldUs: UInt64?
 }
 
 extension Status {
@@ -445,6 +456,8 @@ extension Status {
         snapshot = native.snapshot.map { SnapshotProgress($0) }
         voters = native.voters
         members = native.members.map { Member($0) }
+        writeLockHolder = native.writeLockHolder
+        writeLockHeldUs = native.writeLockHeldUs
     }
 }
 

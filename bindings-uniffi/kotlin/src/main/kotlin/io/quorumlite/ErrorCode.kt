@@ -184,7 +184,7 @@ public object ErrorCode {
      * written.
      */
     public const val BUSY_RESULT_TOO_LARGE: String = "BUSY_RESULT_TOO_LARGE"
-    /** A write or batch exceeds 16 MiB or 100,000 statements. */
+    /** One statement with its parameters exceeds 16 MiB. */
     public const val BUSY_COMMAND_TOO_LARGE: String = "BUSY_COMMAND_TOO_LARGE"
     /**
      * A checkpoint interrupted a long read twice, or a stream once; rows already returned are
@@ -219,18 +219,21 @@ public object ErrorCode {
      * snapshot.
      */
     public const val BUSY_TRANSACTION_TIME: String = "BUSY_TRANSACTION_TIME"
-    /** A transaction changes more than 16,384 pages (64 MiB) of the database. */
-    public const val BUSY_TRANSACTION_TOO_LARGE: String = "BUSY_TRANSACTION_TOO_LARGE"
+    /**
+     * "database is locked": the write lock did not become free in time, and nothing was
+     * applied. The message names the node that holds it.
+     */
+    public const val SQLITE_BUSY: String = "SQLITE_BUSY"
+    /**
+     * A holder of the write lock exceeded its `total_timeout`, or its `idle_timeout` while
+     * others waited, or could not replicate a chunk. Nothing of it was applied.
+     */
+    public const val BUSY_WRITE_LOCK_LOST: String = "BUSY_WRITE_LOCK_LOST"
     /**
      * A session's temporary tables would exceed 64 MiB, or their copies for open savepoints 256
      * MiB; the statement has no effect.
      */
     public const val BUSY_TEMP_TOO_LARGE: String = "BUSY_TEMP_TOO_LARGE"
-    /**
-     * This node's open transactions hold more than 512 MiB of changes; the statement did not
-     * run, and its transaction stays open.
-     */
-    public const val BUSY_TRANSACTIONS_MEMORY: String = "BUSY_TRANSACTIONS_MEMORY"
     /**
      * The write queue stayed full (16,384 writes or 16 MiB) until the deadline; the write was
      * not queued.
@@ -360,8 +363,6 @@ public object ErrorCode {
     public const val CONFIG_KEY_COMMITTED: String = "CONFIG_KEY_COMMITTED"
     /** A transaction or one of its streams was used after the commit or rollback. */
     public const val CONFIG_TRANSACTION_OVER: String = "CONFIG_TRANSACTION_OVER"
-    /** A stream was requested in a transaction that is not read-only. */
-    public const val CONFIG_TRANSACTION_STREAM: String = "CONFIG_TRANSACTION_STREAM"
     /** The transaction mode is unknown. */
     public const val CONFIG_TRANSACTION_MODE: String = "CONFIG_TRANSACTION_MODE"
     /** The savepoint does not exist, or a later one is still open. */
@@ -548,7 +549,10 @@ public object ErrorCode {
     public const val CLOSED: String = "CLOSED"
     /** Two data directories with one `node_id` are joining at the same time. */
     public const val MEMBER_REPLACED: String = "MEMBER_REPLACED"
-    /** A concurrent write changed a result that the transaction had read; nothing was applied. */
+    /**
+     * A concurrent write changed a result that the transaction had read, or its node lost the
+     * write lock while unreachable; nothing was applied.
+     */
     public const val CONFLICT: String = "CONFLICT"
     /** A lock was lost before its release; a write that it guarded was not applied. */
     public const val LOCK_LOST: String = "LOCK_LOST"

@@ -31,6 +31,12 @@ public enum class Consistency {
     LINEARIZABLE,
     /** Sees the same as a linearizable read, but goes through the log. */
     STRONG,
+    /**
+     * Sees every write acknowledged before the read began, and everything that a session read
+     * sees. Unlike a linearizable read, it does not wait for a write that the leader is still
+     * applying.
+     */
+    ACKNOWLEDGED,
 }
 
 internal fun Consistency.toNative() = io.quorumlite.ffi.Consistency.entries[ordinal]
@@ -366,6 +372,13 @@ public data class Status(
     val voters: Int?,
     /** All members, as of the last poll a few seconds ago. `Node.members` polls them now. */
     val members: List<Member>,
+    /**
+     * The node whose transaction holds the write lock, or `null` if it is free. Nodes other
+     * than the holder and the leader learn of it after about 250 ms.
+     */
+    val writeLockHolder: String?,
+    /** How long that transaction has held the write lock, in microseconds. */
+    val writeLockHeldUs: Long?,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -402,6 +415,8 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     snapshot = snapshot?.toPublic(),
     voters = voters?.toInt(),
     members = members.map { it.toPublic() },
+    writeLockHolder = writeLockHolder,
+    writeLockHeldUs = writeLockHeldUs?.toLong(),
 )
 
 /** A member of the cluster. */
