@@ -173,7 +173,7 @@ impl Completion {
     fn again(&self) -> Completion {
         Completion {
             node: self.node.clone(),
-            threads: self.threads,
+            threads: self.threads, commands: self.commands.clone(),
             files: FilenameCompleter::new(),
         }
     }

@@ -2,8 +2,7 @@
 //!
 //! An `async fn` is compiled in the crate that awaits it, along with everything it awaits. For
 //! `Node::open` that is all of Raft, which an application would recompile on every build. Public
-//! calls therefore enter the cluster through a non-generic function that returns [`boxed`]. The
-//! exception is a write on the leader, a short and hot path.
+//! calls therefore enter the cluster through a non-generic function that returns [`boxed`].
 
 /// A type-erased future.
 pub type Boxed<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;

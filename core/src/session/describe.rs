@@ -4,7 +4,6 @@ use super::control::control;
 use super::description_cache::DescriptionCache;
 use super::description_cache::SCHEMA_VERSION;
 use super::handle::Session;
-use super::handle::read_only;
 use super::limited::LimitedWrite;
 use super::pragmas::PragmaAction;
 use super::pragmas::pragma;

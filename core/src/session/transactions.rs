@@ -1,7 +1,6 @@
 //! Runs BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE.
 
 use super::control::Control;
-use super::control::control;
 use super::control::failed;
 use super::handle::Session;
 use super::handle::State;

@@ -1,6 +1,5 @@
 //! Runs a session's writes, and the reads in its transactions.
 
-use super::control::failed;
 use super::counters::Replaced;
 use super::handle::Inner;
 use super::handle::Session;

@@ -134,12 +134,13 @@ impl Writes {
         }
     }
 
-    async fn attempt(
-        &self,
-        write: &Write<'_>,
+    fn attempt<'a>(
+        &'a self,
+        write: &'a Write<'_>,
         mut unknown: bool,
         deadline: Instant,
-    ) -> Result<Vec<ExecuteResult>> {
+    ) -> Boxed<'a, Result<Vec<ExecuteResult>>> {
+boxed(async move {
         if !unknown && self.consensus.leadership.is_leader() {
             let (me, proposed) =
                 ((self.replica.node_id(), ""), pin!(self.propose(write, deadline)));
@@ -153,7 +154,7 @@ impl Writes {
                     }
                 };
         }
-        self.forward(write, unknown, deadline).await
+        self.forward(write, unknown, deadline).await })
     }
 
     async fn propose(&self, write: &Write<'_>, deadline: Instant) -> Result<Vec<ExecuteResult>> {

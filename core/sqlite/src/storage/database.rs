@@ -12,7 +12,6 @@ use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::host::{disk, files, system};
 use quorumlite_base::status::Halted;
 use quorumlite_base::sync::Mutex;
-use rusqlite::Connection;
 
 use crate::exec::preflight::Preflight;
 use crate::read::readers;
