@@ -6,12 +6,14 @@ use quorumlite::{Config, Node, Role};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::sleep;
 
-use crate::invariants::{refused_reads, stays_up};
+use crate::identity::{self, name};
+use crate::invariants::{invariants, refused_reads, stays_up};
 use crate::machine::Running;
 use crate::plan::MAX_LOG_BYTES;
+use crate::probes::equal_state;
 use crate::trace::note;
 use crate::workloads;
-use crate::world::{Locked, name, world};
+use crate::world::world;
 use crate::{kernel, rng};
 
 /// How often the application polls its node's status.
@@ -22,7 +24,7 @@ const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
 const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [5..=5, 5..=6];
 
 pub fn main(machine: usize) {
-    world().enter(machine);
+    identity::enter(machine);
     let mut builder = match world().plan.has_workers {
         true => Builder::new_multi_thread(),
         false => Builder::new_current_thread(),
@@ -77,7 +79,8 @@ async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()
     let mut led = kernel::now();
     loop {
         let status = node.status().expect("it is open");
-        world().invariants.locked().see_status(&status);
+        invariants().see_status(&status);
+        equal_state::see_status(&status);
         if !stays_up::is_usable(machine, &status) {
             if status.state == "stopped" {
                 refused_reads::check_stopped(node).await;

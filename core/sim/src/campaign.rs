@@ -13,8 +13,8 @@ use quorumlite::simulation::InjectedBug;
 use tempfile::TempDir;
 use tracing::Level;
 
+use crate::lock::Locked;
 use crate::trace::{FAILED, PASSED};
-use crate::world::Locked;
 
 /// A seed only takes this long if a thread spins or blocks outside the simulated kernel.
 const HANG_TIMEOUT: Duration = Duration::from_secs(300);

@@ -10,20 +10,28 @@
 //! The seed determines a `plan`. On each `machine` an `application` opens a node and runs
 //! `workloads`, while the `nemesis` injects faults and `invariants` are checked. `run` executes one
 //! seed in its own process; `campaign` executes many.
+//!
+//! Layers, lowest first: `kernel`; `trace`, `network` and `plan`; `machine`; `world`; `invariants`;
+//! `hooks` and `workloads`; `probes`; `application`; `supervisor`; `nemesis`; `run`.
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
 mod application;
 mod campaign;
 mod command;
+mod hooks;
+mod identity;
 mod invariants;
 mod kernel;
+mod lock;
 mod machine;
 mod nemesis;
 mod network;
 mod plan;
+mod probes;
 mod rng;
 mod run;
+mod supervisor;
 mod trace;
 mod workloads;
 mod world;

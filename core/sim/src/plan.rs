@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use crate::nemesis::{Fault, MemberFault};
 use crate::rng::{self, one_in, pick};
-use crate::workloads::Workload;
 
 /// The log size in bytes that triggers a purge: the smallest allowed value.
 pub const MAX_LOG_BYTES: u64 = 1 << 20;
@@ -84,4 +82,122 @@ impl Plan {
             checks_write_lock: one_in(4),
         }
     }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    Registers,
+    Set,
+    ListAppend,
+    Bank,
+    Queue,
+    Names,
+    Counter,
+    Schema,
+    Search,
+}
+
+impl Workload {
+    pub const ALL: &[Workload] = {
+        use Workload::*;
+        &[Registers, Set, ListAppend, Bank, Queue, Names, Counter, Schema, Search]
+    };
+}
+
+/// Faults that a correct cluster survives at any time and in any combination.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// One machine is cut off from all others.
+    Isolation,
+    /// Two groups are cut off from each other.
+    Partition,
+    /// A machine can send but not receive, or the reverse.
+    OneWay,
+    /// Two groups reach each other only through one machine.
+    Bridge,
+    /// Packets take up to 500 ms longer.
+    Delays,
+    /// Packets are lost.
+    Drops,
+    /// Messages arrive twice, up to 3 s apart.
+    Duplicates,
+    /// The links of a machine carry 64 kbit/s to 8 Mbit/s.
+    SlowLink,
+    /// Connections are reset.
+    Resets,
+    /// SIGSTOP.
+    Pause,
+    /// A wall clock jumps by up to 11 hours in either direction.
+    ClockJump,
+    /// SIGTERM.
+    Close,
+    /// SIGKILL.
+    Kill,
+    /// Machines lose their power, and writes that were not synced.
+    PowerCut,
+    /// Machines restart with new addresses.
+    Move,
+    /// Syncs take seconds.
+    DiskStall,
+    /// A disk is full, fails a sync, or fails altogether.
+    DiskFailure,
+    /// Leadership is transferred.
+    Transfer,
+    /// Leadership is transferred to a node that is slow to apply.
+    LaggingLeader,
+    /// A command takes seconds.
+    LongStatement,
+    /// Heavy writes force log purges.
+    Purge,
+    /// A machine is offline during a purge and needs a snapshot.
+    Snapshot,
+}
+
+impl Fault {
+    pub const ALL: &[Fault] = {
+        use Fault::*;
+        &[
+            Isolation,
+            Partition,
+            OneWay,
+            Bridge,
+            Delays,
+            Drops,
+            Duplicates,
+            SlowLink,
+            Resets,
+            Pause,
+            ClockJump,
+            Close,
+            Kill,
+            PowerCut,
+            Move,
+            DiskStall,
+            DiskFailure,
+            Transfer,
+            LaggingLeader,
+            LongStatement,
+            Purge,
+            Snapshot,
+        ]
+    };
+}
+
+/// A run uses at most one kind, sequentially. Combined, they can legitimately destroy a cluster: a
+/// disk lost during a removal may belong to one of only two voters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemberFault {
+    /// Members leave or are removed, and join again with their data.
+    Removal,
+    /// Members are promoted and demoted, by calls and by the cluster itself.
+    Roles,
+    /// A member restarts with an empty disk, and later briefly with the old one.
+    EmptyDisk,
+    /// A member restarts with an older copy of its disk.
+    OldDisk,
+}
+
+impl MemberFault {
+    pub const ALL: &[MemberFault] =
+        &[MemberFault::Removal, MemberFault::Roles, MemberFault::EmptyDisk, MemberFault::OldDisk];
 }

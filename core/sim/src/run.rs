@@ -7,11 +7,12 @@ use std::time::Duration;
 use quorumlite::simulation::InjectedBug;
 use tracing::Level;
 
-use crate::invariants::{bounds, equal_state, liveness, write_lock};
+use crate::invariants::bounds;
 use crate::plan::Plan;
+use crate::probes::{equal_state, liveness, write_lock};
 use crate::trace::{self, note};
 use crate::world::World;
-use crate::{kernel, nemesis, workloads};
+use crate::{hooks, kernel, nemesis, supervisor, workloads};
 
 /// How long after the last fault retransmissions and reconnections can still delay messages.
 const RECOVERY_TIME: Duration = Duration::from_secs(5);
@@ -36,6 +37,9 @@ impl Run {
         kernel::start(self.seed);
         trace::start(self.root.display().to_string(), self.shows_trace, self.log);
         let world = World::create(Plan::draw(), self.root);
+        hooks::install();
+        std::thread::spawn(|| world.network.run());
+        std::thread::spawn(supervisor::run);
         note!("seed {}: {:?}", self.seed, world.plan);
 
         if !world.plan.faults_during_bootstrap {

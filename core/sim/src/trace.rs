@@ -9,8 +9,9 @@ use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
+use crate::identity::current_node;
 use crate::kernel;
-use crate::world::{Locked, current_node};
+use crate::lock::Locked;
 
 /// The first word of a successful run's last line.
 pub const PASSED: &str = "passed";

@@ -4,9 +4,9 @@
 use quorumlite::simulation::Entry;
 
 use super::committed::Committed;
+use crate::identity::current_node;
 use crate::kernel::{self, Process};
 use crate::trace::require;
-use crate::world::current_node;
 
 #[derive(Default)]
 pub struct Applied {

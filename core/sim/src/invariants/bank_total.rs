@@ -2,8 +2,8 @@
 //! sees one state (Gray and Reuter, "Transaction Processing", 1993, section 1.2;
 //! `docs/consistency.md`, "Reads").
 
+use crate::identity::current_node;
 use crate::trace::require;
-use crate::world::current_node;
 
 pub const ACCOUNTS: usize = 4;
 /// The initial balance of each account.

@@ -4,10 +4,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use crate::identity::name;
 use crate::kernel;
 use crate::plan::MAX_LOG_BYTES;
 use crate::trace::{broken, note};
-use crate::world::{name, world};
+use crate::world::world;
 
 /// Must cover the two-minute timeout of a snapshot transfer whose sender is gone.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(130);

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use quorumlite::Consistency;
 
+use crate::identity::current_node;
 use crate::trace::require;
-use crate::world::current_node;
 
 /// The counter values that acknowledged increments have written.
 #[derive(Default)]

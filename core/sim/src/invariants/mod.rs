@@ -7,11 +7,9 @@ mod applied;
 pub mod bank_total;
 pub mod bounds;
 mod committed;
-pub mod equal_state;
 pub mod exactly_once;
 pub mod fresh_reads;
 pub mod linearizable;
-pub mod liveness;
 mod log_matching;
 mod one_cluster;
 mod one_leader;
@@ -23,12 +21,14 @@ mod serializable_tests;
 pub mod session;
 pub mod session_index;
 pub mod stays_up;
-pub mod write_lock;
+
+use std::sync::{LazyLock, Mutex, MutexGuard};
 
 use quorumlite::Status;
 use quorumlite::simulation::Observed;
 
-use crate::world::name;
+use crate::identity::name;
+use crate::lock::Locked;
 
 /// The observations from all nodes.
 #[derive(Default)]
@@ -39,6 +39,11 @@ pub struct Invariants {
     entries: log_matching::Entries,
     committed: committed::Committed,
     applied: applied::Applied,
+}
+
+pub fn invariants() -> MutexGuard<'static, Invariants> {
+    static INVARIANTS: LazyLock<Mutex<Invariants>> = LazyLock::new(Mutex::default);
+    INVARIANTS.locked()
 }
 
 impl Invariants {
@@ -69,7 +74,6 @@ impl Invariants {
     /// Checks the status of an open node.
     pub fn see_status(&mut self, status: &Status) {
         self.cluster.see(status);
-        equal_state::see_status(status);
     }
 
     /// Forgets the votes of `machine`, whose disk was replaced.

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::identity::name;
 use crate::trace::require;
-use crate::world::{name, world};
+use crate::world::world;
 
 #[derive(Default)]
 pub struct Votes {

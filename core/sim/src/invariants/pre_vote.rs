@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::identity::name;
 use crate::kernel::{self, Process};
 use crate::trace::require;
-use crate::world::name;
 
 /// Elections allowed without new packets: after earlier pre-votes or a transfer, or as the only voter.
 const MAX_ISOLATED_ELECTIONS: u32 = 2;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quorumlite::{Consistency, Node, ReadOptions};
 
+use crate::identity::current_node;
 use crate::trace::require;
-use crate::world::current_node;
 
 /// Checks that `node`, whose state is `stopped`, answers no read.
 pub async fn check_stopped(node: &Node) {

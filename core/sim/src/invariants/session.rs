@@ -3,8 +3,8 @@
 
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
+use crate::identity::current_node;
 use crate::trace::require;
-use crate::world::current_node;
 
 /// The highest value of a monotonic counter that one handle has seen.
 #[derive(Default)]

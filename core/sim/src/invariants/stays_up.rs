@@ -3,8 +3,9 @@
 
 use quorumlite::{Error, ErrorKind, Status};
 
+use crate::identity::name;
 use crate::trace::require;
-use crate::world::{name, world};
+use crate::world::world;
 
 /// Checks that `error` on `machine` is legitimate. The call's own SQL may cause `expected` errors.
 pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {

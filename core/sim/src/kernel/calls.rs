@@ -4,52 +4,16 @@
 //! SAFETY of all: each has the signature of the function of its name, and uses its arguments as that one would. (`syscall`
 //! takes variable arguments; on x86-64 and aarch64 they are passed where these are.)
 
-use std::ffi::{CStr, c_int, c_long, c_uint, c_void};
-use std::ptr::{null, null_mut};
+use std::ffi::{c_int, c_long, c_uint, c_void};
+use std::ptr::null_mut;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
 use std::time::Duration;
 
 use libc::{clockid_t, pthread_attr_t, pthread_t, timespec, timeval};
 
+use super::native::{find, real, real_syscall};
 use super::scheduler::{self, Thread, is_simulated};
-
-/// Looks up the real C library function with this name and type.
-macro_rules! real {
-    ($name:literal: $type:ty) => {{
-        static FOUND: AtomicPtr<c_void> = AtomicPtr::new(null_mut());
-        std::mem::transmute::<*mut c_void, $type>(find($name, &FOUND))
-    }};
-}
-
-fn find(name: &CStr, found: &AtomicPtr<c_void>) -> *mut c_void {
-    if found.load(Ordering::Relaxed).is_null() {
-        // SAFETY: the name is a C string.
-        found.store(unsafe { libc::dlsym(libc::RTLD_NEXT, name.as_ptr()) }, Ordering::Relaxed);
-    }
-    found.load(Ordering::Relaxed)
-}
-
-fn real_syscall() -> unsafe extern "C" fn(c_long, ...) -> c_long {
-    // SAFETY: that is its type.
-    unsafe { real!(c"syscall": unsafe extern "C" fn(c_long, ...) -> c_long) }
-}
-
-fn real_futex(word: &AtomicU32, operation: c_int, value: u32) {
-    let operation = operation | libc::FUTEX_PRIVATE_FLAG;
-    // SAFETY: `word` is valid, and neither operation reads further arguments.
-    unsafe { real_syscall()(libc::SYS_futex, word.as_ptr(), operation, value, null::<timespec>()) };
-}
-
-pub(super) fn wait_until_scheduled(thread: &Thread) {
-    while thread.scheduled.swap(0, Ordering::Acquire) == 0 {
-        real_futex(&thread.scheduled, libc::FUTEX_WAIT, 0);
-    }
-}
-
-pub(super) fn wake_scheduled(thread: &Thread) {
-    real_futex(&thread.scheduled, libc::FUTEX_WAKE, 1);
-}
 
 fn fail(error: c_int) -> c_long {
     // SAFETY: the pointer refers to this thread's errno.

@@ -10,6 +10,7 @@
 mod calls;
 mod clocks;
 mod heap;
+mod native;
 mod scheduler;
 
 pub use heap::heap_bytes;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::calls::{wait_until_scheduled, wake_scheduled};
 use super::clocks::Clocks;
+use super::native::real_futex;
 
 /// A thread that reads the clock this often without blocking is busy-waiting.
 const SPINNING: u32 = 20_000;
@@ -26,7 +26,7 @@ const SIMULATOR: Process = Process(0);
 /// A simulated thread. It is never freed, so its address is a unique ID.
 pub(super) struct Thread {
     /// Set to 1 to schedule the thread, which resets it.
-    pub(super) scheduled: AtomicU32,
+    scheduled: AtomicU32,
     process: Process,
 }
 
@@ -247,9 +247,15 @@ fn reschedule(state: State) {
     }
 }
 
+fn wait_until_scheduled(thread: &Thread) {
+    while thread.scheduled.swap(0, Ordering::Acquire) == 0 {
+        real_futex(&thread.scheduled, libc::FUTEX_WAIT, 0);
+    }
+}
+
 fn switch_to(next: &'static Thread) {
     next.scheduled.store(1, Ordering::Release);
-    wake_scheduled(next);
+    real_futex(&next.scheduled, libc::FUTEX_WAKE, 1);
 }
 
 impl Kernel {

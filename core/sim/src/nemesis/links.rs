@@ -4,10 +4,11 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use super::{fault_duration, names, victim, victims};
+use crate::identity::name;
 use crate::network::Link;
 use crate::rng;
 use crate::trace::note;
-use crate::world::{name, world};
+use crate::world::world;
 
 /// Applies `degrade` to the links selected by `hit` (from, to), and `repair` after `meanwhile`.
 fn degrade_links(

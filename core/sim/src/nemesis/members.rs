@@ -8,32 +8,18 @@ use quorumlite_sim_disk::model::{Disk, Loss};
 
 use super::processes::keep_down;
 use super::{FAULTS, fault_duration, links, victim};
-use crate::invariants::liveness;
+use crate::identity::name;
+use crate::invariants::invariants;
+use crate::plan::MemberFault;
+use crate::probes::liveness;
 use crate::rng;
 use crate::trace::note;
-use crate::world::{Locked, name, world};
+use crate::world::world;
 
 /// How long an operator waits for an answer.
 pub const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A run uses at most one kind, sequentially. Combined, they can legitimately destroy a cluster: a
-/// disk lost during a removal may belong to one of only two voters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MemberFault {
-    /// Members leave or are removed, and join again with their data.
-    Removal,
-    /// Members are promoted and demoted, by calls and by the cluster itself.
-    Roles,
-    /// A member restarts with an empty disk, and later briefly with the old one.
-    EmptyDisk,
-    /// A member restarts with an older copy of its disk.
-    OldDisk,
-}
-
 impl MemberFault {
-    pub const ALL: &[MemberFault] =
-        &[MemberFault::Removal, MemberFault::Roles, MemberFault::EmptyDisk, MemberFault::OldDisk];
-
     pub(super) fn inject(self) {
         if !world().is_formed() {
             return;
@@ -121,7 +107,7 @@ pub fn is_healthy() -> bool {
 
 fn swap_disk(machine: usize, other: &mut (Disk, Option<Loss>)) {
     std::mem::swap(&mut world().machine(machine).disk, other);
-    world().invariants.locked().forget(machine);
+    invariants().forget(machine);
 }
 
 fn empty_disk() {

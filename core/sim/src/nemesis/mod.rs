@@ -10,91 +10,15 @@ use std::sync::RwLock;
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-pub use members::MemberFault;
 pub use processes::blackout;
 pub use scenarios::interrupt_holder;
 
-use crate::world::{name, world};
+use crate::identity::name;
+use crate::plan::Fault;
+use crate::world::world;
 use crate::{kernel, rng};
 
-/// Faults that a correct cluster survives at any time and in any combination.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
-    /// One machine is cut off from all others.
-    Isolation,
-    /// Two groups are cut off from each other.
-    Partition,
-    /// A machine can send but not receive, or the reverse.
-    OneWay,
-    /// Two groups reach each other only through one machine.
-    Bridge,
-    /// Packets take up to 500 ms longer.
-    Delays,
-    /// Packets are lost.
-    Drops,
-    /// Messages arrive twice, up to 3 s apart.
-    Duplicates,
-    /// The links of a machine carry 64 kbit/s to 8 Mbit/s.
-    SlowLink,
-    /// Connections are reset.
-    Resets,
-    /// SIGSTOP.
-    Pause,
-    /// A wall clock jumps by up to 11 hours in either direction.
-    ClockJump,
-    /// SIGTERM.
-    Close,
-    /// SIGKILL.
-    Kill,
-    /// Machines lose their power, and writes that were not synced.
-    PowerCut,
-    /// Machines restart with new addresses.
-    Move,
-    /// Syncs take seconds.
-    DiskStall,
-    /// A disk is full, fails a sync, or fails altogether.
-    DiskFailure,
-    /// Leadership is transferred.
-    Transfer,
-    /// Leadership is transferred to a node that is slow to apply.
-    LaggingLeader,
-    /// A command takes seconds.
-    LongStatement,
-    /// Heavy writes force log purges.
-    Purge,
-    /// A machine is offline during a purge and needs a snapshot.
-    Snapshot,
-}
-
 impl Fault {
-    pub const ALL: &[Fault] = {
-        use Fault::*;
-        &[
-            Isolation,
-            Partition,
-            OneWay,
-            Bridge,
-            Delays,
-            Drops,
-            Duplicates,
-            SlowLink,
-            Resets,
-            Pause,
-            ClockJump,
-            Close,
-            Kill,
-            PowerCut,
-            Move,
-            DiskStall,
-            DiskFailure,
-            Transfer,
-            LaggingLeader,
-            LongStatement,
-            Purge,
-            Snapshot,
-        ]
-    };
-
     fn inject(self) {
         match self {
             Fault::Isolation => links::isolate(victim(), fault_duration()),

@@ -9,10 +9,11 @@ use quorumlite_sim_disk::calls::Fault as DiskFault;
 use quorumlite_sim_disk::model::Loss;
 
 use super::{fault_duration, names, victim, victims};
+use crate::identity::name;
 use crate::kernel::{self, Process};
 use crate::trace::note;
-use crate::world::{EventFilter, name, world};
-use crate::{machine, rng};
+use crate::world::{EventFilter, world};
+use crate::{rng, supervisor};
 
 /// The events after which a crash is most likely to expose a bug.
 const CRASH_TRIGGERS: &[EventFilter] = &[
@@ -38,7 +39,7 @@ pub fn keep_down(machines: &[usize], cuts_power: bool, meanwhile: impl FnOnce())
             None => note!("FAULT {} is killed", name(machine)),
         }
         world().machine(machine).holds += 1;
-        machine::stop(machine, loss);
+        supervisor::stop(machine, loss);
     }
     meanwhile();
     machines.iter().for_each(|machine| world().machine(*machine).holds -= 1);

@@ -8,12 +8,14 @@ use quorumlite::Consistency;
 
 use super::members::{TIMEOUT, admin_call, is_healthy, transfer_to};
 use super::{links, processes};
-use crate::invariants::liveness::{self, BOUND};
-use crate::invariants::{fresh_reads, write_lock};
+use crate::identity::name;
+use crate::invariants::fresh_reads;
+use crate::probes::liveness::BOUND;
+use crate::probes::{liveness, write_lock};
 use crate::rng;
 use crate::trace::note;
 use crate::workloads::{self, Client, counter};
-use crate::world::{name, world};
+use crate::world::world;
 
 /// A leader does not transfer leadership to a voter whose responses take over 500 ms. It still
 /// commits entries with that voter.

@@ -20,7 +20,7 @@ use pipe::{Packet, Pipe};
 pub use socket::{connect, listen};
 
 use crate::kernel::{self, Process};
-use crate::world::Locked;
+use crate::lock::Locked;
 
 /// All links and the packets in flight.
 pub struct Network {

@@ -14,7 +14,7 @@ mod schema;
 mod search;
 mod set;
 
-use std::sync::MutexGuard;
+use std::sync::{LazyLock, Mutex, MutexGuard};
 
 pub use client::Client;
 use quorumlite::{Consistency, Node, Statement};
@@ -24,25 +24,14 @@ use tokio::time::sleep;
 use crate::invariants::exactly_once::Ledger;
 use crate::invariants::fresh_reads::Increments;
 use crate::invariants::session_index::Indexes;
+use crate::lock::Locked;
+use crate::plan::Workload;
 use crate::rng;
-use crate::world::{Locked, world};
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Workload {
-    Registers,
-    Set,
-    ListAppend,
-    Bank,
-    Queue,
-    Names,
-    Counter,
-    Schema,
-    Search,
-}
+use crate::world::world;
 
 /// The requests and responses of all clients.
 #[derive(Default)]
-pub struct Histories {
+struct Histories {
     registers: registers::Registers,
     set: set::Set,
     lists: list_append::History,
@@ -55,15 +44,11 @@ pub struct Histories {
 }
 
 fn histories() -> MutexGuard<'static, Histories> {
-    world().histories.locked()
+    static HISTORIES: LazyLock<Mutex<Histories>> = LazyLock::new(Mutex::default);
+    HISTORIES.locked()
 }
 
 impl Workload {
-    pub const ALL: &[Workload] = {
-        use Workload::*;
-        &[Registers, Set, ListAppend, Bank, Queue, Names, Counter, Schema, Search]
-    };
-
     fn schema(self) -> &'static [&'static str] {
         match self {
             Workload::Registers => registers::SCHEMA,

@@ -7,9 +7,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::liveness::{self, BOUND};
+use crate::identity::name;
 use crate::trace::{broken, note, require};
 use crate::workloads::{Client, counter};
-use crate::world::{name, world};
+use crate::world::world;
 use crate::{kernel, rng};
 
 /// The 3 s, measured by the slowest clock.

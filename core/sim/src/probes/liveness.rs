@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use quorumlite::Node;
 
+use crate::identity::name;
 use crate::kernel;
 use crate::trace::{broken, require};
 use crate::workloads;
-use crate::world::{name, world};
+use crate::world::world;
 
 /// Covers TCP backoff, a retry after `open` times out, and a long statement after a restart.
 pub const BOUND: Duration = Duration::from_secs(45);

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use quorumlite::Status;
 
 use super::liveness;
+use crate::identity::name;
 use crate::trace::{broken, note, require};
-use crate::world::{name, world};
+use crate::world::world;
 
 /// Checks the result of the nodes' own periodic comparison of content hashes.
 pub fn see_status(status: &Status) {

@@ -1,0 +1,90 @@
+//! Connects the core's simulation hooks to the network, the trace and the invariants.
+
+use std::io;
+use std::net::SocketAddr;
+use std::thread::sleep;
+
+use quorumlite::simulation::{self, Connecting, Listener, Observed, Simulator};
+use quorumlite_sim_disk::calls::BEFORE_SYNC;
+
+use crate::identity::caller;
+use crate::invariants::invariants;
+use crate::trace::note;
+use crate::world::world;
+use crate::{kernel, network, rng};
+
+struct Hooks;
+
+pub fn install() {
+    simulation::install(&Hooks);
+    BEFORE_SYNC.get_or_init(|| sync);
+}
+
+fn sync() {
+    let stalled_until = world().machine(caller()).disk_stalls_until;
+    sleep(stalled_until.saturating_sub(kernel::now()) + rng::up_to(world().plan.sync));
+}
+
+impl Simulator for Hooks {
+    fn connect(&self, address: SocketAddr) -> Connecting {
+        Box::pin(network::connect(&world().network, caller(), address))
+    }
+
+    fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        network::listen(&world().network, address)
+    }
+
+    fn observe(&self, what: Observed) {
+        let machine = caller();
+        if let Observed::Committed { index, .. } = what
+            && world()
+                .machine(machine)
+                .running
+                .as_mut()
+                .is_some_and(|r| r.committed.replace(index) == Some(index))
+        {
+            return;
+        }
+        match &what {
+            Observed::Appended { entry, .. } => {
+                note!("appends {} of term {}", entry.index, entry.term)
+            }
+            Observed::Applying(entry) => note!("applies {}", entry.index),
+            Observed::Committed { index, .. } => note!("commits {index}"),
+            Observed::Voted { term, candidate, is_elected } => {
+                note!(
+                    "{} {candidate} in term {term}",
+                    if *is_elected { "is led by" } else { "votes for" }
+                );
+            }
+            Observed::Truncated { from } => {
+                note!("truncates its log from {from}");
+                world().count("truncations");
+            }
+            Observed::Purged { upto } => {
+                note!("has purged its log up to {upto}");
+                world().count("purges");
+            }
+            Observed::Installing { index } => {
+                note!("installs a snapshot at {index}");
+                world().count("snapshots");
+            }
+        }
+        let received = world().network.received(machine);
+        invariants().observe(machine, &what, received);
+        world().notify(machine, &what);
+    }
+
+    fn apply(&self) {
+        let takes = world().machine(caller()).next_command_takes.take();
+        if let Some(time) = takes {
+            note!("applies a command that takes {time:.3?}");
+            sleep(time);
+        }
+        sleep(rng::up_to(world().plan.apply));
+    }
+
+    fn after_commit(&self) {
+        sleep(rng::up_to(world().plan.apply));
+    }
+}

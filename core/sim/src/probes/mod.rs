@@ -1,0 +1,5 @@
+//! Invariants that the simulator checks by making its own calls to the nodes, one per file.
+
+pub mod equal_state;
+pub mod liveness;
+pub mod write_lock;
