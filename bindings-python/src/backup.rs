@@ -6,10 +6,10 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use quorumlite::{Backup, BackupStep, Cancel, LoadOptions, Upload};
 
-use crate::calls::Call;
 use crate::errors::Failure;
-use crate::operation::{Operation, Success};
-use crate::process::Process;
+use crate::operation::Operation;
+use crate::outcome::Success;
+use crate::process::{Call, Process};
 
 /// A core object that belongs to one process.
 struct Held<T> {
@@ -56,7 +56,9 @@ impl NativeBackup {
 impl NativeBackup {
     /// The next step: bytes, the fields of a progress, or those of the summary.
     fn next(&self, py: Python<'_>) -> PyResult<Operation> {
-        self.0.start(py, |backup| async move { backup.next().await.map(Success::BackupStep) })
+        self.0.start(py, |backup| async move {
+            backup.next().await.map(|step| Success::custom(move |py| step_to_py(py, step)))
+        })
     }
 
     /// Aborts the backup if it is still running.
@@ -68,13 +70,18 @@ impl NativeBackup {
 }
 
 /// Converts a step of [`NativeBackup::next`].
-pub(crate) fn step_to_py(py: Python<'_>, step: BackupStep) -> PyResult<Py<PyAny>> {
+fn step_to_py(py: Python<'_>, step: BackupStep) -> PyResult<Py<PyAny>> {
     let step = match step {
         BackupStep::Bytes(bytes) => PyBytes::new(py, &bytes).into_any(),
         BackupStep::Progress(p) => (p.stage, p.done, p.total).into_pyobject(py)?.into_any(),
         BackupStep::Done(done) => (done.index, done.bytes).into_pyobject(py)?.into_any(),
     };
     Ok(step.unbind())
+}
+
+/// The result of a load: its log index and its size in bytes.
+pub(crate) fn load_summary(summary: quorumlite::BackupSummary) -> Success {
+    Success::new((summary.index, summary.bytes))
 }
 
 /// A file that is uploaded in chunks.
@@ -98,7 +105,7 @@ impl NativeUpload {
         let cancel = Cancel::new();
         let options = LoadOptions { cancel: Some(cancel.clone()), ..LoadOptions::default() };
         let finish =
-            |upload: Arc<Upload>| async move { upload.finish(options).await.map(Success::Backup) };
+            |upload: Arc<Upload>| async move { upload.finish(options).await.map(load_summary) };
         Ok(self.0.start(py, finish)?.ending_with(move || cancel.cancel()))
     }
 

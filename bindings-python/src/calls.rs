@@ -4,23 +4,20 @@
 //! frames on that stack would abort the process, or free Python objects without the GIL. A thread
 //! requests the GIL after waiting, and periodically in any Python code. Therefore:
 //!
-//! - Anything that may run Python code is a [`Call`], and exit waits for all of them. Later calls
+//! - Anything that may run Python code is a `Call`, and exit waits for all of them. Later calls
 //!   are refused, and creating that error (`errors.rs`) runs no Python code.
 //! - A thread that exit could not wait for parks forever instead of returning.
-//! - Conversions may happen at any time, so they disable the garbage collector ([`converting`]),
+//! - Conversions may happen at any time, so they disable the garbage collector (`gc.rs`),
 //!   which would run Python finalizers.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread::{self, ThreadId};
 use std::time::Instant;
 
-use pyo3::ffi;
 use pyo3::prelude::*;
 
 use crate::errors::Failure;
 use crate::lock::lock;
-use crate::process::Process;
 
 #[derive(Default)]
 struct State {
@@ -51,6 +48,24 @@ pub(crate) struct Calls {
 }
 
 impl Calls {
+    /// Counts a new call, unless the interpreter is exiting.
+    pub(crate) fn enter(&self) -> Result<(), Failure> {
+        let mut state = lock(&self.state);
+        if state.may_end() {
+            return Err(Failure::closed());
+        }
+        state.inside += 1;
+        Ok(())
+    }
+
+    pub(crate) fn leave(&self) {
+        let mut state = lock(&self.state);
+        state.inside -= 1;
+        if state.inside == 0 && state.exiting.is_some() {
+            self.none.notify_all();
+        }
+    }
+
     /// Refuses new calls, waits for those in progress until `deadline`, and then lets no thread come
     /// back. To be called without the GIL.
     pub(crate) fn end(&self, deadline: Instant) {
@@ -79,7 +94,7 @@ impl Calls {
         })
     }
 
-    fn before_gil_acquire(&self) {
+    pub(crate) fn before_gil_acquire(&self) {
         let mut state = lock(&self.state);
         if state.abandoned && state.may_end() {
             drop(state);
@@ -90,85 +105,11 @@ impl Calls {
         state.returning += 1;
     }
 
-    fn after_gil_acquire(&self) {
+    pub(crate) fn after_gil_acquire(&self) {
         let mut state = lock(&self.state);
         state.returning -= 1;
         if state.returning == 0 && state.exiting.is_some() {
             self.none.notify_all();
         }
     }
-}
-
-/// A call in progress. It lasts until its result is a Python object.
-pub(crate) struct Call(&'static Process);
-
-impl Call {
-    /// Begins a call, unless this is a child of the process or the interpreter is exiting.
-    pub(crate) fn begin(process: &'static Process) -> Result<Self, Failure> {
-        // After a fork not even the lock may be touched.
-        if process.forked() {
-            return Err(Failure::Forked);
-        }
-        let mut state = lock(&process.calls.state);
-        if state.may_end() {
-            return Err(Failure::closed());
-        }
-        state.inside += 1;
-        Ok(Call(process))
-    }
-
-    pub(crate) fn process(&self) -> &'static Process {
-        self.0
-    }
-
-    /// Runs `work` without the GIL.
-    pub(crate) fn without_gil<T: Send>(
-        &self,
-        py: Python<'_>,
-        work: impl FnOnce() -> T + Send,
-    ) -> T {
-        let calls = &self.0.calls;
-        let result = py.detach(|| {
-            let result = catch_unwind(AssertUnwindSafe(work));
-            calls.before_gil_acquire();
-            result
-        });
-        calls.after_gil_acquire();
-        result.unwrap_or_else(|panic| resume_unwind(panic))
-    }
-}
-
-impl Drop for Call {
-    fn drop(&mut self) {
-        // A signal handler may have forked during the call.
-        if !self.0.forked() {
-            let mut state = lock(&self.0.calls.state);
-            state.inside -= 1;
-            if state.inside == 0 && state.exiting.is_some() {
-                self.0.calls.none.notify_all();
-            }
-        }
-    }
-}
-
-/// Makes Python objects, an exception included, with the garbage collector off.
-pub(crate) fn converting<T>(py: Python<'_>, work: impl FnOnce() -> PyResult<T>) -> PyResult<T> {
-    // An error is otherwise made when the method has returned.
-    without_collector(py, || work().inspect_err(|error| drop(error.value(py).clone())))
-}
-
-/// Runs `work` with Python's garbage collector off.
-pub(crate) fn without_collector<T>(_py: Python<'_>, work: impl FnOnce() -> T) -> T {
-    struct On(bool);
-    impl Drop for On {
-        fn drop(&mut self) {
-            if self.0 {
-                // SAFETY: as below; the guard does not outlive the function.
-                unsafe { ffi::PyGC_Enable() };
-            }
-        }
-    }
-    // SAFETY: the caller is attached to the interpreter, as `_py` shows.
-    let _on = On(unsafe { ffi::PyGC_Disable() } != 0);
-    work()
 }

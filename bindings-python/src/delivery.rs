@@ -4,18 +4,16 @@
 //! heartbeats, never wait for Python code.
 
 use std::sync::Mutex;
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::mpsc::{self, Sender};
 
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyList;
 
-use crate::calls::Call;
 use crate::errors::Failure;
 use crate::lock::lock;
-use crate::operation::{Outcome, Success};
-use crate::process::Process;
+use crate::outcome::{Outcome, Success};
 
 /// The destination of a result: a future and its event loop.
 pub(crate) struct Target {
@@ -25,7 +23,7 @@ pub(crate) struct Target {
     pub(crate) future: Py<PyAny>,
 }
 
-struct Completion {
+pub(crate) struct Completion {
     target: Target,
     outcome: Outcome,
 }
@@ -33,7 +31,7 @@ struct Completion {
 impl Completion {
     /// Leaks the Python objects. Dropping them would run their destructors on the next thread that
     /// enters native code.
-    fn forget(self) {
+    pub(crate) fn forget(self) {
         std::mem::forget(self.target);
     }
 }
@@ -53,16 +51,24 @@ impl Delivery {
         Delivery(Mutex::new(State::Idle))
     }
 
-    /// Starts the thread. Call it before setting a target, so that the caller sees any failure.
-    pub(crate) fn start(&self, process: &'static Process) -> Result<(), Failure> {
+    /// Starts the thread, which passes each batch of results to `handle`.
+    pub(crate) fn start(
+        &self,
+        handle: impl Fn(Vec<Completion>) + Send + 'static,
+    ) -> Result<(), Failure> {
         let mut state = lock(&self.0);
         match *state {
             State::Running(_) => return Ok(()),
             State::Stopped => return Err(Failure::closed()),
             State::Idle => {}
         }
-        let (parcels, incoming) = mpsc::channel();
-        quorumlite::host::spawn_thread("quorumlite-loop", move || run(process, &incoming))?;
+        let (parcels, incoming) = mpsc::channel::<Completion>();
+        quorumlite::host::spawn_thread("quorumlite-loop", move || {
+            while let Ok(first) = incoming.recv() {
+                // Deliver everything that is ready with one acquisition of the GIL.
+                handle(std::iter::once(first).chain(incoming.try_iter()).collect());
+            }
+        })?;
         *state = State::Running(parcels);
         Ok(())
     }
@@ -86,19 +92,8 @@ impl Delivery {
     }
 }
 
-fn run(process: &'static Process, incoming: &Receiver<Completion>) {
-    while let Ok(first) = incoming.recv() {
-        // Deliver everything that is ready with one acquisition of the GIL.
-        let batch: Vec<Completion> = std::iter::once(first).chain(incoming.try_iter()).collect();
-        match Call::begin(process) {
-            Ok(_call) => process.calls.with_gil(|py| deliver(py, batch)),
-            Err(_) => batch.into_iter().for_each(Completion::forget),
-        }
-    }
-}
-
 /// Wakes each loop once, with all of its results.
-fn deliver(py: Python<'_>, batch: Vec<Completion>) {
+pub(crate) fn deliver(py: Python<'_>, batch: Vec<Completion>) {
     type Results = Vec<(Py<PyAny>, Outcome)>;
     let mut by_loop: Vec<(Py<PyAny>, Results)> = Vec::new();
     for Completion { target, outcome } in batch {

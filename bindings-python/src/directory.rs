@@ -3,11 +3,9 @@
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use crate::calls::Call;
 use crate::convert;
 use crate::generated::{CheckReport, Recovery};
-use crate::node::detached;
-use crate::process::Process;
+use crate::process::{Call, Process, detached};
 
 /// Checks a data directory on the calling thread, without the GIL: the fields of
 /// `quorumlite.CheckReport`.

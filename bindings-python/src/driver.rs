@@ -4,8 +4,8 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 use quorumlite::driver::{self, UrlValue};
 
-use crate::calls::converting;
 use crate::errors::to_py;
+use crate::gc::converting;
 
 /// Return whether the text ends with a complete SQL statement. The SQL is not validated.
 #[pyfunction]

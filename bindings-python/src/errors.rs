@@ -6,7 +6,7 @@ use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use crate::calls::without_collector;
+use crate::gc::without_collector;
 use crate::lock::lock;
 
 /// Why an operation gave no result.

@@ -8,11 +8,12 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use quorumlite::EventStream;
 
-use crate::calls::{Call, converting};
 use crate::errors::Failure;
+use crate::gc::converting;
 use crate::generated::Event;
-use crate::operation::{Operation, Success};
-use crate::process::Process;
+use crate::operation::Operation;
+use crate::outcome::Success;
+use crate::process::{Call, Process};
 
 /// The native side of a stream of events.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]

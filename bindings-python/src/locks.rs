@@ -5,7 +5,8 @@ use quorumlite::{Lock, LockOptions};
 
 use crate::convert;
 use crate::node::NativeNode;
-use crate::operation::{Operation, Success};
+use crate::operation::Operation;
+use crate::outcome::Success;
 use crate::transaction::ProcessLocal;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
@@ -29,7 +30,7 @@ pub(crate) fn take_lock(
             true => Some(node.lock(&name, options).await?),
             false => node.try_lock(&name, options).await?,
         };
-        Ok(lock.map_or(Success::Done, Success::Locked))
+        Ok(Success::new(lock.map(NativeLock::new)))
     })
 }
 
@@ -42,7 +43,7 @@ pub(crate) fn lock_holder(
 ) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     let name = convert::required_text("name", name)?;
-    let work = async move { node.lock_holder(&name).await.map(Success::Holder) };
+    let work = async move { node.lock_holder(&name).await.map(holder_fields) };
     Operation::start_inline(py, &call, work)
 }
 
@@ -55,8 +56,12 @@ pub(crate) fn next_lock_holder(
     known: Option<u64>,
 ) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
-    let work = async move { node.next_lock_holder(&name, known).await.map(Success::Holder) };
+    let work = async move { node.next_lock_holder(&name, known).await.map(holder_fields) };
     Operation::start_inline(py, &call, work)
+}
+
+fn holder_fields(holder: Option<quorumlite::LockHolder>) -> Success {
+    Success::new(holder.map(|h| (h.node_id, h.token)))
 }
 
 /// The native side of a lock. When dropped, it is released.
@@ -99,7 +104,7 @@ impl NativeLock {
         let timeout = convert::seconds("timeout", timeout)?.unwrap_or(std::time::Duration::MAX);
         let lost = lock.lost();
         self.lock.run(py, async move {
-            Ok(Success::Bool(tokio::time::timeout(timeout, lost).await.is_ok()))
+            Ok(Success::new(tokio::time::timeout(timeout, lost).await.is_ok()))
         })
     }
 

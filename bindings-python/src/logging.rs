@@ -9,10 +9,9 @@ use pyo3::prelude::*;
 use pyo3::types::PyList;
 use quorumlite::host::LogRecord;
 
-use crate::calls::Call;
 use crate::convert;
 use crate::errors::to_py;
-use crate::process::Process;
+use crate::process::{Call, Process};
 
 /// Has `emit` called with lists of records: level, message, target, node id and log index.
 #[pyfunction]

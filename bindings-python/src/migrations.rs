@@ -6,7 +6,8 @@ use quorumlite::{MigrateOptions, Migration, MigrationStep, Migrations, Migrator}
 
 use crate::convert;
 use crate::node::NativeNode;
-use crate::operation::{Operation, Success};
+use crate::operation::Operation;
+use crate::outcome::Success;
 use crate::transaction::{NativeTransaction, ProcessLocal};
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
@@ -47,12 +48,14 @@ impl NativeMigrator {
     /// Returns the next step; see [`step_to_py`].
     fn next(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, migrator) = self.0.begin(py)?;
-        self.0.run(py, async move { migrator.next().await.map(Success::Step) })
+        self.0.run(py, async move {
+            migrator.next().await.map(|step| Success::custom(move |py| step_to_py(py, step)))
+        })
     }
 
     fn prepare_retry(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, migrator) = self.0.begin(py)?;
-        self.0.run(py, async move { Ok(Success::Bool(migrator.prepare_retry().await)) })
+        self.0.run(py, async move { Ok(Success::new(migrator.prepare_retry().await)) })
     }
 
     /// Continues even if the caller stops waiting.
@@ -67,7 +70,7 @@ impl NativeMigrator {
 }
 
 /// A version with its transaction; or, at the end, a list of the fields of a `quorumlite.MigrationReport`.
-pub(crate) fn step_to_py(py: Python<'_>, step: MigrationStep) -> PyResult<Py<PyAny>> {
+fn step_to_py(py: Python<'_>, step: MigrationStep) -> PyResult<Py<PyAny>> {
     Ok(match step {
         MigrationStep::Call { version, transaction } => {
             (version, NativeTransaction::new(transaction)).into_pyobject(py)?.into_any().unbind()

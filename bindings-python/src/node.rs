@@ -3,7 +3,6 @@
 
 use std::future::Future;
 use std::mem::ManuallyDrop;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use pyo3::prelude::*;
@@ -14,24 +13,26 @@ use quorumlite::{
     SessionOptions, TransactionMode, TransactionOptions, VoterPolicy, WriteOptions,
 };
 
-use crate::backup::{NativeBackup, NativeUpload};
-use crate::calls::Call;
+use crate::backup::{NativeBackup, NativeUpload, load_summary};
 use crate::convert;
 use crate::errors::{Failure, to_py};
 use crate::events::NativeEvents;
 use crate::generated;
 use crate::lock::lock;
-use crate::operation::{Operation, Outcome, Success};
-use crate::process::Process;
+use crate::operation::Operation;
+use crate::outcome::{Outcome, Success};
+use crate::process::{Call, Process, detached};
 use crate::queue;
+use crate::rows::{self, Rows};
 use crate::session::NativeSession;
 use crate::signals;
+use crate::stream::NativeStream;
 use crate::transaction::NativeAttempts;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
 /// An open node of this process. Dropped without `close`, it closes in the background.
-pub(crate) struct Handle {
+struct Handle {
     process: &'static Process,
     key: u64,
     /// None once closing has begun; `process` has it until that has ended.
@@ -94,7 +95,7 @@ pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>) -> PyResult<Operation> 
     // If cancelled, this releases the directory and the port.
     Operation::start_abandonable(process, async move {
         let node = Node::open(config).await?;
-        Ok(Success::Opened(Handle::new(process, node)))
+        Ok(Success::new(NativeNode { handle: Handle::new(process, node) }))
     })
     .map_err(|f| f.into_py(py))
 }
@@ -126,17 +127,8 @@ fn write_options(timeout: Any<'_, '_>, key: Any<'_, '_>) -> PyResult<WriteOption
     })
 }
 
-/// Runs a part of the core on the calling thread, without the GIL.
-pub(crate) fn detached<T: Send>(
-    py: Python<'_>,
-    call: &Call,
-    work: impl FnOnce() -> quorumlite::Result<T> + Send,
-) -> PyResult<T> {
-    match call.without_gil(py, || catch_unwind(AssertUnwindSafe(work))) {
-        Ok(Ok(value)) => Ok(value),
-        Ok(Err(e)) => Err(to_py(py, e)),
-        Err(_) => Err(Failure::Panic.into_py(py)),
-    }
+fn script_summary(s: quorumlite::ScriptSummary) -> Success {
+    Success::new((s.statements, s.rows_affected, s.index, s.commands))
 }
 
 /// The native side of a node.
@@ -146,11 +138,6 @@ pub(crate) struct NativeNode {
 }
 
 impl NativeNode {
-    /// A node that is open.
-    pub(crate) fn new(handle: Handle) -> Self {
-        NativeNode { handle }
-    }
-
     /// Begins a call.
     pub(crate) fn begin(&self, py: Python<'_>) -> PyResult<(Call, Node)> {
         let begun = Call::begin(self.handle.process);
@@ -206,10 +193,9 @@ impl NativeNode {
         let (_call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
         let options = write_options(timeout, key)?;
-        self.start(
-            py,
-            async move { node.execute_with(statement, options).await.map(Success::Executed) },
-        )
+        self.start(py, async move {
+            node.execute_with(statement, options).await.map(rows::Result::new).map(Success::new)
+        })
     }
 
     fn execute_batch(
@@ -223,7 +209,9 @@ impl NativeNode {
         let statements = convert::statements(statements)?;
         let options = write_options(timeout, key)?;
         self.start(py, async move {
-            node.execute_batch_with(statements, options).await.map(Success::Batch)
+            node.execute_batch_with(statements, options)
+                .await
+                .map(|all| Success::list(all, rows::Result::new))
         })
     }
 
@@ -260,7 +248,7 @@ impl NativeNode {
         let statement = convert::statement(sql, params)?;
         let options = read_options(py, consistency, max_staleness, timeout)?;
         Operation::start_inline(py, &call, async move {
-            node.query_with(statement, options).await.map(Success::Rows)
+            node.query_with(statement, options).await.map(Rows::new).map(Success::new)
         })
     }
 
@@ -293,10 +281,10 @@ impl NativeNode {
             return Err(raised);
         }
         match now? {
-            Some(rows) => Success::Rows(rows).into_py(py),
+            Some(rows) => Ok(Py::new(py, Rows::new(rows))?.into_any()),
             None => self
                 .start_read(py, options, async move |options| {
-                    node.query_with(statement, options).await.map(Success::Rows)
+                    node.query_with(statement, options).await.map(Rows::new).map(Success::new)
                 })?
                 .wait(py),
         }
@@ -318,7 +306,7 @@ impl NativeNode {
         let mut options = read_options(py, consistency, max_staleness, timeout)?;
         options.idle_timeout = convert::seconds("idle_timeout", idle_timeout)?;
         self.start_read(py, options, async move |options| {
-            node.query_stream(statement, options).await.map(|rows| Success::Stream(Box::new(rows)))
+            node.query_stream(statement, options).await.map(NativeStream::new).map(Success::new)
         })
     }
 
@@ -367,7 +355,7 @@ impl NativeNode {
         };
         self.start(
             py,
-            async move { node.execute_script(script, options).await.map(Success::Script) },
+            async move { node.execute_script(script, options).await.map(script_summary) },
         )
     }
 
@@ -384,7 +372,7 @@ impl NativeNode {
             ..WriteOptions::default()
         };
         self.start(py, async move {
-            node.execute_script_from(script, options).await.map(Success::Script)
+            node.execute_script_from(script, options).await.map(script_summary)
         })
     }
 
@@ -421,7 +409,7 @@ impl NativeNode {
 
     fn serialize(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, node) = self.begin(py)?;
-        self.start(py, async move { node.serialize().await.map(Success::Bytes) })
+        self.start(py, async move { node.serialize().await.map(Success::new) })
     }
 
     fn load(&self, py: Python<'_>, path: Any<'_, '_>) -> PyResult<Operation> {
@@ -429,7 +417,7 @@ impl NativeNode {
         let path = absolute(convert::path("path", path)?);
         let cancel = Cancel::new();
         let options = LoadOptions { cancel: Some(cancel.clone()), ..LoadOptions::default() };
-        let work = async move { node.load(path, options).await.map(Success::Backup) };
+        let work = async move { node.load(path, options).await.map(load_summary) };
         Ok(self.start(py, work)?.ending_with(move || cancel.cancel()))
     }
 
@@ -485,13 +473,15 @@ impl NativeNode {
 
     fn members(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, node) = self.begin(py)?;
-        self.start(py, async move { node.members().await.map(Success::Members) })
+        self.start(py, async move {
+            node.members().await.map(|all| Success::list(all, generated::Member::from))
+        })
     }
 
     fn wait_for_leader(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, node) = self.begin(py)?;
         let timeout = convert::seconds("timeout", timeout)?;
-        self.start(py, async move { node.wait_for_leader(timeout).await.map(Success::Text) })
+        self.start(py, async move { node.wait_for_leader(timeout).await.map(Success::new) })
     }
 
     /// Starts `Node::admin`. `arguments` holds the fields of `AdminCommand` that the command uses.
@@ -542,7 +532,9 @@ impl NativeNode {
 
     fn content_hash(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, node) = self.begin(py)?;
-        self.start(py, async move { node.content_hash().await.map(Success::Hash) })
+        self.start(py, async move {
+            node.content_hash().await.map(generated::ContentHash::from).map(Success::new)
+        })
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<Operation> {

@@ -7,24 +7,14 @@ use std::time::Duration;
 
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyBytes, PyList};
-use quorumlite::{ContentHash, ExecuteResult, Member};
 use tokio::task::AbortHandle;
 
-use crate::calls::Call;
 use crate::delivery::Target;
 use crate::errors::Failure;
-use crate::generated;
 use crate::lock::lock;
-use crate::locks::NativeLock;
-use crate::node::{Handle, NativeNode};
+use crate::outcome::{Outcome, Success};
 use crate::poll::Poller;
-use crate::process::Process;
-use crate::queue::NativeQueuedWrite;
-use crate::rows::{Result as PyExecuteResult, Rows as PyRows};
-use crate::stream::NativeStream;
-use crate::transaction::TransactionResult;
-use crate::tuples::Tuples;
+use crate::process::{Call, Process};
 
 /// How often a waiting thread checks for signals (Ctrl-C).
 const SIGNAL_SLICE: Duration = Duration::from_millis(100);
@@ -45,104 +35,10 @@ pub(crate) enum Inline {
     PollWithGilThenBlock,
 }
 
-/// An operation's result before conversion to Python.
-pub(crate) enum Success {
-    Done,
-    Opened(Handle),
-    Executed(ExecuteResult),
-    Batch(Vec<ExecuteResult>),
-    Rows(quorumlite::Rows),
-    Members(Vec<Member>),
-    Text(String),
-    Bytes(Vec<u8>),
-    Hash(ContentHash),
-    Stream(Box<quorumlite::RowStream>),
-    Next(Option<quorumlite::Rows>),
-    Statement(quorumlite::TransactionResult),
-    Statements(Vec<quorumlite::TransactionResult>),
-    /// A statement with its first rows, and the stream of any others.
-    Cursor(quorumlite::TransactionResult, Option<Box<quorumlite::RowStream>>),
-    Tuples(Option<quorumlite::Rows>),
-    Queued(quorumlite::QueuedWrite),
-    /// A log index or a savepoint number.
-    Index(u64),
-    Bool(bool),
-    Locked(quorumlite::Lock),
-    Holder(Option<quorumlite::LockHolder>),
-    Step(quorumlite::MigrationStep),
-    Described(quorumlite::StatementInfo),
-    Script(quorumlite::ScriptSummary),
-    Backup(quorumlite::BackupSummary),
-    BackupStep(quorumlite::BackupStep),
-}
-
-/// How an operation ended.
-pub(crate) type Outcome = Result<Success, Failure>;
-
-impl Success {
-    /// The Python object.
-    pub(crate) fn into_py(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        Ok(match self {
-            Success::Done => py.None(),
-            Success::Opened(handle) => Py::new(py, NativeNode::new(handle))?.into_any(),
-            Success::Executed(r) => Py::new(py, PyExecuteResult::new(r))?.into_any(),
-            Success::Batch(results) => {
-                let list = PyList::empty(py);
-                for r in results {
-                    list.append(Py::new(py, PyExecuteResult::new(r))?)?;
-                }
-                list.into_any().unbind()
-            }
-            Success::Statement(r) => Py::new(py, TransactionResult::new(r))?.into_any(),
-            Success::Statements(results) => {
-                let list = PyList::empty(py);
-                for r in results {
-                    list.append(Py::new(py, TransactionResult::new(r))?)?;
-                }
-                list.into_any().unbind()
-            }
-            Success::Cursor(mut result, rest) => {
-                let has_columns = !result.rows().columns().is_empty();
-                let rows = has_columns.then(|| Tuples::new(result.take_rows()));
-                let rest = rest.map(|rest| NativeStream::new(*rest));
-                (TransactionResult::new(result), rows, rest).into_pyobject(py)?.into_any().unbind()
-            }
-            Success::Tuples(rows) => rows.map(Tuples::new).into_pyobject(py)?.unbind(),
-            Success::Queued(write) => Py::new(py, NativeQueuedWrite::new(write))?.into_any(),
-            Success::Index(index) => index.into_pyobject(py)?.into_any().unbind(),
-            Success::Bool(flag) => PyBool::new(py, flag).to_owned().into_any().unbind(),
-            Success::Locked(lock) => Py::new(py, NativeLock::new(lock))?.into_any(),
-            Success::Holder(h) => h.map(|h| (h.node_id, h.token)).into_pyobject(py)?.unbind(),
-            Success::Step(step) => crate::migrations::step_to_py(py, step)?,
-            Success::Described(info) => crate::session::described(py, info)?,
-            Success::Script(s) => {
-                let fields = (s.statements, s.rows_affected, s.index, s.commands);
-                fields.into_pyobject(py)?.into_any().unbind()
-            }
-            Success::Backup(b) => (b.index, b.bytes).into_pyobject(py)?.into_any().unbind(),
-            Success::BackupStep(step) => crate::backup::step_to_py(py, step)?,
-            Success::Rows(rows) => Py::new(py, PyRows::new(rows))?.into_any(),
-            Success::Members(members) => {
-                PyList::new(py, members.into_iter().map(generated::Member::from))?
-                    .into_any()
-                    .unbind()
-            }
-            Success::Text(text) => text.into_pyobject(py)?.into_any().unbind(),
-            Success::Bytes(bytes) => PyBytes::new(py, &bytes).into_any().unbind(),
-            Success::Stream(rows) => Py::new(py, NativeStream::new(*rows))?.into_any(),
-            Success::Next(None) => py.None(),
-            Success::Next(Some(rows)) => Py::new(py, PyRows::new(rows))?.into_any(),
-            Success::Hash(h) => {
-                generated::ContentHash::from(h).into_pyobject(py)?.into_any().unbind()
-            }
-        })
-    }
-}
-
 enum State {
     Running,
     Deliver(Target),
-    Ended(Box<Outcome>),
+    Ended(Outcome),
     Taken,
 }
 
@@ -169,7 +65,7 @@ impl Slot {
         let mut state = lock(&self.state);
         match std::mem::replace(&mut *state, State::Taken) {
             State::Running => {
-                *state = State::Ended(Box::new(outcome));
+                *state = State::Ended(outcome);
                 drop(state);
                 self.ended.notify_all();
                 if let Some(notify) = lock(&self.notify).take() {
@@ -199,7 +95,7 @@ impl Slot {
     fn take(&self) -> Result<Option<Outcome>, ()> {
         let mut state = lock(&self.state);
         match std::mem::replace(&mut *state, State::Taken) {
-            State::Ended(outcome) => Ok(Some(*outcome)),
+            State::Ended(outcome) => Ok(Some(outcome)),
             State::Running => {
                 *state = State::Running;
                 Ok(None)
@@ -330,7 +226,7 @@ impl Operation {
 
     /// An operation that has ended already.
     pub(crate) fn ended(process: &'static Process, outcome: Outcome) -> Self {
-        Operation { slot: Slot::new(process, State::Ended(Box::new(outcome))), end: None }
+        Operation { slot: Slot::new(process, State::Ended(outcome)), end: None }
     }
 
     /// Calls `notify` on completion, unless the operation is already done.
@@ -395,14 +291,14 @@ impl Operation {
     fn deliver(&self, py: Python<'_>, event_loop: Py<PyAny>, future: Py<PyAny>) -> PyResult<()> {
         let process = self.slot.process;
         let _call = Call::begin(process).map_err(|f| f.into_py(py))?;
-        process.delivery.start(process).map_err(|f| f.into_py(py))?;
+        process.start_delivery().map_err(|f| f.into_py(py))?;
         let target = Target { event_loop, future };
         let mut state = lock(&self.slot.state);
         match std::mem::replace(&mut *state, State::Taken) {
             State::Running => *state = State::Deliver(target),
             State::Ended(outcome) => {
                 drop(state);
-                process.delivery.send(target, *outcome);
+                process.delivery.send(target, outcome);
             }
             other => {
                 *state = other;

@@ -1,7 +1,8 @@
 //! [`Process`]: per-process state (the runtime, open nodes and result delivery), and its handling
-//! at exit and after a fork.
+//! at exit and after a fork. A [`Call`] guards each use of it.
 
 use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::sync::{Mutex, OnceLock};
@@ -14,8 +15,8 @@ use quorumlite::Node;
 use quorumlite::host::Runtime;
 
 use crate::calls::Calls;
-use crate::delivery::Delivery;
-use crate::errors::Failure;
+use crate::delivery::{Completion, Delivery, deliver};
+use crate::errors::{Failure, to_py};
 use crate::lock::lock;
 
 /// How long the interpreter's exit may wait for open nodes to close.
@@ -124,6 +125,14 @@ impl Process {
         self.runtime.get().ok_or(Failure::Panic)
     }
 
+    /// Starts the delivery thread. Call it before setting a target, so that the caller sees any failure.
+    pub(crate) fn start_delivery(&'static self) -> Result<(), Failure> {
+        self.delivery.start(move |batch| match Call::begin(self) {
+            Ok(_call) => self.calls.with_gil(|py| deliver(py, batch)),
+            Err(_) => batch.into_iter().for_each(Completion::forget),
+        })
+    }
+
     /// Whether the interpreter is on its way out: no operation may start any more.
     pub(crate) fn stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
@@ -178,4 +187,61 @@ pub(crate) fn shutdown(py: Python<'_>) {
     let process = Process::current();
     process.stopping.store(true, Ordering::Release);
     py.detach(|| process.shutdown());
+}
+
+/// A call in progress. It lasts until its result is a Python object.
+pub(crate) struct Call(&'static Process);
+
+impl Call {
+    /// Begins a call, unless this is a child of the process or the interpreter is exiting.
+    pub(crate) fn begin(process: &'static Process) -> Result<Self, Failure> {
+        // After a fork not even the lock may be touched.
+        if process.forked() {
+            return Err(Failure::Forked);
+        }
+        process.calls.enter()?;
+        Ok(Call(process))
+    }
+
+    pub(crate) fn process(&self) -> &'static Process {
+        self.0
+    }
+
+    /// Runs `work` without the GIL.
+    pub(crate) fn without_gil<T: Send>(
+        &self,
+        py: Python<'_>,
+        work: impl FnOnce() -> T + Send,
+    ) -> T {
+        let calls = &self.0.calls;
+        let result = py.detach(|| {
+            let result = catch_unwind(AssertUnwindSafe(work));
+            calls.before_gil_acquire();
+            result
+        });
+        calls.after_gil_acquire();
+        result.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        // A signal handler may have forked during the call.
+        if !self.0.forked() {
+            self.0.calls.leave();
+        }
+    }
+}
+
+/// Runs a part of the core on the calling thread, without the GIL.
+pub(crate) fn detached<T: Send>(
+    py: Python<'_>,
+    call: &Call,
+    work: impl FnOnce() -> quorumlite::Result<T> + Send,
+) -> PyResult<T> {
+    match call.without_gil(py, || catch_unwind(AssertUnwindSafe(work))) {
+        Ok(Ok(value)) => Ok(value),
+        Ok(Err(e)) => Err(to_py(py, e)),
+        Err(_) => Err(Failure::Panic.into_py(py)),
+    }
 }

@@ -6,8 +6,10 @@ use pyo3::prelude::*;
 use quorumlite::{Node, QueuedWrite, Statement, WriteOptions};
 
 use crate::errors::Failure;
-use crate::operation::{Operation, Success};
+use crate::operation::Operation;
+use crate::outcome::Success;
 use crate::process::Process;
+use crate::rows;
 use crate::transaction::ProcessLocal;
 
 /// Queues a write. If the queue has space, the returned operation is already complete.
@@ -24,7 +26,9 @@ pub(crate) fn enqueue(
         let _inside = runtime.enter();
         taken.as_mut().poll(&mut Context::from_waker(Waker::noop()))
     };
-    let outcome = |taken: quorumlite::Result<_>| taken.map(Success::Queued).map_err(Failure::from);
+    let outcome = |taken: quorumlite::Result<_>| {
+        taken.map(NativeQueuedWrite::new).map(Success::new).map_err(Failure::from)
+    };
     match first {
         Poll::Ready(taken) => Ok(Operation::ended(process, outcome(taken))),
         Poll::Pending => Operation::start_abandonable(process, async move { outcome(taken.await) }),
@@ -48,8 +52,9 @@ impl NativeQueuedWrite {
     fn wait(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, write) = self.0.begin(py)?;
         let process = self.0.process;
-        let outcome =
-            |done: quorumlite::Result<_>| done.map(Success::Executed).map_err(Failure::from);
+        let outcome = |done: quorumlite::Result<_>| {
+            done.map(rows::Result::new).map(Success::new).map_err(Failure::from)
+        };
         if let Some(done) = write.outcome() {
             return Ok(Operation::ended(process, outcome(done)));
         }

@@ -53,7 +53,7 @@ impl Relay {
 /// Passes an uncatchable exception to `sys.unraisablehook`.
 #[pyfunction]
 pub(crate) fn unraisable(py: Python<'_>, error: Bound<'_, PyAny>, culprit: &Bound<'_, PyAny>) {
-    if let Ok(_call) = crate::calls::Call::begin(crate::process::Process::current()) {
+    if let Ok(_call) = crate::process::Call::begin(crate::process::Process::current()) {
         PyErr::from_value(error).write_unraisable(py, Some(culprit));
     }
 }

@@ -13,9 +13,9 @@ use pyo3::types::{PyBytes, PyCapsule, PyFloat, PyInt, PyList, PySlice, PyString,
 use quorumlite::{ExecuteResult, Value};
 
 use crate::arrow;
-use crate::calls::{Call, converting};
 use crate::convert;
-use crate::process::Process;
+use crate::gc::converting;
+use crate::process::{Call, Process};
 
 /// Above this many columns a name is looked up in a map instead of one by one.
 const FEW_COLUMNS: usize = 16;

@@ -6,18 +6,19 @@ use std::sync::{Arc, Mutex};
 use pyo3::prelude::*;
 use pyo3::types::{PyList, PyTuple};
 use quorumlite::driver::CallbackRelay;
-use quorumlite::{Session, Statement, StatementInfo, TransactionResult};
+use quorumlite::{RowStream, Session, Statement, StatementInfo, TransactionResult};
 
 use crate::bulk::{self, Batch};
-use crate::calls::Call;
 use crate::convert;
 use crate::errors::{Failure, to_py};
 use crate::lock::lock;
-use crate::node::detached;
-use crate::operation::{Inline, Operation, Success};
+use crate::operation::{Inline, Operation};
+use crate::outcome::Success;
+use crate::process::{Call, detached};
 use crate::relay::Relay;
 use crate::signals;
-use crate::transaction::ProcessLocal;
+use crate::stream::NativeStream;
+use crate::transaction::{self, ProcessLocal, statement_result, statement_results};
 use crate::tuples::Tuples;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
@@ -90,7 +91,7 @@ impl NativeSession {
         let (_call, session) = self.own.begin(py)?;
         let statement = convert::statement(sql, params)?;
         self.own.run(py, async move {
-            session.execute(statement.sql, statement.params).await.map(Success::Statement)
+            session.execute(statement.sql, statement.params).await.map(statement_result)
         })
     }
 
@@ -106,11 +107,11 @@ impl NativeSession {
         if !session.in_transaction()
             && let Some(result) = self.try_query_blocking(py, &call, &session, &statement)?
         {
-            return Ok(Operation::ended(call.process(), Ok(Success::Statement(result))));
+            return Ok(Operation::ended(call.process(), Ok(statement_result(result))));
         }
         let inline = self.inline(&session, &statement.sql);
         Operation::start_with(py, &call, inline, async move {
-            session.execute(statement.sql, statement.params).await.map(Success::Statement)
+            session.execute(statement.sql, statement.params).await.map(statement_result)
         })
     }
 
@@ -127,7 +128,7 @@ impl NativeSession {
         let inline = self.inline(&session, &statement.sql);
         Operation::start_with(py, &call, inline, async move {
             let executed = session.execute_streaming(statement.sql, statement.params).await;
-            executed.map(|(result, rest)| Success::Cursor(result, rest.map(Box::new)))
+            executed.map(|(result, rest)| Success::custom(move |py| cursor(py, result, rest)))
         })
     }
 
@@ -171,10 +172,8 @@ impl NativeSession {
     fn execute_batch(&self, py: Python<'_>, statements: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, session) = self.own.begin(py)?;
         let statements = convert::statements(statements)?;
-        self.own.run(
-            py,
-            async move { session.execute_batch(statements).await.map(Success::Statements) },
-        )
+        self.own
+            .run(py, async move { session.execute_batch(statements).await.map(statement_results) })
     }
 
     /// Runs `sql` with each of `rows`, as one write.
@@ -195,14 +194,16 @@ impl NativeSession {
                 }
                 Batch::Mixed(statements) => session.execute_batch(statements).await,
             };
-            results.map(Success::Statements)
+            results.map(statement_results)
         })
     }
 
     fn describe(&self, py: Python<'_>, sql: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, session) = self.own.begin(py)?;
         let sql = convert::statement(sql, py.None().bind(py))?.sql;
-        self.own.run(py, async move { session.describe(sql).await.map(Success::Described) })
+        self.own.run(py, async move {
+            session.describe(sql).await.map(|info| Success::custom(move |py| described(py, info)))
+        })
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<Operation> {
@@ -247,11 +248,23 @@ impl NativeSession {
 }
 
 /// The fields of `quorumlite.StatementInfo`.
-pub(crate) fn described(py: Python<'_>, info: StatementInfo) -> PyResult<Py<PyAny>> {
+fn described(py: Python<'_>, info: StatementInfo) -> PyResult<Py<PyAny>> {
     let columns =
         info.columns.into_iter().map(|c| (c.name, c.declared_type, c.origin, c.table, c.database));
     let columns = PyTuple::new(py, columns.collect::<Vec<_>>())?;
     let parameters = PyTuple::new(py, info.parameters)?;
     let fields = (parameters, columns, info.read_only, info.tail).into_pyobject(py)?;
     Ok(fields.into_any().unbind())
+}
+
+/// Converts the outcome of [`NativeSession::execute_streaming`].
+fn cursor(
+    py: Python<'_>,
+    mut result: TransactionResult,
+    rest: Option<RowStream>,
+) -> PyResult<Py<PyAny>> {
+    let has_columns = !result.rows().columns().is_empty();
+    let rows = has_columns.then(|| Tuples::new(result.take_rows()));
+    let fields = (transaction::TransactionResult(result), rows, rest.map(NativeStream::new));
+    Ok(fields.into_pyobject(py)?.into_any().unbind())
 }

@@ -7,10 +7,13 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use quorumlite::RowStream;
 
-use crate::calls::{Call, converting};
 use crate::errors::Failure;
-use crate::operation::{Operation, Success};
-use crate::process::Process;
+use crate::gc::converting;
+use crate::operation::Operation;
+use crate::outcome::Success;
+use crate::process::{Call, Process};
+use crate::rows::Rows;
+use crate::tuples::Tuples;
 
 /// The native side of a stream of rows. When dropped, it ends the read.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
@@ -57,8 +60,12 @@ impl NativeStream {
         let rows = self.rows(py)?.clone();
         // Cancellation closes the stream, because the rows in flight are lost.
         let abandoned = rows.clone();
-        let work =
-            async move { rows.next_rows(most).await.map(Success::Next).map_err(Failure::from) };
+        let work = async move {
+            rows.next_rows(most)
+                .await
+                .map(|rows| Success::new(rows.map(Rows::new)))
+                .map_err(Failure::from)
+        };
         let operation = Operation::start(self.process, work).map_err(|f| f.into_py(py))?;
         Ok(operation.ending_with(move || abandoned.close()))
     }
@@ -67,7 +74,8 @@ impl NativeStream {
     fn next_tuples(&self, py: Python<'_>) -> PyResult<Operation> {
         let call = Call::begin(self.process).map_err(|f| f.into_py(py))?;
         let rows = self.rows(py)?.clone();
-        let work = async move { rows.next_batch().await.map(Success::Tuples) };
+        let work =
+            async move { rows.next_batch().await.map(|rows| Success::new(rows.map(Tuples::new))) };
         Operation::start_inline(py, &call, work)
     }
 

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use pyo3::prelude::*;
 use quorumlite::{Attempts, Transaction};
 
-use crate::calls::Call;
 use crate::convert;
 use crate::errors::{Failure, to_py};
-use crate::operation::{Operation, Success};
-use crate::process::Process;
+use crate::operation::Operation;
+use crate::outcome::Success;
+use crate::process::{Call, Process};
 use crate::rows::Rows;
+use crate::stream::NativeStream;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
@@ -75,7 +76,7 @@ impl NativeTransaction {
         let (call, tx) = self.0.begin(py)?;
         let statement = convert::statement(sql, params)?;
         Operation::start_inline(py, &call, async move {
-            tx.query(statement.sql, statement.params).await.map(Success::Rows)
+            tx.query(statement.sql, statement.params).await.map(Rows::new).map(Success::new)
         })
     }
 
@@ -90,7 +91,8 @@ impl NativeTransaction {
         self.0.run(py, async move {
             tx.query_stream(statement.sql, statement.params)
                 .await
-                .map(|rows| Success::Stream(Box::new(rows)))
+                .map(NativeStream::new)
+                .map(Success::new)
         })
     }
 
@@ -103,20 +105,20 @@ impl NativeTransaction {
         let (call, tx) = self.0.begin(py)?;
         let statement = convert::statement(sql, params)?;
         Operation::start_inline(py, &call, async move {
-            tx.execute(statement.sql, statement.params).await.map(Success::Statement)
+            tx.execute(statement.sql, statement.params).await.map(statement_result)
         })
     }
 
     fn execute_batch(&self, py: Python<'_>, statements: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, tx) = self.0.begin(py)?;
         let statements = convert::statements(statements)?;
-        self.0.run(py, async move { tx.execute_batch(statements).await.map(Success::Statements) })
+        self.0.run(py, async move { tx.execute_batch(statements).await.map(statement_results) })
     }
 
     /// Returns the number for `end_savepoint`.
     fn begin_savepoint(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, tx) = self.0.begin(py)?;
-        self.0.run(py, async move { tx.begin_savepoint().await.map(Success::Index) })
+        self.0.run(py, async move { tx.begin_savepoint().await.map(Success::new) })
     }
 
     fn end_savepoint(&self, py: Python<'_>, number: u64, keep: bool) -> PyResult<Operation> {
@@ -126,7 +128,7 @@ impl NativeTransaction {
 
     fn commit(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, tx) = self.0.begin(py)?;
-        let work = async move { tx.commit().await.map(Success::Index).map_err(Failure::from) };
+        let work = async move { tx.commit().await.map(Success::new).map_err(Failure::from) };
         Operation::start(self.0.process, work).map_err(|f| f.into_py(py))
     }
 
@@ -172,7 +174,7 @@ impl NativeAttempts {
     ) -> PyResult<Operation> {
         let (_call, attempts) = self.0.begin(py)?;
         let (_other, ended) = ended.get().0.begin(py)?;
-        let work = async move { Ok(Success::Bool(attempts.prepare_retry(&ended).await)) };
+        let work = async move { Ok(Success::new(attempts.prepare_retry(&ended).await)) };
         Operation::start(self.0.process, work).map_err(|f| f.into_py(py))
     }
 }
@@ -180,13 +182,14 @@ impl NativeAttempts {
 /// The result of a statement. In an optimistic transaction, reading a counter before the commit can
 /// cause a conflict; after it, the counters hold the committed values.
 #[pyclass(frozen, module = "quorumlite")]
-pub(crate) struct TransactionResult(quorumlite::TransactionResult);
+pub(crate) struct TransactionResult(pub(crate) quorumlite::TransactionResult);
 
-impl TransactionResult {
-    /// Takes the core's result over.
-    pub(crate) fn new(result: quorumlite::TransactionResult) -> Self {
-        TransactionResult(result)
-    }
+pub(crate) fn statement_result(result: quorumlite::TransactionResult) -> Success {
+    Success::new(TransactionResult(result))
+}
+
+pub(crate) fn statement_results(results: Vec<quorumlite::TransactionResult>) -> Success {
+    Success::list(results, TransactionResult)
 }
 
 #[pymethods]

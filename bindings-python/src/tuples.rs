@@ -6,7 +6,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use quorumlite::Rows;
 
-use crate::calls::converting;
+use crate::gc::converting;
 use crate::rows::tuple_of;
 
 /// An iterator over rows as plain tuples.
