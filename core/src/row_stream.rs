@@ -1,6 +1,5 @@
 //! [`RowStream`]: rows that are read in chunks.
 
-use quorumlite_sqlite::Spool;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Rows;
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::RowSource;
+use quorumlite_sqlite::{RowSource, Spool};
 use tokio::sync::Mutex;
 
 /// The result of [`Node::query_stream`](crate::Node::query_stream); also a [`Stream`] of batches.
@@ -35,11 +34,14 @@ struct State {
     error_returned: bool,
 }
 
+type OnFetch = Box<dyn Fn() + Send + Sync>;
+
 enum Source {
     /// The query is still running.
     Running(RowSource),
     /// The query has ended, and any further rows are in a file.
-    Finished(Option<Spool>),
+    /// The callback reports each fetch.
+    Finished(Option<Spool>, OnFetch),
 }
 
 impl RowStream {
@@ -48,8 +50,13 @@ impl RowStream {
     }
 
     /// A stream of the `first` rows of a finished query, and then of the `rest`.
-    pub(crate) fn finished(first: Rows, rest: Option<Spool>, closing: &Cancel) -> RowStream {
-        RowStream::of(first, Cancel::child([closing]), Source::Finished(rest))
+    pub(crate) fn finished(
+        first: Rows,
+        rest: Option<Spool>,
+        closing: &Cancel,
+        on_fetch: OnFetch,
+    ) -> RowStream {
+        RowStream::of(first, Cancel::child([closing]), Source::Finished(rest, on_fetch))
     }
 
     fn of(first: Rows, cancel: Cancel, source: Source) -> RowStream {
@@ -122,13 +129,18 @@ impl State {
         let Some(source) = &mut self.source else {
             return Poll::Ready(self.error.clone().map(Err));
         };
+        if let Source::Finished(_, on_fetch) = source {
+            on_fetch();
+        }
         if self.rest.as_slice().is_empty() {
             let next = match source {
                 Source::Running(rows) => rows.poll_next(cx),
-                Source::Finished(rest) => Poll::Ready(match rest.as_mut().map(Spool::next_batch) {
-                    Some(Ok(rows)) if rows.is_empty() => None,
-                    batch => batch.map(|rows| Ok(head.like(rows?))),
-                }),
+                Source::Finished(rest, _) => {
+                    Poll::Ready(match rest.as_mut().map(Spool::next_batch) {
+                        Some(Ok(rows)) if rows.is_empty() => None,
+                        batch => batch.map(|rows| Ok(head.like(rows?))),
+                    })
+                }
             };
             match next {
                 Poll::Pending => return Poll::Pending,

@@ -173,7 +173,8 @@ impl Completion {
     fn again(&self) -> Completion {
         Completion {
             node: self.node.clone(),
-            threads: self.threads, commands: self.commands.clone(),
+            threads: self.threads,
+            commands: self.commands.clone(),
             files: FilenameCompleter::new(),
         }
     }

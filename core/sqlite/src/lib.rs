@@ -87,7 +87,7 @@ pub use storage::checkpoint_policy::{CheckpointPolicy, INTERVAL as CHECKPOINT_IN
 pub use storage::copy::{check_copy, check_free_space, vacuum_copy};
 pub use storage::database::Database;
 pub use storage::dump::dump;
-pub use storage::image::{Image, verify_image};
+pub use storage::image::{Image, ImageRequest, verify_image};
 pub use watchdog::commit_guard::Hold;
 pub use watchdog::crash_marker::halted_in;
 pub use watchdog::monitor::{ApplyMonitor, CommandTimer};

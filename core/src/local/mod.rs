@@ -6,7 +6,6 @@ mod open;
 mod options;
 mod read;
 
-use quorumlite_cluster::WaitLimits;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -24,7 +23,7 @@ use quorumlite_base::host::memory_folder::Claim;
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::config::Config;
-use quorumlite_cluster::{ClusterCore, GroupedWrite, Slot};
+use quorumlite_cluster::{ClusterCore, GroupedWrite, Slot, WaitLimits};
 use quorumlite_sqlite::Key;
 pub(crate) use read::STREAM_IDLE;
 use tokio_util::sync::CancellationToken;

@@ -3,11 +3,8 @@
 use quorumlite_base::error::Result;
 
 use super::Node;
-use crate::session::Session;
-use crate::session::SessionOptions;
-use crate::transaction::Attempts;
-use crate::transaction::Transaction;
-use crate::transaction::TransactionOptions;
+use crate::session::{Session, SessionOptions};
+use crate::transaction::{Attempts, Transaction, TransactionOptions};
 
 impl Node {
     /// Runs `work` in a [`Transaction`] and commits, or rolls back if `work` fails. **`work` may

@@ -1,19 +1,14 @@
 //! Calls with many parameter sets or large results.
 
-use super::handle::Inner;
-use super::handle::Session;
-use super::handle::no_result;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::{Params, Statement};
+use quorumlite_sqlite::{Verb, mentions};
+
+use super::handle::{Inner, Session, no_result};
 use super::limited::LimitedWrite;
 use super::open::Form;
 use crate::row_stream::RowStream;
-use crate::transaction::Transaction;
-use crate::transaction::TransactionMode;
-use crate::transaction::TransactionResult;
-use quorumlite_base::error::Result;
-use quorumlite_base::statement::Params;
-use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::Verb;
-use quorumlite_sqlite::mentions;
+use crate::transaction::{Transaction, TransactionMode, TransactionResult};
 
 impl Session {
     /// Runs `sql` once for each of `rows`, atomically. The result has the total number of changes,
@@ -44,8 +39,8 @@ impl Session {
         Ok(TransactionResult::total(&self.execute_batch(statements).await?))
     }
 
-    /// As [`Session::execute`], without a limit on the size of a query's result. The result has the
-    /// first rows, and the stream any others, which wait in a temporary file. Later statements,
+    /// As [`Session::execute`], without a limit on the size of a query's result. The rows of a large
+    /// result wait in a temporary file, and come from the stream instead. Later statements,
     /// COMMIT and ROLLBACK do not affect the stream.
     ///
     /// # Errors
@@ -56,10 +51,15 @@ impl Session {
         params: impl Into<Params>,
     ) -> Result<(TransactionResult, Option<RowStream>)> {
         let mut result = self.execute_as(Statement::new(sql, params), Form::Streaming).await?;
-        let rest = result.take_rest().map(|rest| {
-            RowStream::finished(result.rows().like(Vec::new()), Some(rest), &self.inner.closing)
-        });
-        Ok((result, rest))
+        let rest @ Some(_) = result.take_rest() else { return Ok((result, None)) };
+        let first = result.take_rows();
+        let (head, closing) =
+            (TransactionResult::of_rows(first.like(Vec::new())), &self.inner.closing);
+        let stream = match &self.lock().await.state.open {
+            Some(open) => open.transaction.stream_of(first, rest, closing),
+            None => RowStream::finished(first, rest, closing, Box::new(|| ())),
+        };
+        Ok((head, Some(stream)))
     }
 
     /// Runs a query whose result does not fit in memory, in a transaction of its own.

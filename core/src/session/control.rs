@@ -1,9 +1,10 @@
 //! [`Control`]: a parsed transaction control statement
 //! (<https://www.sqlite.org/lang_transaction.html>, <https://www.sqlite.org/lang_savepoint.html>).
 
-use crate::transaction::TransactionMode;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_sqlite::{identifier, multiple_statements, tokens};
+
+use crate::transaction::TransactionMode;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Control {

@@ -1,21 +1,18 @@
 //! Describes a session's statements without running them.
 
-use super::control::control;
-use super::description_cache::DescriptionCache;
-use super::description_cache::SCHEMA_VERSION;
-use super::handle::Session;
-use super::limited::LimitedWrite;
-use super::pragmas::PragmaAction;
-use super::pragmas::pragma;
-use crate::driver::numbered;
+use std::sync::Arc;
+
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::Result;
-use quorumlite_base::statement::Rows;
-use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::StatementInfo;
-use quorumlite_sqlite::first_statement;
-use quorumlite_sqlite::is_independent_of_transaction;
-use std::sync::Arc;
+use quorumlite_base::statement::{Rows, Statement};
+use quorumlite_sqlite::{StatementInfo, first_statement, is_independent_of_transaction};
+
+use super::control::control;
+use super::description_cache::{DescriptionCache, SCHEMA_VERSION};
+use super::handle::Session;
+use super::limited::LimitedWrite;
+use super::pragmas::{PragmaAction, pragma};
+use crate::driver::numbered;
 
 impl Session {
     /// Returns a statement's parameters and columns without running it.

@@ -2,44 +2,27 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorumlite_base::boxed::Boxed;
-use quorumlite_base::boxed::boxed;
+use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::Error;
-use quorumlite_base::error::ErrorKind;
-use quorumlite_base::error::Result;
-use quorumlite_base::statement::Params;
-use quorumlite_base::statement::Rows;
-use quorumlite_base::statement::Statement;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::ChangeCounters;
-use quorumlite_sqlite::Verb;
-use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_sqlite::callbacks::forbidden_in_write;
-use quorumlite_sqlite::is_independent_of_transaction;
+use quorumlite_sqlite::callbacks::{Callbacks, forbidden_in_write};
+use quorumlite_sqlite::{ChangeCounters, Verb, is_independent_of_transaction};
 
 use super::authorize::is_ignored;
-use super::control::Control;
-use super::control::control;
+use super::control::{Control, control};
 use super::counters::Counters;
 use super::description_cache::DescriptionCache;
-use super::limited::COLUMNS;
-use super::limited::LimitedWrite;
-use super::open::Form;
-use super::open::OpenTransaction;
+use super::limited::{COLUMNS, LimitedWrite};
+use super::open::{Form, OpenTransaction};
 use super::options::SessionOptions;
-use super::pragmas::CONTENT_FOREIGN_KEYS;
-use super::pragmas::PragmaAction;
-use super::pragmas::Settings;
-use super::pragmas::pragma;
+use super::pragmas::{CONTENT_FOREIGN_KEYS, PragmaAction, Settings, pragma};
 use super::temporary::Temporary;
 use crate::driver::numbered;
-use crate::local::LocalNode;
-use crate::local::ReadOptions;
-use crate::local::STREAM_IDLE;
+use crate::local::{LocalNode, ReadOptions, STREAM_IDLE};
 use crate::row_stream::RowStream;
 use crate::transaction::TransactionResult;
 

@@ -1,14 +1,11 @@
 //! Runs BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE.
 
-use super::control::Control;
-use super::control::failed;
-use super::handle::Session;
-use super::handle::State;
-use super::open::OpenTransaction;
-use super::open::no_savepoint;
-use crate::transaction::Transaction;
-use crate::transaction::TransactionMode;
 use quorumlite_base::error::Result;
+
+use super::control::{Control, failed};
+use super::handle::{Session, State};
+use super::open::{OpenTransaction, no_savepoint};
+use crate::transaction::{Transaction, TransactionMode};
 
 impl Session {
     pub(super) async fn control(&self, state: &mut State, control: Control) -> Result<()> {

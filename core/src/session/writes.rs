@@ -1,37 +1,25 @@
 //! Runs a session's writes, and the reads in its transactions.
 
-use super::counters::Replaced;
-use super::handle::Inner;
-use super::handle::Session;
-use super::handle::State;
-use super::handle::read_only;
-use super::handle::session_closed;
-use super::open::Form;
-use super::open::OpenTransaction;
-use super::pragmas::Settings;
-use crate::transaction::Attempts;
-use crate::transaction::Transaction;
-use crate::transaction::TransactionMode;
-use crate::transaction::TransactionResult;
-use quorumlite_base::boxed::Boxed;
-use quorumlite_base::boxed::boxed;
-use quorumlite_base::error::Error;
-use quorumlite_base::error::ErrorKind;
-use quorumlite_base::error::Result;
-use quorumlite_base::statement::Params;
-use quorumlite_base::statement::Rows;
-use quorumlite_base::statement::Statement;
-use quorumlite_cluster::WaitLimits;
-use quorumlite_cluster::consensus::stopped_maybe_applied;
-use quorumlite_sqlite::DEFER_FOREIGN_KEYS;
-use quorumlite_sqlite::FOREIGN_KEYS_OFF;
-use quorumlite_sqlite::FOREIGN_KEYS_ON;
-use quorumlite_sqlite::Verb;
-use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_sqlite::last_insert_rowid_directive;
-use quorumlite_sqlite::mentions;
 use std::sync::Arc;
 use std::time::Duration;
+
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_cluster::WaitLimits;
+use quorumlite_cluster::consensus::stopped_maybe_applied;
+use quorumlite_sqlite::callbacks::Callbacks;
+use quorumlite_sqlite::{
+    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, Verb, last_insert_rowid_directive,
+    mentions,
+};
+
+use super::counters::Replaced;
+use super::handle::{Inner, Session, State, read_only, session_closed};
+use super::open::{Form, OpenTransaction};
+use super::pragmas::Settings;
+use crate::transaction::{Attempts, Transaction, TransactionMode, TransactionResult};
 
 impl Session {
     /// Writes in autocommit mode, or in the open transaction, which also accepts reads.
@@ -143,13 +131,18 @@ impl Session {
                 busy_timeout: Some(busy_timeout),
                 long_running: options.timeout.is_none(),
             };
-            let written = node.write_within(all.clone(), None, limits);
-            let written = match node.core()?.writes.is_locked() {
-                false => written.await,
-                true => {
-                    let written = boxed(closing.unless(async { Ok(written.await) })).await;
-                    written.map_err(|_| stopped_maybe_applied(&session_closed()))?
+            let writes = &node.core()?.writes;
+            // Closing lets a write finish, but does not wait for another transaction.
+            let abandoned = async {
+                _ = closing.unless(std::future::pending::<Result<()>>()).await;
+                while !writes.is_locked() {
+                    env::sleep(Duration::from_millis(50)).await;
                 }
+            };
+            let written = tokio::select! {
+                biased;
+                written = node.write_within(all.clone(), None, limits) => written,
+                () = abandoned => Err(stopped_maybe_applied(&session_closed())),
             };
             match written {
                 // Speculative execution invokes callbacks, and measures the budget that is needed.

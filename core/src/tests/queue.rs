@@ -1,9 +1,9 @@
 //! Queued writes on stalled nodes.
 
-use quorumlite_cluster::consensus::Admission;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use quorumlite_cluster::consensus::Admission;
 
 use crate::tests::{TEST_TIMEOUT, close, cluster};
 use crate::{Config, ErrorKind, Node, Statement, WriteOptions, params};

@@ -1,25 +1,17 @@
 //! [`Call`]: runs the statements of one call in a transaction.
 
-use super::record::Validation;
-use quorumlite_sqlite::Repeats;
-use quorumlite_sqlite::RunOptions;
-use quorumlite_sqlite::SpeculativeOutcome;
-use quorumlite_sqlite::Step;
 use std::sync::Arc;
 use std::time::Instant;
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::Error;
-use quorumlite_base::error::ErrorKind;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::CallbackEffect;
-use quorumlite_sqlite::Snapshot;
-use quorumlite_sqlite::StepKind;
 use quorumlite_sqlite::callbacks::Callbacks;
+use quorumlite_sqlite::{
+    CallbackEffect, Repeats, RunOptions, Snapshot, SpeculativeOutcome, Step, StepKind,
+};
 
-use super::record::Recorded;
-use super::record::TransactionResult;
+use super::record::{Recorded, TransactionResult, Validation};
 
 #[derive(Clone, PartialEq)]
 pub(super) enum CallKind {

@@ -1,22 +1,16 @@
 //! Ends a transaction: commits it with or without the write lock, or rolls it back.
 
-use super::locking::STEP_TIME;
-use super::progress::MAX_INLINE_DROP;
-use super::progress::Progress;
-use super::progress::into_steps;
-use super::progress::over;
-use quorumlite_base::env::InjectedBug;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use quorumlite_base::boxed::boxed;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::Error;
-use quorumlite_base::error::Result;
+use quorumlite_base::env::{InjectedBug, blocking};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_cluster::ClusterCore;
 
-use super::handle::Inner;
-use super::handle::Transaction;
+use super::handle::{Inner, Transaction};
+use super::locking::STEP_TIME;
+use super::progress::{MAX_INLINE_DROP, Progress, into_steps, over};
 
 /// Freeing more bytes of statements than this takes milliseconds, so it runs in the background.
 const BACKGROUND_DROP_BYTES: usize = 1 << 20;
@@ -137,7 +131,7 @@ impl Inner {
     }
 
     /// Ends the transaction without sending anything. Returns a log index that covers its reads.
-    async fn discard(&self, mut progress: Progress) -> Result<u64> {
+    pub(super) async fn discard(&self, mut progress: Progress) -> Result<u64> {
         let read = progress.snapshot.as_ref().map_or(0, |snapshot| snapshot.index());
         let predecessors =
             progress.lock.as_ref().map(|lock| lock.predecessors(self.limits().deadline));

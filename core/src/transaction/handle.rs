@@ -1,39 +1,27 @@
 //! [`Transaction`]: the handle of one interactive transaction.
 
-use super::progress::OVER;
-use super::progress::Progress;
-use super::progress::over;
 use std::fmt;
-use std::sync::Arc;
-use std::sync::OnceLock;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use quorumlite_base::boxed::Boxed;
-use quorumlite_base::boxed::boxed;
+use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
-use quorumlite_base::error::Error;
-use quorumlite_base::error::ErrorKind;
-use quorumlite_base::error::Result;
-use quorumlite_base::statement::Params;
-use quorumlite_base::statement::Rows;
-use quorumlite_base::statement::Statement;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::ClusterCore;
-use quorumlite_sqlite::Key;
-use quorumlite_sqlite::SnapshotReader;
-use quorumlite_sqlite::StatementInfo;
 use quorumlite_sqlite::callbacks::Callbacks;
+use quorumlite_sqlite::{Key, SnapshotReader, StatementInfo};
 
 use super::call::CallKind;
 use super::clock::Clock;
 use super::options::TransactionOptions;
+use super::progress::{OVER, Progress, over};
 use super::record::TransactionResult;
-use crate::local::LocalNode;
-use crate::local::ReadOptions;
+use crate::local::{LocalNode, ReadOptions};
 
 /// An interactive transaction, from [`Node::begin`](crate::Node::begin) or
 /// [`Node::transaction`](crate::Node::transaction). It may have any size.

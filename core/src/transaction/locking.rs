@@ -56,7 +56,10 @@ impl Inner {
                 // It may never write. Only a commit would reveal that the lease had been lost.
                 self.catch_up().await?;
             }
-            let (lock, inherited) = self.cancel.unless(self.acquire(progress.has_writes)).await?;
+            // Keys are not in the speculative state.
+            let may_inherit = !progress.has_writes && self.key.is_none();
+            let (lock, inherited) =
+                self.cancel.unless(core.writes.lock(self.limits(), may_inherit)).await?;
             let is_current = progress.version == lock.base();
             let own = progress.snapshot.as_ref();
             match own.filter(|own| progress.has_writes && is_current && own.is_active()) {
@@ -72,17 +75,6 @@ impl Inner {
             self.start_clock();
             Ok(())
         })
-    }
-
-    /// Waits for the lock. Returns the previous holder's snapshot, or else lets this node catch up.
-    async fn acquire(&self, has_writes: bool) -> Result<(WriteGuard, Option<Arc<Snapshot>>)> {
-        let mut lock = self.node.core()?.writes.lock(self.limits()).await?;
-        // Keys are not in the speculative state.
-        let inherited = if has_writes || self.key.is_some() { None } else { lock.inherit() };
-        if inherited.is_none() {
-            lock.catch_up(self.limits()).await?;
-        }
-        Ok((lock, inherited))
     }
 
     /// Repeats the transaction so far on the lock's snapshot, and continues there.

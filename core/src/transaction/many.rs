@@ -2,7 +2,7 @@
 
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Params, Statement};
-use quorumlite_sqlite::{Repeats, Verb};
+use quorumlite_sqlite::{Repeats, Verb, mentions};
 
 use super::call::CallKind;
 use super::handle::Transaction;
@@ -26,6 +26,8 @@ impl Transaction {
         if rows.len() > 1
             && Verb::of(&sql) == Verb::Change
             && !has_hooks
+// A failed attempt would change these for the batch.
+&& !["last_insert_rowid", "changes"].iter().any(|name| mentions(&sql, name))
             && self.inner.node.core()?.writes.has_write_lock()
         {
             self.run(Vec::new(), CallKind::Repeated(Vec::new())).await?;

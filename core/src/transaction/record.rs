@@ -1,25 +1,16 @@
 //! Records a transaction's statements and which results the caller has read. Only those results are
 //! validated at commit.
 
-use quorumlite_base::error::Result;
-use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::Spool;
 use std::fmt;
-use std::sync::Arc;
-use std::sync::OnceLock;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use quorumlite_base::statement::ExecuteResult;
-use quorumlite_base::statement::Rows;
-use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::CallbackEffect;
-use quorumlite_sqlite::Observed;
-use quorumlite_sqlite::SpeculativeOutcome;
-use quorumlite_sqlite::Step;
-use quorumlite_sqlite::StepKind;
-use quorumlite_sqlite::digest;
-use quorumlite_sqlite::digest_error;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::{ExecuteResult, Rows, Statement};
+use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::{
+    CallbackEffect, Observed, SpeculativeOutcome, Spool, Step, StepKind, digest, digest_error,
+};
 
 /// The result of one write in a transaction.
 ///

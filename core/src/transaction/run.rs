@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{InjectedBug, blocking};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::check_size;
@@ -102,8 +102,14 @@ impl Inner {
             true => Ok(call.read(&statements, &kind)),
             false => call.run_speculatively(statements, kind, next),
         };
-        let done =
-            self.work(is_brief, work).await.inspect_err(|error| self.snapshot_ended(error))?;
+        let done = match self.work(is_brief, work).await {
+            // INSERT OR ROLLBACK ends the transaction, perhaps because of a predecessor's row.
+            Err(error) if error.kind() == ErrorKind::Constraint => {
+                boxed(self.discard(std::mem::take(progress))).await.and(Err(error))
+            }
+            done => done,
+        };
+        let done = done.inspect_err(|error| self.snapshot_ended(error))?;
 
         progress.record(done.recorded);
         progress.needs_lock |= done.needs_lock;

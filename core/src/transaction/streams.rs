@@ -1,16 +1,16 @@
 //! Row streams in a transaction.
 
+use std::sync::Arc;
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_sqlite::{Spool, StreamTimeouts, is_query};
+
 use super::call::CallKind;
+use super::handle::Transaction;
 use super::progress::over;
 use super::record::TransactionResult;
-use quorumlite_sqlite::is_query;
-
-use quorumlite_base::error::Result;
-use quorumlite_base::statement::Params;
-use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::StreamTimeouts;
-
-use super::handle::Transaction;
 use crate::row_stream::RowStream;
 
 impl Transaction {
@@ -37,7 +37,7 @@ impl Transaction {
         if !inner.options.read_only {
             let kind = if is_query(&statement.sql) { CallKind::Stream } else { CallKind::Read };
             let mut result = self.run(vec![statement], kind).await?.pop().ok_or_else(over)?;
-            return Ok(RowStream::finished(
+            return Ok(self.stream_of(
                 result.take_rows(),
                 result.take_rest(),
                 inner.node.closing(),
@@ -63,6 +63,18 @@ impl Transaction {
         let rows = inner.cancel.unless(opened).await;
         core.counters.read(&rows);
         rows.map(RowStream::new)
+    }
+
+    /// Streams a finished query's rows. The transaction is not idle while they are fetched.
+    pub(crate) fn stream_of(
+        &self,
+        first: Rows,
+        rest: Option<Spool>,
+        closing: &Cancel,
+    ) -> RowStream {
+        let transaction = Arc::downgrade(&self.inner);
+        let on_fetch = move || drop(transaction.upgrade().map(|inner| inner.running()));
+        RowStream::finished(first, rest, closing, Box::new(on_fetch))
     }
 
     /// As [`Transaction::execute_batch`], but a query may leave rows for

@@ -1,22 +1,17 @@
 //! Lets statements on a session's temporary tables read a transaction's state, and records those
 //! reads for validation at commit.
 
-use super::progress::over;
-use super::record::Validation;
-use quorumlite_sqlite::Locked;
-use quorumlite_sqlite::ReadKind;
 use std::time::Instant;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::Snapshot;
-use quorumlite_sqlite::TemporaryOutcome;
+use quorumlite_sqlite::{Locked, ReadKind, Snapshot, TemporaryOutcome};
 
 use super::call::CallKind;
-use super::handle::AbortOnDrop;
-use super::handle::Transaction;
-use super::record::Recorded;
+use super::handle::{AbortOnDrop, Transaction};
+use super::progress::over;
+use super::record::{Recorded, Validation};
 
 impl Transaction {
     /// Awaits `statement`. Dropping the future aborts the transaction, as the outcome is unknown.

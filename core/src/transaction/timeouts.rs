@@ -1,13 +1,13 @@
 //! Enforces a transaction's idle and total timeouts by releasing its snapshot and its lock.
 
-use quorumlite_base::cancel::Cancel;
-use quorumlite_cluster::WaitLimits;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_cluster::WaitLimits;
 
 use super::handle::{Inner, lock_lost};
 use crate::local::Timed;

@@ -1,21 +1,19 @@
 //! [`Loader`]: replaces the cluster's database with a file, through the log.
 
-use crate::consensus::Admission;
-use crate::routing::lease_arbiter::LeaseArbiter;
-use quorumlite_sqlite::LoadAction;
 use std::sync::Arc;
 use std::time::Instant;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::LoadStep;
+use quorumlite_sqlite::{LoadAction, LoadStep};
 
-use crate::consensus::{Consensus, codec};
+use crate::consensus::{Admission, Consensus, codec};
 use crate::peers::Peers;
 use crate::proto;
 use crate::proto::Method;
 use crate::replica::Replica;
 use crate::routing::deadline::remaining_ms;
 use crate::routing::leader::Router;
+use crate::routing::lease_arbiter::LeaseArbiter;
 
 /// Sends the steps of a load to the leader, and checks for free disk space.
 pub struct Loader {

@@ -1,6 +1,5 @@
 //! [`Reporter`]: status and metrics, collected without network or disk I/O.
 
-use crate::routing::lease_arbiter::LeaseArbiter;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,6 +20,7 @@ use super::replica_check::ReplicaCheck;
 use crate::consensus::Consensus;
 use crate::peers::Peers;
 use crate::replica::Replica;
+use crate::routing::lease_arbiter::LeaseArbiter;
 
 /// The interval of updates to the application's metrics recorder.
 const RECORD_INTERVAL: Duration = Duration::from_secs(2);

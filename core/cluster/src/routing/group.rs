@@ -4,16 +4,16 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use prost::Message;
-use quorumlite_base::env;
+use quorumlite_base::boxed::boxed;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{CommandResult, Key, precheck_statements, result_dropped};
 use quorumlite_transport::WireError;
 
-use super::deadline::{WaitLimits, deadline, deadline_exceeded, remaining_ms};
-use super::leader::{MAX_ATTEMPT, Request, maybe_applied, replaced};
-use super::writes::{Writes, check_size};
-use crate::consensus::{MAX_COMMANDS, Proposed, codec, transfer_time};
+use super::deadline::{WaitLimits, deadline, deadline_exceeded};
+use super::leader::{Request, maybe_applied, replaced};
+use super::writes::{Round, Writes, check_size};
+use crate::consensus::{MAX_COMMANDS, Proposed, codec};
 use crate::proto;
 use crate::proto::Method;
 
@@ -76,7 +76,7 @@ impl Writes {
         let ids: Vec<_> = commands.iter().map(|_| self.request_ids.begin()).collect();
         let commands = ids.iter().zip(commands).map(|(id, command)| id.identify(command)).collect();
         let group = proto::GroupRequest { commands, lease, timeout_ms: 0 };
-        let attempt = |unknown, deadline| self.attempt_group(&group, unknown, deadline);
+        let attempt = |round| boxed(self.attempt_group(&group, round));
         match self.within(limits, attempt).await {
             Ok(results) if results.len() == ids.len() => results,
             failed => vec![Err(failed.err().unwrap_or_else(missing_result)); ids.len()],
@@ -86,15 +86,12 @@ impl Writes {
     async fn attempt_group(
         &self,
         group: &proto::GroupRequest,
-        mut unknown: bool,
-        deadline: Instant,
+        round: Round,
     ) -> Result<Vec<CommandResult>> {
         let mut body = group.encode_to_vec();
         let bytes = body.len();
-        // Expire with each attempt, so that retries do not pile up on the leader. The data travels
-        // twice: to the leader, then to the followers.
-        let attempt = MAX_ATTEMPT + transfer_time(2 * bytes);
-        let timeout_ms = remaining_ms(deadline.min(env::now() + attempt));
+        let (Round { deadline, mut unknown, .. }, timeout) = (round, round.timeout(bytes));
+        let timeout_ms = timeout.as_millis() as u64;
         // Protobuf merges concatenated messages.
         proto::GroupRequest { timeout_ms, ..Default::default() }.encode_raw(&mut body);
         let local = || async {
@@ -106,7 +103,7 @@ impl Writes {
             let response: proto::GroupResponse = codec::decode(body, "the results of writes")?;
             response.results.into_iter().map(result_from_proto).collect()
         };
-        let request = Request::new(Method::ExecuteGroup, body.into());
+        let request = Request { timeout, ..Request::new(Method::ExecuteGroup, body.into()) };
         let mut results =
             self.router.track_attempts(&mut unknown, deadline, request, local, decode).await?;
         for result in results.iter_mut().filter(|_| unknown) {

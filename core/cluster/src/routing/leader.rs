@@ -11,7 +11,7 @@ use quorumlite_base::env::{Elapsed, InjectedBug};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_transport::{CallError, Lane};
 
-use crate::consensus::{Consensus, codec, stopped_maybe_applied, transfer_time};
+use crate::consensus::{Consensus, codec, stopped_maybe_applied};
 use crate::peers::Peers;
 use crate::proto;
 use crate::proto::Method;
@@ -40,11 +40,13 @@ pub(super) struct Request {
     pub body: Bytes,
     /// The ID by which a read is cancelled; 0 for other requests.
     pub read: u64,
+    /// For a write, the timeout of one attempt.
+    pub timeout: Duration,
 }
 
 impl Request {
     pub(crate) fn new(method: Method, body: Bytes) -> Request {
-        Request { method, body, read: 0 }
+        Request { method, body, read: 0, timeout: MAX_ATTEMPT }
     }
 }
 
@@ -190,11 +192,7 @@ impl Router {
         let (lane, timeout) = match request.method {
             // A retry would restart the read, so allow it the whole deadline.
             Method::Query => (Lane::Data, left),
-            method if is_write(method) => {
-                // The data travels twice: to the leader, then to the followers.
-                let transfer = transfer_time(2 * request.body.len());
-                (Lane::Data, left.min(MAX_ATTEMPT + transfer))
-            }
+            method if is_write(method) => (Lane::Data, left.min(request.timeout)),
             // The last step of a load rewrites the whole database on every replica.
             Method::Load => (Lane::Bulk, left),
             _ => (Lane::Control, left.min(MAX_ATTEMPT)),

@@ -4,8 +4,8 @@
 //! depend on it: after a lost lease, apply refuses the commit (`quorumlite_sqlite::Locked`).
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
@@ -40,6 +40,8 @@ pub(super) struct LeaseState {
     pub pipeline: watch::Sender<Pipeline>,
     /// What the last holder left for the next one.
     pub overlay: Mutex<Option<Overlay>>,
+    /// When its first transaction could begin.
+    pub ready: OnceLock<Instant>,
     /// The lock was used since the keeper last looked.
     pub was_used: AtomicBool,
     /// Tells the keeper that a recalled lease may have become idle.

@@ -26,10 +26,8 @@ use crate::proto;
 use crate::proto::Method;
 use crate::replica::Replica;
 
-/// The longest wait of one attempt to write. It is below the RPC timeout, so that the sender learns
-/// that nothing was proposed.
-const MAX_WAIT: Duration = Duration::from_secs(4);
-/// For the same reason, the wait ends up to this long before the sender's deadline.
+/// A write stops waiting up to this long before its sender does, so that the sender learns that
+/// nothing was proposed.
 pub(super) const REPLY_TIME: Duration = Duration::from_millis(400);
 /// How often the holder is announced, and how long members may take to answer, besides round trips.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(250);
@@ -104,7 +102,7 @@ impl LeaseArbiter {
         // Boxed, because every write creates this future.
         boxed(async move {
             let left = deadline.saturating_duration_since(env::now());
-            let wait = MAX_WAIT.min(left - REPLY_TIME.min(left / 4));
+            let wait = left - REPLY_TIME.min(left / 4);
             tokio::select! {
                 biased;
                 admission = term.admit(entry) => Ok(admission),

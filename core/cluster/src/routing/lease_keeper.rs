@@ -143,7 +143,8 @@ impl Keeper {
                 }
                 () = may_be_idle.notified() => false,
             };
-            let (pipeline, is_recalled) = (*pipeline.borrow(), status.borrow().is_recalled);
+            let is_recalled = status.borrow().is_recalled;
+            let pipeline = *pipeline.borrow();
             if (is_unused || is_recalled) && pipeline.answered == pipeline.sent {
                 self.writes.arbiter.queue.retire_if_idle(&self.lease);
             }

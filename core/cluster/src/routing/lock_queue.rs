@@ -42,7 +42,8 @@ pub(super) struct QueueState {
     pub lease: Option<Lease>,
     /// The lease that was granted last, until it is released.
     pub granted: Weak<LeaseState>,
-    /// Since when a transaction of this node holds the lock, and when its lease was granted.
+    /// Since when a transaction of this node holds the lock, and since when they have followed
+    /// each other without waiting for the cluster.
     pub held: Option<(Instant, Instant)>,
     /// The holder that the leader announced last, and when.
     announced: Option<(Holder, Instant)>,
@@ -86,9 +87,9 @@ impl LockQueue {
     async fn wait<T>(&self, turn: impl Future<Output = T>, limits: WaitLimits) -> Result<T> {
         let (mut turn, start) = (pin!(turn), env::now());
         loop {
-            // The busy timeout runs only while this node has the lease.
+            // The busy timeout runs only while transactions of this node are the cause.
             let busy = self.state.lock().held.zip(limits.busy_timeout);
-            let busy = busy.map(|((_, granted), timeout)| granted.max(start) + timeout);
+            let busy = busy.map(|((_, since), timeout)| since.max(start) + timeout);
             let deadline = busy.into_iter().fold(limits.lock_deadline(start), Instant::min);
             if let Ok(guard) =
                 env::timeout_at(deadline.min(env::now() + CHECK_INTERVAL), &mut turn).await

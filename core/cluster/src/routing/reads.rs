@@ -77,7 +77,7 @@ impl Reads {
             read,
             after,
         });
-        let request = Request { method: Method::Query, body, read };
+        let request = Request { read, ..Request::new(Method::Query, body) };
         let local =
             || self.query_as_leader(statement.clone(), after, deadline, cancel, guard.clone());
         self.router

@@ -33,7 +33,7 @@ const MAX_OVERLAY_AGE: Duration = Duration::from_millis(100);
 /// How long after its deadline a command waits for the keeper's more precise error.
 const REPLY_GRACE: Duration = Duration::from_millis(50);
 
-/// Dropping this releases the lock. Call [`WriteGuard::inherit`] or [`WriteGuard::catch_up`] first.
+/// Dropping this releases the lock.
 pub struct WriteGuard {
     writes: Arc<Writes>,
     lease: Lease,
@@ -53,16 +53,26 @@ impl Writes {
 
     /// Whether a transaction is known to hold the write lock.
     pub fn is_locked(&self) -> bool {
-        self.arbiter.queue.holder().is_some()
+        self.arbiter.holder().is_some()
     }
 
     /// Waits for the write lock. Dropping the future gives up the place in the queue.
     ///
+    /// Returns the previous holder's snapshot if possible. Otherwise this node has applied every
+    /// earlier write, so a new snapshot is current.
+    ///
     /// # Errors
     /// `Busy` (`SQLITE_BUSY`); `Unavailable` without a leader; the error that stopped this node.
-    pub async fn lock(self: &Arc<Self>, limits: WaitLimits) -> Result<WriteGuard> {
+    pub async fn lock(
+        self: &Arc<Self>,
+        mut limits: WaitLimits,
+        may_inherit: bool,
+    ) -> Result<(WriteGuard, Option<Arc<Snapshot>>)> {
         let (queue, start) = (&self.arbiter.queue, env::now());
+        let (timeout, lock_deadline) = (limits.deadline - start, limits.lock_deadline(start));
         let turn = queue.exclude(limits).await?;
+        // A long wait in the queue must leave time for a failover.
+        limits.deadline = lock_deadline.min(env::now() + timeout);
         let lease = queue.state.lock().lease.take();
         let lease = match lease.filter(|lease| lease.state.admits_more()) {
             Some(lease) => lease,
@@ -74,32 +84,38 @@ impl Writes {
         if env::timeout_at(limits.deadline, status.wait_for(is_decided)).await.is_err()
             && self.consensus.leadership.leader().is_some()
         {
-            _ = env::timeout_at(limits.lock_deadline(start), status.wait_for(is_decided)).await;
+            _ = env::timeout_at(lock_deadline, status.wait_for(is_decided)).await;
         }
-        let Some((_, granted)) = status.borrow().grant else {
+        if status.borrow().grant.is_none() {
             let error = status.borrow().error.clone();
             return Err(error.unwrap_or_else(|| match self.arbiter.holder() {
                 None => queue.timed_out(),
                 holder => locked(holder),
             }));
-        };
-        queue.state.lock().held = Some((env::now(), granted));
+        }
         let lineage = Lineage { since: start, root: 0, versions: 0..=0 };
-        Ok(WriteGuard {
+        let mut guard = WriteGuard {
             writes: self.clone(),
             lease,
             lineage,
             predecessors: 0,
             chunks: 0,
             _turn: turn,
-        })
+        };
+        let overlay = guard.lease.state.overlay.lock().take();
+        let inherited = overlay.filter(|_| may_inherit).and_then(|overlay| guard.inherit(overlay));
+        if inherited.is_none() {
+            guard.catch_up(WaitLimits { deadline: env::now() + timeout, ..limits }).await?;
+        }
+        queue.state.lock().held =
+            Some((env::now(), *guard.lease.state.ready.get_or_init(env::now)));
+        Ok((guard, inherited))
     }
 }
 
 impl WriteGuard {
     /// Continues on the previous holder's snapshot, if it includes all that this node has applied.
-    pub fn inherit(&mut self) -> Option<Arc<Snapshot>> {
-        let Overlay { snapshot, lineage } = self.lease.state.overlay.lock().take()?;
+    fn inherit(&mut self, Overlay { snapshot, lineage }: Overlay) -> Option<Arc<Snapshot>> {
         let database = self.writes.consensus.database();
         let is_usable = env::since(lineage.since) < MAX_OVERLAY_AGE
             && lineage.contains(database.data_version())
@@ -111,26 +127,24 @@ impl WriteGuard {
         })
     }
 
-    /// Waits until this node has applied every earlier write, so that a new snapshot is current.
-    ///
-    /// # Errors
-    /// As [`Writes::lock`]; `Timeout` if this node does not catch up.
-    pub async fn catch_up(&mut self, limits: WaitLimits) -> Result<()> {
-        drop(self.lease.state.overlay.lock().take());
+    async fn catch_up(&mut self, limits: WaitLimits) -> Result<()> {
         let root = self.wait_applied(limits).await?;
         // The top bit sets these apart from the versions of other writes.
         let first = 1 << 63 | random_u64()? >> 2;
         self.lineage = Lineage { since: env::now(), root, versions: first..=first };
-        self.predecessors = 0;
         Ok(())
     }
 
-    /// Waits as [`WriteGuard::catch_up`], but only returns the applied data version.
+    /// Waits until this node has applied every earlier write, and returns the data version.
+    ///
+    /// # Errors
+    /// As [`Writes::lock`]; `Timeout` if this node does not catch up.
     pub async fn wait_applied(&self, limits: WaitLimits) -> Result<u64> {
         let Writes { replica, consensus, .. } = &*self.writes;
         let mut pipeline = self.lease.state.pipeline.subscribe();
+        let timeout = limits.deadline - env::now();
         let drained = pipeline.wait_for(|pipeline| pipeline.answered == pipeline.sent);
-        if env::timeout_at(limits.deadline, drained).await.is_err() {
+        if env::timeout_at(limits.lock_deadline(env::now()), drained).await.is_err() {
             return Err(consensus
                 .leadership
                 .leader()
@@ -140,8 +154,8 @@ impl WriteGuard {
         let index =
             granted.max(pipeline.borrow().index).max(consensus.database().last_claim_index());
         match limits.long_running {
-            true => replica.wait_while_applying(index, limits.deadline - env::now()).await?,
-            false => replica.wait_applied(index, limits.deadline).await?,
+            true => replica.wait_while_applying(index, timeout).await?,
+            false => replica.wait_applied(index, env::now() + timeout).await?,
         }
         Ok(consensus.database().data_version())
     }

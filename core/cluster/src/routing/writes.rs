@@ -1,10 +1,5 @@
 //! [`Writes`]: exactly-once execution of writes.
 
-use super::deadline::WaitLimits;
-use super::lease_arbiter::{LeaseArbiter, REPLY_TIME};
-use super::lock_queue::is_locked;
-use crate::consensus::Admission;
-use quorumlite_sqlite::leases::is_claim;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,13 +10,16 @@ use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
+use quorumlite_sqlite::leases::is_claim;
 use quorumlite_sqlite::{Key, Step, precheck_statements, too_complex};
 use tokio::sync::oneshot;
 
-use super::deadline::{deadline, deadline_exceeded, remaining_ms};
-use super::leader::{Request, Router, is_transient, maybe_applied, replaced};
+use super::deadline::{WaitLimits, deadline, deadline_exceeded};
+use super::leader::{MAX_ATTEMPT, Request, Router, is_transient, maybe_applied, replaced};
+use super::lease_arbiter::{LeaseArbiter, REPLY_TIME};
+use super::lock_queue::is_locked;
 use super::request_id::{RequestId, RequestIds};
-use crate::consensus::{Consensus, Proposed, codec};
+use crate::consensus::{Admission, Consensus, Proposed, codec, transfer_time};
 use crate::proto;
 use crate::proto::Method;
 use crate::replica::Replica;
@@ -75,8 +73,7 @@ impl Writes {
         self.commit(statements, &[], key, limits)
     }
 
-    /// Like [`Writes::execute`], with the `steps` of an optimistic transaction. Rare paths are
-    /// boxed, because every write creates this future.
+    /// Like [`Writes::execute`], with the `steps` of an optimistic transaction.
     pub async fn commit(
         &self,
         statements: &Arc<[Statement]>,
@@ -97,50 +94,44 @@ impl Writes {
             false => Some(self.arbiter.queue.share(&mut limits).await?),
         };
         let write = Write { request_id: self.request_ids.begin(), statements, steps, key, bytes };
-        let attempt = |unknown, deadline| self.attempt(&write, unknown, deadline);
+        let attempt = |round| boxed(self.attempt(&write, round));
         self.within(limits, attempt).await.map_err(|error| with_key_advice(error, key))
     }
 
-    /// Repeats `attempt` as far as `limits` allow. It receives whether an earlier one may have been
-    /// applied, and its deadline.
-    pub(crate) async fn within<T, F>(
+    /// Repeats `attempt` as far as `limits` allow.
+    pub(super) async fn within<T, F>(
         &self,
         limits: WaitLimits,
-        attempt: impl Fn(bool, Instant) -> F,
+        attempt: impl Fn(Round) -> F,
     ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
-        let (start, mut deadline) = (env::now(), limits.deadline);
-        let (mut unknown, mut was_applying) = (false, false);
+        let (start, mut was_applying) = (env::now(), false);
+        let mut round = Round { deadline: limits.deadline, unknown: false, was_locked: false };
         loop {
-            let error = match attempt(unknown, deadline).await {
+            let error = match attempt(round).await {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
             let (now, lock_deadline) = (env::now(), limits.lock_deadline(start));
             if is_locked(&error) && now + REPLY_TIME < lock_deadline {
-                deadline = lock_deadline;
+                (round.deadline, round.was_locked) = (lock_deadline, true);
                 continue;
             }
             // The leader may need longer than this node, so allow one more period afterwards.
             let is_applying = self.consensus.apply.is_applying();
             let makes_progress = std::mem::replace(&mut was_applying, is_applying) || is_applying;
-            unknown = error.effect() == Effect::Unknown && error.kind() == ErrorKind::Timeout;
-            if !(limits.long_running && unknown && makes_progress) {
+            round.unknown = error.effect() == Effect::Unknown && error.kind() == ErrorKind::Timeout;
+            if !(limits.long_running && round.unknown && makes_progress) {
                 return Err(error);
             }
-            deadline = now + (limits.deadline - start).max(REPLY_TIME);
+            round.deadline = now + (limits.deadline - start).max(REPLY_TIME);
         }
     }
 
-    fn attempt<'a>(
-        &'a self,
-        write: &'a Write<'_>,
-        mut unknown: bool,
-        deadline: Instant,
-    ) -> Boxed<'a, Result<Vec<ExecuteResult>>> {
-boxed(async move {
+    async fn attempt(&self, write: &Write<'_>, round: Round) -> Result<Vec<ExecuteResult>> {
+        let Round { deadline, mut unknown, .. } = round;
         if !unknown && self.consensus.leadership.is_leader() {
             let (me, proposed) =
                 ((self.replica.node_id(), ""), pin!(self.propose(write, deadline)));
@@ -154,7 +145,7 @@ boxed(async move {
                     }
                 };
         }
-        self.forward(write, unknown, deadline).await })
+        self.forward(write, Round { unknown, ..round }).await
     }
 
     async fn propose(&self, write: &Write<'_>, deadline: Instant) -> Result<Vec<ExecuteResult>> {
@@ -211,19 +202,20 @@ boxed(async move {
         })
     }
 
-    /// `unknown`: it may have been applied already.
     fn forward<'a>(
         &'a self,
         write: &'a Write<'_>,
-        unknown: bool,
-        deadline: Instant,
+        round: Round,
     ) -> Boxed<'a, Result<Vec<ExecuteResult>>> {
+        let (Round { unknown, deadline, .. }, timeout) = (round, round.timeout(write.bytes));
         let body = codec::encode(&proto::ExecuteRequest {
             command: Some(write.command()),
-            timeout_ms: remaining_ms(deadline),
+            timeout_ms: timeout.as_millis() as u64,
         });
         let (request, local) =
-            (Request::new(Method::Execute, body), move || boxed(self.propose(write, deadline)));
+            (Request { timeout, ..Request::new(Method::Execute, body) }, move || {
+                boxed(self.propose(write, deadline))
+            });
         boxed(self.router.on_leader(unknown, deadline, request, local, |body| {
             codec::results_from_proto(codec::decode(body, "the result of a write")?)
         }))
@@ -248,6 +240,26 @@ boxed(async move {
             self.router.unless_replaced(me, Method::Execute, at, std::pin::pin!(proposed)).await;
         let results = proposed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())???;
         Ok(codec::encode(&codec::results_to_proto(&results)))
+    }
+}
+
+/// The attempts to send a write until one deadline.
+#[derive(Clone, Copy)]
+pub(super) struct Round {
+    pub deadline: Instant,
+    /// An earlier round may have applied the write.
+    pub unknown: bool,
+    /// An earlier round ended while waiting for the write lock.
+    was_locked: bool,
+}
+
+impl Round {
+    /// The timeout of one attempt with `bytes`, on both nodes, so that retries do not pile up on the
+    /// leader. A write that waits for the lock is not resent, or it would lose its place each time.
+    pub(super) fn timeout(&self, bytes: usize) -> Duration {
+        let left = self.deadline - env::now();
+        // The data travels twice: to the leader, then to the followers.
+        if self.was_locked { left } else { left.min(MAX_ATTEMPT + transfer_time(2 * bytes)) }
     }
 }
 

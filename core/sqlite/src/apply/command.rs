@@ -1,33 +1,25 @@
 //! [`Command`]: the atomic unit of a write, and its execution inside the writer's transaction.
 
-use crate::apply::locked::Locked;
 use std::cell::Cell;
 use std::sync::Arc;
 
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::Error;
-use quorumlite_base::error::Result;
-use quorumlite_base::statement::ExecuteResult;
-use quorumlite_base::statement::Statement;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::statement::{ExecuteResult, Statement};
 use rusqlite::Connection;
 
+use crate::apply::locked::Locked;
 use crate::apply::repair::Repairs;
 use crate::apply::step::Step;
-use crate::exec::compile;
-use crate::exec::directives;
-use crate::exec::execute;
 use crate::exec::execute::reset_connection_state;
-use crate::exec::foreign_keys;
-use crate::exec::leases;
 use crate::exec::plain_dml::is_plain_dml;
+use crate::exec::{compile, directives, execute, foreign_keys, leases};
 use crate::policy::analyze;
 use crate::runtime::budget::Budget;
-use crate::runtime::command_context;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;
-use crate::runtime::internal;
 use crate::runtime::internal::transaction_lost;
-use crate::runtime::limits;
+use crate::runtime::{command_context, internal, limits};
 use crate::sql;
 use crate::sql::distinct_texts;
 use crate::state::keys::Key;
@@ -237,10 +229,14 @@ impl CommandRun<'_> {
     }
 
     /// Call this before each statement.
-    pub(crate) fn before_statement(&self, statements: &[Statement], position: usize) -> Result<()> {
+    pub(crate) fn before_statement(&self, position: usize) -> Result<()> {
+        if self.command.is_chunked() {
+            // Its indexes are rebuilt only once, at the start.
+            return Ok(());
+        }
         self.position.set(position);
         match self.repairs {
-            Some(repairs) => repairs.before(self.conn, statements, position),
+            Some(repairs) => repairs.before(self.conn, &self.command.statements, position),
             None => Ok(()),
         }
     }
@@ -258,7 +254,7 @@ impl CommandRun<'_> {
             if repeated.is_none() || self.repairs.is_some() {
                 held = None;
             }
-            self.before_statement(&command.statements, i)?;
+            self.before_statement(i)?;
             let outlives = match repeated {
                 Some((_, known)) => known,
                 None => !is_plain_dml(&statement.sql) && analyze::leaves_cached_state(statement),

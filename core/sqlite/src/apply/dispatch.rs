@@ -1,35 +1,30 @@
 //! The [`Writer`]'s decisions for one command: deduplication, savepoints and cache invalidation.
 
-use crate::apply::locked;
-use crate::apply::locked::Locked;
-use crate::apply::step::StepKind;
-use crate::exec::leases;
-use crate::sql::mentions;
-use crate::state::meta::Applied;
-use crate::state::record::CommandResult;
-use quorumlite_base::statement::ExecuteResult;
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
 
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::statement::Statement;
+use quorumlite_base::statement::{ExecuteResult, Statement};
 use rusqlite::{Connection, ffi};
 
 use crate::apply::command::{Command, CommandRun, Outcome, Verdict};
+use crate::apply::locked;
+use crate::apply::locked::Locked;
 use crate::apply::repair::Repairs;
-use crate::apply::step::Step;
+use crate::apply::step::{Step, StepKind};
 use crate::apply::writer::{Writer, connection};
-use crate::exec::compile;
 use crate::exec::directives::{Directive, directive};
 use crate::exec::plain_dml::is_plain_dml;
+use crate::exec::{compile, leases};
 use crate::policy::analyze;
 use crate::policy::modules::creates_virtual_table;
 use crate::runtime::error::is_corruption;
 use crate::runtime::internal;
-use crate::sql::{distinct_texts, is_dml};
+use crate::sql::{distinct_texts, is_dml, mentions};
 use crate::state::dedup::Lookup;
-use crate::state::record::RequestId;
+use crate::state::meta::Applied;
+use crate::state::record::{CommandResult, RequestId};
 use crate::state::{dedup, keys, settings};
 
 impl Writer {

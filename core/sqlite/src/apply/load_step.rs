@@ -103,7 +103,7 @@ pub(crate) fn unpack(bytes: &[u8], crc: u32) -> Option<Vec<u8>> {
 
 /// Discards the chunks of an earlier load.
 fn discard_chunks(conn: &Connection) -> Result<()> {
-    internal::run(conn, "DROP TABLE IF EXISTS _quorumlite_load")?;
+    internal::drop_table(conn, "_quorumlite_load")?;
     internal::with(conn, "DELETE FROM _quorumlite_meta WHERE key = ?1", |s| {
         s.execute([IN_PROGRESS])
     })?;

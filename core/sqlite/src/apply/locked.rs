@@ -122,7 +122,7 @@ pub(crate) fn has_chunks(conn: &Connection) -> Result<bool> {
 }
 
 pub(crate) fn discard_chunks(conn: &Connection) -> Result<()> {
-    internal::run(conn, "DROP TABLE IF EXISTS _quorumlite_chunks")?;
+    internal::drop_table(conn, "_quorumlite_chunks")?;
     let sql = "DELETE FROM _quorumlite_meta WHERE key IN (?1, ?2)";
     internal::with(conn, sql, |delete| delete.execute([OWNER, COUNT])).map(drop)
 }

@@ -42,16 +42,22 @@ impl Repairs {
         position: usize,
     ) -> Result<()> {
         match statements.get(position..=position) {
-            _ if position == 0 => repair(conn, statements),
-            Some(statement) if self.0.contains(&position) => repair(conn, statement),
+            _ if position == 0 => repair(conn, touched(conn, statements)),
+            Some(statement) if self.0.contains(&position) => repair(conn, touched(conn, statement)),
             _ => Ok(()),
         }
     }
 }
 
-/// Rebuilds the indexes of the tables that `statements` use.
-fn repair(conn: &Connection, statements: &[Statement]) -> Result<()> {
-    for table in touched(conn, statements) {
+/// Rebuilds every index.
+pub(crate) fn all_tables(conn: &Connection) -> Result<()> {
+    let sql = "SELECT tbl_name FROM sqlite_schema WHERE type = 'index'";
+    repair(conn, internal::with(conn, sql, |s| s.query_map([], |row| row.get(0))?.collect())?)
+}
+
+/// Rebuilds the indexes of `tables`.
+fn repair(conn: &Connection, tables: BTreeSet<String>) -> Result<()> {
+    for table in tables {
         let sql =
             "SELECT name FROM sqlite_schema WHERE type = 'index' AND tbl_name = ?1 ORDER BY name";
         let indexes: Vec<String> =

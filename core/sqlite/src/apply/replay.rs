@@ -10,6 +10,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 
 use crate::apply::command::CommandRun;
+use crate::apply::repair;
 use crate::apply::step::{Step, StepKind};
 use crate::exec::compile;
 use crate::exec::directives::directive;
@@ -20,7 +21,7 @@ use crate::exec::stale_caches::StaleCaches;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;
 use crate::runtime::internal::transaction_lost;
-use crate::runtime::{command_context, internal};
+use crate::runtime::{command_context, internal, memory};
 use crate::state::record::CommandResult;
 
 /// The state of a replay that lasts across chunks.
@@ -40,6 +41,10 @@ impl CommandRun<'_> {
         let Some(locked) = &command.locked else {
             return self.run_steps(&command.statements, &command.steps, &mut replay);
         };
+        memory::allow_long_row_lists(false);
+        if self.repairs.is_some() && command.is_chunked() {
+            repair::all_tables(conn)?;
+        }
         for number in u32::from(InjectedBug::SkipFirstChunk.is_active())..locked.chunks {
             let result = match locked.load(conn, number)? {
                 Ok((statements, steps)) => self.run_steps(&statements, &steps, &mut replay)?,
@@ -63,7 +68,7 @@ impl CommandRun<'_> {
         let nothing = ExecuteResult { index: *index, ..ExecuteResult::default() };
         let mut results = Vec::with_capacity(statements.len());
         for (i, (statement, step)) in statements.iter().zip(steps).enumerate() {
-            self.before_statement(statements, i)?;
+            self.before_statement(i)?;
             results.push(nothing.clone());
             match step.act {
                 StepKind::Run => {}

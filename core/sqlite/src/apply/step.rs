@@ -1,7 +1,6 @@
 //! [`Step`]: a speculatively executed statement and what its caller observed. The digests are part
 //! of the replicated format.
 
-use crate::exec::packed::Repeats;
 use std::sync::Arc;
 
 use quorumlite_base::error::{Error, Result};
@@ -9,6 +8,7 @@ use quorumlite_base::statement::{Rows, Statement};
 use sha2::{Digest, Sha256};
 
 use crate::exec::cursor::StatementOutcome;
+use crate::exec::packed::Repeats;
 use crate::exec::recorded_calls::RecordedCalls;
 use crate::runtime::limits;
 use crate::sql::has_keyword;

@@ -1,6 +1,5 @@
 //! [`Writer`]: applies log entries to the database, exactly once and the same on every node.
 
-use crate::apply::locked;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -10,6 +9,7 @@ use rusqlite::Connection;
 
 use crate::apply::command::{Outcome, Verdict};
 use crate::apply::entry::{Entry, EntryKind};
+use crate::apply::locked;
 use crate::feature_versions;
 use crate::feature_versions::FeatureVersions;
 use crate::policy::analyze;
@@ -448,6 +448,8 @@ impl Writer {
                 EntryKind::FeatureVersion(feature_version) => {
                     let after = if applied.timestamp_us == 0 { 0 } else { at.index };
                     applied.raised = Some(Raised { feature_version: *feature_version, after });
+                    // Earlier writes may not have changed the data version.
+                    applied.note_write(at.index, 0);
                 }
                 EntryKind::Load(step) => {
                     let (result, changes_schema) = step.apply(connection(&self.conn)?)?;

@@ -1,6 +1,5 @@
 //! Entry points for running one user statement as a read or a write.
 
-use crate::exec::packed::{Repeats, unpack_into};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use rusqlite::{Connection, ffi};
@@ -9,6 +8,7 @@ use crate::exec::cursor::{
     Columns, EachRow, ReusedStatement, StatementOutcome, step_all, step_each,
 };
 use crate::exec::diagnostics::rowid_exhausted;
+use crate::exec::packed::{Repeats, unpack_into};
 use crate::exec::plain_dml::is_plain_dml;
 use crate::exec::rowids::RowidWatch;
 use crate::exec::{compile, directives, foreign_keys};

@@ -1,21 +1,16 @@
 //! A deterministic `PRAGMA foreign_key_check` for writes. SQLite's visits tables in hash order,
 //! which differs between nodes.
 
-use crate::runtime::internal;
-use quorumlite_base::error::Error;
-use quorumlite_base::error::ErrorKind;
-use quorumlite_base::error::Result;
-use quorumlite_base::statement::Rows;
-use quorumlite_base::statement::Statement;
-use rusqlite::Connection;
-use rusqlite::ffi;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{Rows, Statement};
+use rusqlite::{Connection, ffi};
 
 use crate::exec::cursor;
 use crate::exec::cursor::StatementOutcome;
 use crate::policy::request::Role;
 use crate::runtime::error::Failure;
-use crate::sql::quote;
-use crate::sql::tokens;
+use crate::runtime::internal;
+use crate::sql::{quote, tokens};
 
 pub(crate) const COLUMNS: [&str; 4] = ["table", "rowid", "parent", "fkid"];
 

@@ -49,21 +49,25 @@ impl Readers {
         deadline: Instant,
         cancel: &Cancel,
     ) -> quorumlite_base::error::Result<PooledConnection<'_>> {
-        self.checkout_for(false, deadline, cancel)
+        self.checkout_for(false, false, deadline, cancel)
     }
 
     /// As [`Readers::checkout`]. With `speculative`, prefers a connection that already has an
-    /// executor.
+    /// executor. The holder of the write lock passes a gate that is still waiting, because the
+    /// transactions for which the gate waits may be waiting for the lock.
     pub(crate) fn checkout_for(
         &self,
         speculative: bool,
+        is_lock_holder: bool,
         deadline: Instant,
         cancel: &Cancel,
     ) -> quorumlite_base::error::Result<PooledConnection<'_>> {
         let shared = &*self.0;
         let cancel = Cancel::child([cancel, &shared.closing]);
         let mut pool = shared.pool.lock();
-        while !pool.admit(&cancel)? {
+        let may_pass =
+            |running| is_lock_holder && running > 0 && !shared.interrupt.load(Ordering::Relaxed);
+        while !pool.admit(&cancel)? && !may_pass(pool.running) {
             shared.wait(&shared.changed, &mut pool, deadline, &cancel)?;
         }
 

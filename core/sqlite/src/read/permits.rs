@@ -17,7 +17,7 @@ pub(crate) struct PermitQueue {
 /// Released when dropped.
 #[derive(Debug)]
 pub struct Permit {
-    _permit: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 }
 
 impl PermitQueue {
@@ -32,7 +32,11 @@ impl PermitQueue {
     /// Takes a permit if one is free and there are no waiters.
     pub(crate) fn try_permit(&self) -> Option<Permit> {
         let permit = self.permits.clone().try_acquire_owned().ok()?;
-        Some(Permit { _permit: permit })
+        Some(Permit { permit })
+    }
+
+    pub(crate) fn has_issued(&self, permit: &Permit) -> bool {
+        Arc::ptr_eq(permit.permit.semaphore(), &self.permits)
     }
 
     /// Whether [`PermitQueue::try_permit`] would succeed.
@@ -48,7 +52,7 @@ impl PermitQueue {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting(&self.waiting);
         let permit = env::timeout_at(deadline, self.permits.clone().acquire_owned()).await;
-        Some(Permit { _permit: permit.ok()?.ok()? })
+        Some(Permit { permit: permit.ok()?.ok()? })
     }
 
     /// The numbers of holders and of waiters.
@@ -61,7 +65,7 @@ impl PermitQueue {
     #[cfg(test)]
     pub(crate) fn wait(&self) -> Option<Permit> {
         let permit = env::park_until(self.permits.clone().acquire_owned(), None, || false).ok()?;
-        Some(Permit { _permit: permit.ok()? })
+        Some(Permit { permit: permit.ok()? })
     }
 }
 

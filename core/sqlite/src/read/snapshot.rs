@@ -95,7 +95,8 @@ impl Readers {
         permit: Permit,
     ) -> Result<Snapshot> {
         let held = self.register(cancel);
-        let pooled = self.checkout_for(speculative, deadline, &held.cancel)?;
+        let is_lock_holder = self.0.admission.queue(ReadKind::LockHolder).has_issued(&permit);
+        let pooled = self.checkout_for(speculative, is_lock_holder, deadline, &held.cancel)?;
         self.hold(held, pooled, speculative, permit)
     }
 

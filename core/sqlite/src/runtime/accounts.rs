@@ -22,6 +22,7 @@ const SIZE_CLASSES: [SizeClass; 4] = [
     SizeClass { below: c_int::MAX, limit: 256 << 20 },
 ];
 
+const ROW_LISTS: usize = 2;
 const LARGE: usize = SIZE_CLASSES.len() - 1;
 
 /// Allocations of at least this size are charged as copies. That includes R*Tree nodes.
@@ -56,6 +57,8 @@ pub(crate) struct Account {
     pub(crate) refused: bool,
     /// See [`STACK_LEFT`].
     pub(crate) stack_left: usize,
+    /// Multiplies the limit of the class that holds row lists.
+    pub(crate) row_list_factor: i64,
 }
 
 impl Account {
@@ -66,6 +69,7 @@ impl Account {
         peak: [0; SIZE_CLASSES.len()],
         refused: false,
         stack_left: STACK_LEFT,
+        row_list_factor: 1,
     };
 
     pub(crate) fn class(&self, bytes: c_int) -> usize {
@@ -73,10 +77,14 @@ impl Account {
         classes.iter().position(|class| bytes < class.below).unwrap_or(LARGE)
     }
 
+    fn limit(&self, class: usize) -> i64 {
+        SIZE_CLASSES[class].limit() * if class == ROW_LISTS { self.row_list_factor } else { 1 }
+    }
+
     /// Whether usage was high enough that another node might exceed the limit.
     pub(crate) fn was_near_limit(&self) -> bool {
         self.refused
-            || self.peak.iter().zip(&SIZE_CLASSES).any(|(peak, class)| *peak > class.limit() / 4)
+            || self.peak.iter().enumerate().any(|(class, peak)| *peak > self.limit(class) / 4)
     }
 }
 
@@ -143,7 +151,7 @@ impl Accounts {
         let more = account.held[class] + i64::from(bytes);
         account.peak[class] = account.peak[class].max(more);
         let may_take = granted
-            || more <= SIZE_CLASSES[class].limit()
+            || more <= account.limit(class)
                 && match cost(bytes, more) {
                     // The common case, several times per row.
                     0 => true,

@@ -32,6 +32,15 @@ pub(crate) fn run(conn: &Connection, sql: &str) -> Result<()> {
     with(conn, sql, |s| s.raw_execute().map(|_| ()))
 }
 
+/// Drops an internal table if it exists.
+pub(crate) fn drop_table(conn: &Connection, name: &str) -> Result<()> {
+    // After a failed write an R*Tree keeps a blob open until the next savepoint, and DROP would fail.
+    batch(
+        conn,
+        &format!("SAVEPOINT quorumlite_drop; RELEASE quorumlite_drop; DROP TABLE IF EXISTS {name}"),
+    )
+}
+
 /// Runs several statements.
 pub(crate) fn batch(conn: &Connection, sql: &str) -> Result<()> {
     let _unbounded = (Budget::suspend(), MemoryLimit::unbounded());

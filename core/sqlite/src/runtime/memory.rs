@@ -64,6 +64,14 @@ pub(crate) fn without_limit<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Raises the current command's limit on lists of rowids. With triggers or foreign keys, SQLite keeps
+/// 24 bytes for each row that a DELETE removes: 1 GiB, or 44 million rows, during speculative
+/// execution. Apply allows twice as much, so that the statement is sure to fit again.
+pub(crate) fn allow_long_row_lists(is_speculative: bool) {
+    let factor = if is_speculative { 4 } else { 8 };
+    context::with(|c| c.accounts.borrow_mut().command.row_list_factor = factor);
+}
+
 /// Whether this thread's statement exceeded its memory limit.
 pub(crate) fn was_refused() -> bool {
     context::with(|c| c.accounts.borrow_mut().current().is_some_and(|account| account.refused))

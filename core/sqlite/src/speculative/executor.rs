@@ -1,70 +1,41 @@
 //! [`SpeculativeExecutor`]: a connection that runs one speculative transaction at a time.
 
-use crate::exec::foreign_keys;
-use crate::exec::packed::Repeats;
-use crate::runtime::budget::STEPS_PER_PAGE;
-use crate::runtime::limits::COMMAND_RESULT_LIMIT;
-use crate::runtime::limits::RESULT_LIMIT;
-use crate::speculative::spool;
-use crate::speculative::spool::Spool;
-use crate::sql::is_dml;
-use crate::vfs::memory::vfs::vfs_of;
-use rusqlite::CachedStatement;
 use std::ffi::CStr;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorumlite_base::error::Error;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
-use rusqlite::Connection;
-use rusqlite::ffi;
+use rusqlite::{CachedStatement, Connection, ffi};
 
-use crate::exec::compile;
-use crate::exec::connection;
 use crate::exec::cursor::StatementOutcome;
-use crate::exec::directives::Directive;
-use crate::exec::directives::directive;
-use crate::exec::execute;
-use crate::exec::execute::RELEASE_SAVEPOINT;
-use crate::exec::execute::ROLLBACK_TO_SAVEPOINT;
-use crate::exec::execute::SAVEPOINT;
-use crate::exec::execute::run_in_transaction;
+use crate::exec::directives::{Directive, directive};
+use crate::exec::execute::{
+    RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction,
+};
+use crate::exec::packed::Repeats;
 use crate::exec::program::Program;
 use crate::exec::recorded_calls::RecordedCalls;
 use crate::exec::stale_caches::StaleCaches;
 use crate::exec::with_callbacks::CallbackEffect;
-use crate::policy::analyze;
+use crate::exec::{compile, connection, execute, foreign_keys};
 use crate::policy::authorizer::UserStatement;
-use crate::policy::catalog;
-use crate::policy::fts_state;
-use crate::policy::refusals;
 use crate::policy::request::Role;
-use crate::policy::schema;
 use crate::policy::table_access::TableRecorder;
-use crate::runtime::budget::Budget;
+use crate::policy::{analyze, catalog, fts_state, refusals, schema};
+use crate::runtime::budget::{Budget, STEPS_PER_PAGE};
 use crate::runtime::callbacks::Callbacks;
-use crate::runtime::command_context;
 use crate::runtime::command_context::CommandContext;
-use crate::runtime::context::CallbackScope;
-use crate::runtime::context::Purpose;
-use crate::runtime::context::Tables;
-use crate::runtime::error;
-use crate::runtime::error::Failure;
-use crate::runtime::error::is_corruption;
-use crate::runtime::internal;
-use crate::runtime::limits::CACHED_SQL;
-use crate::runtime::limits::MAX_INLINE_BYTES;
-use crate::runtime::stack;
-use crate::speculative::recording;
-use crate::sql::begins_with;
-use crate::sql::first_keyword;
-use crate::sql::is_query;
-use crate::sql::only_statement;
-use crate::sql::trim;
+use crate::runtime::context::{CallbackScope, Purpose, Tables};
+use crate::runtime::error::{Failure, is_corruption};
+use crate::runtime::limits::{CACHED_SQL, COMMAND_RESULT_LIMIT, MAX_INLINE_BYTES, RESULT_LIMIT};
+use crate::runtime::{command_context, error, internal, memory, stack};
+use crate::speculative::spool::Spool;
+use crate::speculative::{recording, spool};
+use crate::sql::{begins_with, first_keyword, is_dml, is_query, only_statement, trim};
 use crate::state::settings;
-use crate::state::settings::Request;
-use crate::state::settings::Switches;
+use crate::state::settings::{Request, Switches};
+use crate::vfs::memory::vfs::vfs_of;
 use crate::vfs::overlay;
 use crate::vfs::wal_index::WalState;
 
@@ -280,7 +251,9 @@ impl SpeculativeExecutor {
             return Budget::begin(self.budget / 2, true);
         }
         let for_pages = (self.pages + self.spilled_pages()) * STEPS_PER_PAGE;
-        Budget::begin(self.budget + for_pages, true).with_reserve(self.budget * RESERVE_BUDGETS)
+        let budget = Budget::begin(self.budget + for_pages, true);
+        memory::allow_long_row_lists(true);
+        budget.with_reserve(self.budget * RESERVE_BUDGETS)
     }
 
     /// Runs a statement.

@@ -1,7 +1,6 @@
 //! [`WriteHistory`]: recently applied SQL texts. [`super::read_set`] derives their tables on
 //! demand, which keeps that work off the apply thread.
 
-use crate::exec::leases::is_claim;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -9,6 +8,7 @@ use foldhash::fast::FixedState;
 use quorumlite_base::statement::Statement;
 
 use crate::exec::directives::{Directive, directive};
+use crate::exec::leases::is_claim;
 use crate::runtime::limits::CACHED_SQL;
 
 /// The history is cleared when its texts exceed this many bytes.

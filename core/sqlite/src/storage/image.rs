@@ -6,7 +6,7 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
@@ -54,6 +54,11 @@ impl Database {
     /// `Busy` if reads or writes kept blocking the checkpoint, `Closed`, or a disk failure.
     pub fn image(&self) -> Result<Image> {
         self.image_with_wal_limit(MAX_WAL_BYTES)
+    }
+
+    /// As [`Database::image`], but evicts even protected reads.
+    fn urgent_image(&self) -> Result<Image> {
+        self.try_image(MAX_WAL_BYTES, Eviction::Always)?.map_or_else(|| self.image(), Ok)
     }
 
     /// As [`Database::image`], with an explicit limit on WAL growth.
@@ -107,7 +112,7 @@ impl Database {
         if let Some(image) = shared.image() {
             return Ok(Some(Image(image)));
         }
-        if shared.readers.is_wal_pinned() {
+        if eviction != Eviction::Always && shared.readers.is_wal_pinned() {
             return Ok(None);
         }
         let image = shared.empty_wal(&checkpointer, Mode::Truncate, GATE_WAIT, eviction, || {
@@ -119,6 +124,34 @@ impl Database {
             *shared.image.lock() = Arc::downgrade(image);
         }
         Ok(image.map(Image))
+    }
+}
+
+/// Repeated attempts to take an image for another node. Protected reads may delay it while writes continue, but not
+/// forever, and not for long while they stop: the quorum may need the image's receiver.
+pub struct ImageRequest {
+    database: Database,
+    start: Instant,
+    /// The applied index, and when it was first seen.
+    applied: (u64, Instant),
+}
+
+impl ImageRequest {
+    const MAX_DELAY: Duration = Duration::from_secs(600);
+    const MAX_DELAY_WITHOUT_WRITES: Duration = Duration::from_secs(30);
+
+    pub fn new(database: &Database) -> ImageRequest {
+        ImageRequest { database: database.clone(), start: env::now(), applied: (0, env::now()) }
+    }
+
+    /// Fails as [`Database::image`].
+    pub fn try_image(&mut self) -> Result<Image> {
+        if self.applied.0 != self.database.applied_index() {
+            self.applied = (self.database.applied_index(), env::now());
+        }
+        let is_urgent = env::since(self.start) >= Self::MAX_DELAY
+            || env::since(self.applied.1) >= Self::MAX_DELAY_WITHOUT_WRITES;
+        if is_urgent { self.database.urgent_image() } else { self.database.image() }
     }
 }
 

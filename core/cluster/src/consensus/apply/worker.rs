@@ -19,6 +19,9 @@ use crate::consensus::integrity::startup_check;
 use crate::consensus::types::{Entry, Payload, TypeConfig};
 use crate::consensus::{codec, types};
 
+/// No further entries join a transaction of this many bytes, which bounds its memory.
+const TRANSACTION_BYTES: usize = 8 << 20;
+
 /// The state of the apply thread.
 pub(crate) struct ApplyLoop {
     pub(crate) writer: Writer,
@@ -38,9 +41,12 @@ impl ApplyLoop {
             match work {
                 Work::Apply(mut entries) => {
                     // Whatever else is queued joins the same transaction.
+                    let mut bytes = size_of_all(&entries);
                     while entries.len() < self.transaction_entries
+                        && bytes < TRANSACTION_BYTES
                         && let Some(more) = self.inbox.more_entries()
                     {
+                        bytes += size_of_all(&more);
                         entries.extend(more);
                     }
                     while !entries.is_empty() {
@@ -235,6 +241,14 @@ impl ApplyLoop {
             }
         }
     }
+}
+
+fn size_of_all(entries: &[ToApply]) -> usize {
+    let size = |(entry, _): &ToApply| match &entry.payload {
+        Payload::Normal(data) => data.0.len(),
+        _ => 0,
+    };
+    entries.iter().map(size).sum()
 }
 
 fn position(entry: &types::Entry) -> Position {

@@ -1,8 +1,8 @@
 //! Conversions of commands, with their idempotency keys and transaction steps.
 
-use bytes::Bytes;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{

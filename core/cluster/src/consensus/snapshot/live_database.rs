@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
-use quorumlite_sqlite::{Database, Image};
+use quorumlite_sqlite::{Database, Image, ImageRequest};
 
 use super::io::blocking;
 use super::retention::{LogRetention, RetentionGuard};
@@ -64,11 +64,13 @@ impl LiveDatabase {
     /// # Errors
     /// `Closed`, or the disk failed.
     pub(crate) async fn image(&self) -> Result<Image> {
+        let mut request = ImageRequest::new(&self.database);
         loop {
             // A checkpoint cannot finish during a write, and would only block reads.
             self.queue.applied().await?;
-            let database = self.database.clone();
-            match blocking(move || database.image()).await {
+            let image;
+            (image, request) = blocking(move || Ok((request.try_image(), request))).await?;
+            match image {
                 Err(e) if e.kind() == ErrorKind::Busy => {
                     tracing::debug!(error = %e, "a snapshot is delayed");
                     env::sleep(RETRY_DELAY).await;
