@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Rows, Statement};
@@ -20,48 +21,56 @@ impl Session {
     /// # Errors
     /// `Sql` if the statement does not compile.
     pub async fn describe(&self, sql: impl Into<String>) -> Result<StatementInfo> {
-        let sql = sql.into();
-        let mut guard = self.lock().await;
-        guard.state.check()?;
-        let (first, tail) = first_statement(&sql);
-        if let Some(control) = control(first) {
-            return control.map(|_| StatementInfo::without_rows(tail));
-        }
-        let mut outside_transaction = is_independent_of_transaction(first);
-        if let Some(pragma) = pragma(first) {
-            // Some PRAGMAs take effect when they are compiled.
-            match guard.state.settings.clone().apply(&pragma?, guard.state.open.is_some())? {
-                PragmaAction::Rows(rows) => return Ok(StatementInfo::of_rows(&rows, tail)),
-                PragmaAction::Write => {
-                    let info = StatementInfo::without_rows(tail);
-                    return Ok(StatementInfo { read_only: false, ..info });
+        self.describe_boxed(sql.into()).await
+    }
+
+    fn describe_boxed(&self, sql: String) -> Boxed<'_, Result<StatementInfo>> {
+        boxed(async move {
+            let mut guard = self.lock().await;
+            guard.state.check()?;
+            let (first, tail) = first_statement(&sql);
+            if let Some(control) = control(first) {
+                return control.map(|_| StatementInfo::without_rows(tail));
+            }
+            let mut outside_transaction = is_independent_of_transaction(first);
+            if let Some(pragma) = pragma(first) {
+                // Some PRAGMAs take effect when they are compiled.
+                match guard.state.settings.clone().apply(&pragma?, guard.state.open.is_some())? {
+                    PragmaAction::Rows(rows) => return Ok(StatementInfo::of_rows(&rows, tail)),
+                    PragmaAction::Write => {
+                        let info = StatementInfo::without_rows(tail);
+                        return Ok(StatementInfo { read_only: false, ..info });
+                    }
+                    PragmaAction::Read => {}
+                    PragmaAction::ReadLocal => outside_transaction = true,
+                    PragmaAction::ForeignKeys => {
+                        let rows = Rows::new(vec!["foreign_keys".to_string()], Vec::new());
+                        return Ok(StatementInfo::of_rows(&rows, tail));
+                    }
                 }
-                PragmaAction::Read => {}
-                PragmaAction::ReadLocal => outside_transaction = true,
-                PragmaAction::ForeignKeys => {
-                    let rows = Rows::new(vec!["foreign_keys".to_string()], Vec::new());
-                    return Ok(StatementInfo::of_rows(&rows, tail));
+            }
+            let moves = LimitedWrite::of(&sql).is_some_and(|limited| limited.moves_parameters());
+            let parameters = moves.then(|| numbered(&sql)).flatten().map(|(_, names)| names);
+            if guard.state.temporary.is_used_by(&sql) {
+                let info = self.describe_temporary(&mut guard.state, sql).await?;
+                return Ok(StatementInfo {
+                    parameters: parameters.unwrap_or(info.parameters),
+                    ..info
+                });
+            }
+            let sql = self.without_limit(&guard.state, &sql, false).await?.unwrap_or(sql);
+            let info = match &guard.state.open {
+                Some(open) if open.begun && !outside_transaction => {
+                    open.transaction.describe(sql, self.callbacks()).await?
                 }
-            }
-        }
-        let moves = LimitedWrite::of(&sql).is_some_and(|limited| limited.moves_parameters());
-        let parameters = moves.then(|| numbered(&sql)).flatten().map(|(_, names)| names);
-        if guard.state.temporary.is_used_by(&sql) {
-            let info = self.describe_temporary(&mut guard.state, sql).await?;
-            return Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info });
-        }
-        let sql = self.without_limit(&guard.state, &sql, false).await?.unwrap_or(sql);
-        let info = match &guard.state.open {
-            Some(open) if open.begun && !outside_transaction => {
-                open.transaction.describe(sql, self.callbacks()).await?
-            }
-            _ => {
-                self.catch_up().await?;
-                let options = self.read_options(self.inner.closing.clone());
-                self.inner.node.describe(sql, self.callbacks(), options).await?
-            }
-        };
-        Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info })
+                _ => {
+                    self.catch_up().await?;
+                    let options = self.read_options(self.inner.closing.clone());
+                    self.inner.node.describe(sql, self.callbacks(), options).await?
+                }
+            };
+            Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info })
+        })
     }
 
     /// Like [`Session::describe`], but reuses earlier results while the schema version is

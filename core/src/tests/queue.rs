@@ -170,3 +170,20 @@ async fn the_proposal_queue_is_bounded() {
     assert_eq!(values(&node).await, [1]);
     node.close().await.unwrap();
 }
+
+/// The follower has not applied the view, so only the leader can tell what the write costs.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queued_write_reports_the_leaders_preflight_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let paused = nodes[1].core_for_test().consensus.database().pause_apply();
+    let view = format!("CREATE VIEW wide AS SELECT max({}) AS a FROM t", ["a"; 100].join(","));
+    nodes[0].execute_batch(["CREATE TABLE t(a)", &view]).await.unwrap();
+    let insert = format!("INSERT INTO t {}", ["SELECT a FROM wide"; 300].join(" UNION ALL "));
+    let write = nodes[1].enqueue(insert, ()).await.unwrap();
+    nodes[1].flush(None).await.unwrap();
+    let error = write.outcome().expect("flushed").unwrap_err();
+    assert_eq!((error.code(), error.index()), ("SQL_TOO_COMPLEX", None));
+    drop(paused);
+    close(nodes).await;
+}

@@ -34,6 +34,7 @@ mod state_foreign_keys;
 mod state_image;
 mod state_keys;
 mod state_large_writes;
+mod state_locked;
 mod state_protected_reads;
 mod state_repair;
 mod state_schema_text;

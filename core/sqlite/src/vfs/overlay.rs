@@ -139,12 +139,14 @@ unsafe impl File for OverlayFile {
         }
     }
 
-    /// SQLite's first write is at the end of the snapshot's frames, or at 0 if it needs none of
-    /// them. No later write has a lower offset.
+    /// SQLite first writes the frame after the snapshot's last, or the WAL header if it needs none
+    /// of them. Since 3.55 a frame's page precedes its header (`findings/sqlite-wal-write-order.sh`).
     fn write(&mut self, bytes: &[u8], offset: i64) -> c_int {
         if let (None, Some(vfs)) = (&self.spilled, self.spill_vfs) {
+            let is_page = offset > 0 && bytes.len() > FRAME_HEADER;
+            let start = if is_page { offset - FRAME_HEADER as i64 } else { offset };
             match ScratchFile::open(vfs) {
-                Ok(file) => self.spilled = Some((offset, file)),
+                Ok(file) => self.spilled = Some((start, file)),
                 Err(code) => return code,
             }
         }
