@@ -115,6 +115,10 @@ impl Bootstrap {
                         let refused = if decides { &mut refusal } else { &mut refused_elsewhere };
                         refused.get_or_insert(e);
                     }
+                    // An attempt that the deadline cut short must not hide the earlier reason.
+                    Err(_) if last.is_some() && env::now() + MIN_BACKOFF >= deadline => {
+                        is_open = true;
+                    }
                     Err(e) => {
                         tracing::debug!(address, error = %e, "not joined yet");
                         (last, is_open) = (Some(e.context(address)), true);
