@@ -82,7 +82,8 @@ pub(super) struct Overlay {
 /// The data versions through which an overlay has passed.
 #[derive(Clone)]
 pub(super) struct Lineage {
-    pub since: Instant,
+    /// When a second transaction first continued on it.
+    pub shared_since: Option<Instant>,
     /// The snapshot's version.
     pub root: u64,
     /// The versions after each transaction, including the next one.

@@ -93,7 +93,7 @@ impl Writes {
                 holder => locked(holder),
             }));
         }
-        let lineage = Lineage { since: start, root: 0, versions: 0..=0 };
+        let lineage = Lineage { shared_since: None, root: 0, versions: 0..=0 };
         let mut guard = WriteGuard {
             writes: self.clone(),
             lease,
@@ -115,9 +115,10 @@ impl Writes {
 
 impl WriteGuard {
     /// Continues on the previous holder's snapshot, if it includes all that this node has applied.
-    fn inherit(&mut self, Overlay { snapshot, lineage }: Overlay) -> Option<Arc<Snapshot>> {
+    fn inherit(&mut self, Overlay { snapshot, mut lineage }: Overlay) -> Option<Arc<Snapshot>> {
         let database = self.writes.consensus.database();
-        let is_usable = env::since(lineage.since) < MAX_OVERLAY_AGE
+        let is_usable = env::since(*lineage.shared_since.get_or_insert_with(env::now))
+            < MAX_OVERLAY_AGE
             && lineage.contains(database.data_version())
             && database.last_claim_index() <= snapshot.index()
             && !database.readers().wants_snapshots_released();
@@ -131,7 +132,7 @@ impl WriteGuard {
         let root = self.wait_applied(limits).await?;
         // The top bit sets these apart from the versions of other writes.
         let first = 1 << 63 | random_u64()? >> 2;
-        self.lineage = Lineage { since: env::now(), root, versions: first..=first };
+        self.lineage = Lineage { shared_since: None, root, versions: first..=first };
         Ok(())
     }
 

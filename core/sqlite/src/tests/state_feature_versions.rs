@@ -80,6 +80,7 @@ fn a_feature_version_does_not_fall_within_one_transaction() {
 fn unsupported_feature_versions_are_not_applied() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
+    r.writer.support(feature_versions(FIRST_FEATURE_VERSION, FIRST_FEATURE_VERSION)).unwrap();
     let e = r.writer.apply(vec![raise(2, FIRST_FEATURE_VERSION + 1)]).unwrap_err();
     assert_eq!(e.code(), "FORMAT_TOO_NEW");
     let mut r = r.reopen();

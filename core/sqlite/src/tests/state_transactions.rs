@@ -230,14 +230,14 @@ fn the_pool_keeps_connections_while_demand_lasts() {
 }
 
 #[test]
-fn transaction_size_is_limited() {
+fn spilled_pages_never_reach_the_database() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     let snapshot = begin(&r.db).unwrap();
     let much = "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 5000) \
                 SELECT zeroblob(20000) FROM n";
-    let error = run(&snapshot, &much.into()).unwrap_err();
-    assert_eq!(error.code(), "BUSY_TRANSACTION_TOO_LARGE", "{error}");
+    run(&snapshot, &much.into()).unwrap().outcome.unwrap();
+    assert_eq!(integer(&snapshot, "SELECT count(*) FROM t"), 5000);
     drop(snapshot);
     let snapshot = begin(&r.db).unwrap();
     assert_eq!(integer(&snapshot, "SELECT count(*) FROM t"), 0);
