@@ -21,6 +21,16 @@ const DML_KEYWORDS: [&str; 7] =
 const LOOPS: &str = "Rewind Next Prev SorterNext RowSetRead Yield";
 /// Each of these can take unbounded time.
 const UNBOUNDED: &str = "Count Clear Program Function PureFunc AggStep Concat VOpen VUpdate";
+/// Except for calls of these functions, which are common in defaults and always quick.
+const QUICK_FUNCTIONS: [&str; 7] = [
+    "current_timestamp(",
+    "current_date(",
+    "current_time(",
+    "datetime(",
+    "unixepoch(",
+    "random(",
+    "last_insert_rowid(",
+];
 /// The maximum length of a brief program.
 const MAX_BRIEF_LENGTH: usize = 400;
 
@@ -68,6 +78,11 @@ impl Program {
             program.reads_counters |=
                 p4.starts_with(b"changes(") || p4.starts_with(b"last_insert_rowid(");
             let opcode = row.get_ref(1)?.as_str()?;
+            if opcode == "Function"
+                && QUICK_FUNCTIONS.iter().any(|name| p4.starts_with(name.as_bytes()))
+            {
+                continue;
+            }
             program.is_brief &= has_short_loops || !LOOPS.split(' ').any(|other| other == opcode);
             program.note(opcode, row.get(2)?, row.get(3)?);
         }
@@ -108,6 +123,7 @@ mod tests {
             ("INSERT INTO t(name) VALUES (?)", true),
             ("INSERT INTO t(name) VALUES (?), (?) RETURNING id", true),
             ("INSERT INTO t(name) VALUES ((SELECT name FROM t WHERE n > 0))", false),
+            ("UPDATE t SET n = CURRENT_TIMESTAMP WHERE id = ?", true),
             ("DELETE FROM t WHERE id = ?", true),
             ("SELECT name FROM t WHERE n = ?", false),
             ("SELECT name FROM t WHERE id < ? ORDER BY id DESC", false),
