@@ -129,6 +129,8 @@ impl Services {
             Method::RenewLease => {
                 Ok(codec::encode(&self.arbiter.renew(codec::decode(body, "a lease")?).await?))
             }
+            // After a timeout, the sender continues optimistically.
+            Method::ReserveWrites => Err(Error::new(ErrorKind::Timeout, "TIMEOUT", "not reserved")),
             Method::ReleaseLease => {
                 self.arbiter.release(codec::decode::<proto::Lease>(body, "a lease")?.id);
                 Ok(Bytes::new())

@@ -188,7 +188,7 @@ impl Session {
     /// Like [`Node::query_stream`](crate::Node::query_stream), outside a transaction. Returns
     /// `None` if the statement needs the session's callbacks or state: call [`Session::execute`].
     ///
-    /// Checkpoints and backups wait for the stream instead of ending it. Unless the session has a
+    /// Checkpoints and backups do not end the stream. Unless the session has a
     /// timeout, each batch may take as long as the stream may be idle.
     ///
     /// # Errors

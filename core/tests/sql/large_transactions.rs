@@ -71,6 +71,21 @@ async fn each_call_of_execute_many_is_atomic() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_neither_waits_for_an_open_transaction_nor_ends_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = [open(&dir).await, Node::open(Config::new(":memory:")).await.unwrap()];
+    for (i, node) in nodes.iter().enumerate() {
+        let (session, copy) = (connect(node).await, dir.path().join(format!("{i}.db")));
+        run(&session, &format!("{TABLE}; {}; BEGIN; {}", fill(300), fill(1))).await;
+        node.backup(&copy, BackupOptions::default()).await.unwrap();
+        run(&session, &format!("{}; COMMIT", fill(1))).await;
+        assert_intact(&session, 302).await;
+        node.load(&copy, Default::default()).await.unwrap();
+        assert_intact(&session, 300).await;
+    }
+}
+
 mod slow {
     use super::*;
 

@@ -8,26 +8,30 @@ use std::ffi::c_int;
 use std::io;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::{backup_failed, require_free_bytes};
 use quorumlite_base::host::files;
 use quorumlite_base::host::files::File;
 use quorumlite_base::host::write_back::WriteBack;
+use rusqlite::backup::{Backup, StepResult};
 use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags};
 
 use crate::exec::connection::prepare_to_check;
+use crate::read::admission::ReadKind;
 use crate::runtime::internal::{INTERNAL_PREFIX, node_error};
 use crate::runtime::limits::MIN_FREE_BYTES;
 use crate::runtime::{error, internal};
 use crate::state::meta::Applied;
 use crate::storage::database::Database;
 use crate::storage::image::Image;
-use crate::storage::integrity;
 use crate::storage::placeholders::with_placeholders;
+use crate::storage::{image, integrity};
 use crate::vfs::memory::vfs::vfs_of;
 use crate::vfs::paths::{Files, beside};
 use crate::vfs::temporary::TemporaryFiles;
@@ -94,6 +98,7 @@ impl Database {
         // SQLite would replay the WAL of an earlier attempt over the new copy.
         remove(&beside(copy, "-wal"))?;
         let mut file = create(copy)?;
+        let Some(image) = image else { return self.copy_snapshot(&file, copy, cancel, progress) };
         check_free_space(&file, image.len()).map_err(|e| backup_failed("write", copy, e))?;
         let (mut offset, mut disk) = (0, WriteBack::default());
         while offset < image.len() {
@@ -111,6 +116,45 @@ impl Database {
             self.copy_wal(&image, &beside(copy, "-wal"), cancel)?;
         }
         Ok(())
+    }
+
+    /// Copies with SQLite's backup API (<https://www.sqlite.org/backup.html>) into the empty `file` at
+    /// `copy`. That is slower than an image, but needs no checkpoint, which a session may prevent.
+    fn copy_snapshot(
+        &self,
+        file: &File,
+        copy: &Path,
+        cancel: &Cancel,
+        progress: &dyn Fn(u64, u64),
+    ) -> Result<()> {
+        const PAGES: c_int = 256;
+        let deadline = env::now() + env::FOREVER;
+        let permit = self.readers().0.admission.queue(ReadKind::Snapshot).try_permit();
+        let permit = permit.ok_or_else(image::busy)?;
+        let snapshot = self.readers().snapshot(false, deadline, cancel, permit)?;
+        snapshot.protect();
+        let mut to = open(copy, cancel)?;
+        set_journal_mode(&to, "off")?;
+        let mut copy_from = |from: &Connection| {
+            let page: u32 =
+                internal::with(from, "PRAGMA page_size", |s| s.query_row([], |row| row.get(0)))?;
+            let bytes = |pages: c_int| u64::from(pages.unsigned_abs()) * u64::from(page);
+            let failed = |e| backup_failed("write", copy, io::Error::other(error::internal(e)));
+            let backup = Backup::new(from, &mut to).map_err(failed)?;
+            loop {
+                check_cancelled(cancel)?;
+                check_free_space(file, bytes(PAGES))
+                    .map_err(|e| backup_failed("write", copy, e))?;
+                let (step, pages) = (backup.step(PAGES).map_err(failed)?, backup.progress());
+                progress(bytes(pages.pagecount - pages.remaining), bytes(pages.pagecount));
+                match step {
+                    StepResult::Done => return Ok(()),
+                    StepResult::More if !self.readers().0.interrupt.load(Ordering::Relaxed) => {}
+                    _ => return Err(image::busy()),
+                }
+            }
+        };
+        snapshot.host(deadline, cancel, |_, reader, _| Ok(copy_from(&reader.conn)))?
     }
 
     /// Copies what was committed since the image was made.

@@ -70,37 +70,33 @@ impl Database {
                 return Ok(image);
             }
         }
-        Err(Error::new(
-            ErrorKind::Busy,
-            "BUSY_IMAGE",
-            "reads and writes kept blocking a checkpoint: try again",
-        ))
+        Err(busy())
     }
 
-    /// As [`Database::image`], but first gives open transactions and streams time to finish. Waits
-    /// for protected ones without a limit.
+    /// As [`Database::image`], but first gives open transactions and streams time to finish.
+    /// Returns `None` if protected ones prevent it.
     ///
     /// # Errors
     /// Also cancellation.
-    pub(crate) fn image_with_grace_period(&self, cancel: &Cancel) -> Result<Image> {
+    pub(crate) fn image_with_grace_period(&self, cancel: &Cancel) -> Result<Option<Image>> {
         let until = env::now() + GRACE_PERIOD;
         for _ in 0..ATTEMPTS / 2 {
             while self.readers().has_long_reads() && env::now() < until {
+                if self.readers().has_protected_reads() {
+                    return Ok(None);
+                }
                 cancel.reason().map_or(Ok(()), Err)?;
                 env::block_for(GATE_WAIT / 10);
             }
             if let Some(image) = self.try_image(MAX_WAL_BYTES, Eviction::Never)? {
-                return Ok(image);
+                return Ok(Some(image));
             }
         }
-        loop {
-            let was_protected = self.readers().has_protected_reads();
-            match self.image() {
-                Err(e) if e.kind() == ErrorKind::Busy && was_protected => {}
-                result => return result,
+        match self.image() {
+            Err(e) if e.kind() == ErrorKind::Busy && self.readers().has_protected_reads() => {
+                Ok(None)
             }
-            cancel.reason().map_or(Ok(()), Err)?;
-            env::block_for(GATE_WAIT);
+            image => image.map(Some),
         }
     }
 
@@ -351,4 +347,12 @@ mod tests {
             assert_eq!(read, expected);
         }
     }
+}
+
+pub(super) fn busy() -> Error {
+    Error::new(
+        ErrorKind::Busy,
+        "BUSY_IMAGE",
+        "reads and writes kept blocking a checkpoint: try again",
+    )
 }

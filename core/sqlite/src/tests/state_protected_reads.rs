@@ -2,8 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use quorumlite_base::cancel::Cancel;
-
 use super::state_support::*;
 use super::state_transactions::{begin, integer, run, soon};
 use crate::read::admission::ReadKind;
@@ -66,17 +64,4 @@ fn the_wal_restarts_while_a_snapshot_is_renewed_continuously() {
         }
     });
     assert_eq!(db.wal_bytes(), 0);
-}
-
-#[test]
-fn a_backup_waits_for_a_protected_snapshot() {
-    let (r, snapshot) = protected();
-    let db = r.db.clone();
-    let backup = std::thread::spawn(move || db.image_with_grace_period(&Cancel::new()).map(drop));
-    // Longer than the grace period.
-    std::thread::sleep(Duration::from_secs(7));
-    assert!(!backup.is_finished());
-    assert_eq!(integer(&snapshot, COUNT), 0);
-    drop(snapshot);
-    backup.join().unwrap().unwrap();
 }
