@@ -5,6 +5,7 @@
 //! members for the current lease before it admits anything.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -63,6 +64,8 @@ struct Leases {
 struct Entry {
     holder: Mutex<Holder>,
     renewed: Mutex<Instant>,
+    /// A renewal is waiting for its answer.
+    is_renewing: AtomicBool,
     grant: watch::Sender<Grant>,
     ended: CancellationToken,
 }
@@ -138,6 +141,7 @@ impl LeaseArbiter {
         };
         *entry.renewed.lock() = env::now();
         entry.holder.lock().since = ago(request.held_ms);
+        entry.is_renewing.store(true, Ordering::Relaxed);
         let disconnected = entry.ended.clone().drop_guard();
         let (mut grant, mut waiting) = (entry.grant.subscribe(), term.waiting.subscribe());
         let deadline = env::now() + RENEW_INTERVAL;
@@ -146,6 +150,7 @@ impl LeaseArbiter {
             let state = proto::LeaseState { index, recalled: index > 0 && *waiting.borrow() > 0 };
             if state != request.known.unwrap_or_default() || env::now() >= deadline {
                 disconnected.disarm();
+                entry.is_renewing.store(false, Ordering::Relaxed);
                 return Ok(state);
             }
             tokio::select! {
@@ -153,6 +158,18 @@ impl LeaseArbiter {
                 _ = grant.changed() => {}
                 _ = waiting.changed() => {}
                 () = env::sleep_until(deadline) => {}
+            }
+        }
+    }
+
+    /// Ends the leases of a node that closed a connection between two renewals. During a renewal
+    /// only its own connection counts, so that another lane can close without harm.
+    pub(crate) fn disconnected(&self, node_id: &str) {
+        let term = self.term.lock().clone();
+        for entry in term.leases.lock().live.values() {
+            if !entry.is_renewing.load(Ordering::Relaxed) && entry.holder.lock().node_id == node_id
+            {
+                entry.ended.cancel();
             }
         }
     }
@@ -242,6 +259,7 @@ impl LeaseArbiter {
         let entry = Arc::new(Entry {
             holder: Mutex::new(Holder { node_id: lease.node_id.clone(), since: env::now() }),
             renewed: Mutex::new(env::now()),
+            is_renewing: AtomicBool::new(false),
             grant: watch::Sender::default(),
             ended: CancellationToken::new(),
         });
