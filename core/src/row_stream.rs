@@ -37,11 +37,10 @@ struct State {
 type OnFetch = Box<dyn Fn() + Send + Sync>;
 
 enum Source {
-    /// The query is still running.
+    /// The query has its own connection.
     Running(RowSource),
-    /// The query has ended, and any further rows are in a file.
-    /// The callback reports each fetch.
-    Finished(Option<Spool>, OnFetch),
+    /// The query belongs to a transaction that may write. The callback reports each fetch.
+    Spooled(Option<Spool>, OnFetch),
 }
 
 impl RowStream {
@@ -49,14 +48,14 @@ impl RowStream {
         RowStream::of(rows.head().clone(), rows.cancel().clone(), Source::Running(rows))
     }
 
-    /// A stream of the `first` rows of a finished query, and then of the `rest`.
-    pub(crate) fn finished(
+    /// A stream of the `first` rows of a transaction's query, and then of the `rest`.
+    pub(crate) fn spooled(
         first: Rows,
         rest: Option<Spool>,
         closing: &Cancel,
         on_fetch: OnFetch,
     ) -> RowStream {
-        RowStream::of(first, Cancel::child([closing]), Source::Finished(rest, on_fetch))
+        RowStream::of(first, Cancel::child([closing]), Source::Spooled(rest, on_fetch))
     }
 
     fn of(first: Rows, cancel: Cancel, source: Source) -> RowStream {
@@ -129,18 +128,14 @@ impl State {
         let Some(source) = &mut self.source else {
             return Poll::Ready(self.error.clone().map(Err));
         };
-        if let Source::Finished(_, on_fetch) = source {
+        if let Source::Spooled(_, on_fetch) = source {
             on_fetch();
         }
         if self.rest.as_slice().is_empty() {
             let next = match source {
                 Source::Running(rows) => rows.poll_next(cx),
-                Source::Finished(rest, _) => {
-                    Poll::Ready(match rest.as_mut().map(Spool::next_batch) {
-                        Some(Ok(rows)) if rows.is_empty() => None,
-                        batch => batch.map(|rows| Ok(head.like(rows?))),
-                    })
-                }
+                Source::Spooled(Some(rest), _) => rest.poll_next(head, cx),
+                Source::Spooled(None, _) => Poll::Ready(None),
             };
             match next {
                 Poll::Pending => return Poll::Pending,

@@ -72,7 +72,7 @@ pub use runtime::limits::limit;
 pub use runtime::stack::DEEP_STACK;
 pub use speculative::executor::{RunOptions, SpeculativeOutcome};
 pub use speculative::read_set::ReadSet;
-pub use speculative::spool::Spool;
+pub use speculative::spool::{Backpressure, Spool, SpoolWriter};
 pub use sql::{
     Verb, after_blanks, complete_statements, dropped_table, first_keyword, first_row_only,
     first_statement, identifier, is_independent_of_transaction, is_query, mentions,

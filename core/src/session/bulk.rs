@@ -40,7 +40,7 @@ impl Session {
     }
 
     /// As [`Session::execute`], without a limit on the size of a query's result. The rows of a large
-    /// result wait in a temporary file, and come from the stream instead. Later statements,
+    /// result come from the stream instead, as in [`Transaction::query_stream`]. Later statements,
     /// COMMIT and ROLLBACK do not affect the stream.
     ///
     /// # Errors
@@ -57,7 +57,7 @@ impl Session {
             (TransactionResult::of_rows(first.like(Vec::new())), &self.inner.closing);
         let stream = match &self.lock().await.state.open {
             Some(open) => open.transaction.stream_of(first, rest, closing),
-            None => RowStream::finished(first, rest, closing, Box::new(|| ())),
+            None => RowStream::spooled(first, rest, closing, Box::new(|| ())),
         };
         Ok((head, Some(stream)))
     }

@@ -304,7 +304,7 @@ impl Session {
         let Some((table, _)) = limited.table() else { return Ok(None) };
         let columns = match &state.open {
             Some(open) if open.begun => open.transaction.query(COLUMNS, [table.into()]).await?,
-            _ => self.read(&Statement::new(COLUMNS, [table.into()])).await?,
+            _ => boxed(self.read(&Statement::new(COLUMNS, [table.into()]))).await?,
         };
         if by_position && limited.moves_parameters() {
             return Ok(
@@ -334,6 +334,7 @@ impl Session {
         SessionGuard { inner: &self.inner, state }
     }
 
+    /// Each statement copies this future, so its large branches are boxed.
     fn run<'a>(
         &'a self,
         state: &'a mut State,
@@ -357,7 +358,7 @@ impl Session {
                 return Ok(TransactionResult::of_rows(Rows::default()));
             }
             if let Some(control) = control {
-                self.control_all(state, control?).await?;
+                boxed(self.control_all(state, control?)).await?;
                 return Ok(TransactionResult::of_rows(Rows::default()));
             }
             let mut outside_transaction = is_independent_of_transaction(&statement.sql);
@@ -406,7 +407,7 @@ impl Session {
                         writes = true;
                     }
                     PragmaAction::ForeignKeys => {
-                        let rows = self.read(&CONTENT_FOREIGN_KEYS.into()).await?;
+                        let rows = boxed(self.read(&CONTENT_FOREIGN_KEYS.into())).await?;
                         let rows = Rows::new(vec![pragma.name], rows.into_values());
                         return Ok(TransactionResult::of_rows(rows));
                     }
@@ -418,9 +419,9 @@ impl Session {
             {
                 return self.write(state, vec![statement], form).await?.pop().ok_or_else(no_result);
             }
-            match (self.read(&statement).await, form) {
+            match (boxed(self.read(&statement)).await, form) {
                 (Err(error), Form::Streaming) if error.code() == "BUSY_RESULT_TOO_LARGE" => {
-                    self.read_large(statement).await
+                    boxed(self.read_large(statement)).await
                 }
                 (rows, _) => rows.map(TransactionResult::of_rows),
             }

@@ -55,7 +55,8 @@ impl OpenTransaction {
             Form::Batch => self.transaction.execute_batch(statements).await,
             Form::Streaming => self.transaction.execute_streaming(statements).await,
             Form::Many(rows) => {
-                Ok(vec![self.transaction.execute_many(statements.remove(0).sql, rows).await?])
+                let many = self.transaction.execute_many(statements.remove(0).sql, rows);
+                Ok(vec![Box::pin(many).await?])
             }
         }
     }

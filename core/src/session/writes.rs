@@ -68,10 +68,9 @@ impl Session {
                 None => {
                     let asks = |s: &Statement| mentions(&s.sql, "last_insert_rowid");
                     let before = self.before(settings, statements.iter().any(asks));
-                    let written = self
-                        .autocommit(before, statements, &callbacks, settings.busy_timeout())
-                        .await;
-                    let written = written.map_err(failed)?;
+                    let written =
+                        self.autocommit(before, statements, &callbacks, settings.busy_timeout());
+                    let written = boxed(written).await.map_err(failed)?;
                     settings.defer_foreign_keys = false;
                     written
                 }

@@ -69,8 +69,7 @@ impl Call {
         let (mut done, mut repeats) = (CallResult::default(), None);
         match kind {
             CallKind::Read => self.options.only_reads = true,
-            CallKind::Write => {}
-            CallKind::Stream => self.options.spools = true,
+            CallKind::Write | CallKind::Stream => {}
             CallKind::Repeated(all) => {
                 (repeats, self.options.callbacks) = (Some(all), Callbacks::default())
             }

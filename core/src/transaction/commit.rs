@@ -47,7 +47,7 @@ impl Transaction {
 
     /// Fails if a deferred foreign key is violated, and leaves the transaction open.
     pub(crate) async fn check_deferred(&self) -> Result<()> {
-        deferred_violation(&*self.inner.progress.lock().await)
+        deferred_violation(&*self.inner.progress().await)
             .filter(|_| self.check().is_ok())
             .map_or(Ok(()), Err)
     }
@@ -60,7 +60,7 @@ impl Transaction {
     /// As [`Transaction::rollback`]. Fails with `Conflict` if the transaction has seen changes that
     /// did not commit.
     pub(crate) async fn try_rollback(&self) -> Result<()> {
-        let progress = std::mem::take(&mut *self.inner.progress.lock().await);
+        let progress = std::mem::take(&mut *self.inner.progress().await);
         match self.inner.end() {
             Ok(()) => self.inner.discard(progress).await.map(drop),
             Err(_) => Ok(()),
@@ -71,11 +71,11 @@ impl Transaction {
 impl Inner {
     async fn commit(self: &Arc<Self>) -> Result<u64> {
         let _in_flight = self.node.writes().token();
-        let mut progress = std::mem::take(&mut *self.progress.lock().await);
+        let mut progress = std::mem::take(&mut *self.progress().await);
         self.end()?;
         let core = self.node.core()?;
         if !progress.has_writes {
-            let index = self.discard(progress).await?;
+            let index = boxed(self.discard(progress)).await?;
             return Ok(*self.committed.get_or_init(|| index));
         }
         // A holder's reads are checked here, instead of being repeated on every replica.
@@ -98,7 +98,7 @@ impl Inner {
     async fn commit_locked(&self, mut progress: Progress) -> Result<u64> {
         // A failure during apply would also fail the transactions that follow.
         if let Some(violation) = deferred_violation(&progress) {
-            return self.discard(progress).await.and(Err(violation));
+            return boxed(self.discard(progress)).await.and(Err(violation));
         }
         self.send_chunks(&mut progress).await?;
         let (used, mut limits) = (progress.steps, self.limits());

@@ -56,7 +56,7 @@ pub(super) struct Inner {
     pub(super) busy_timeout: Mutex<Option<Duration>>,
     pub(super) cancel: Cancel,
     /// One statement at a time.
-    pub(super) progress: tokio::sync::Mutex<Progress>,
+    progress: tokio::sync::Mutex<Progress>,
     /// The error for further statements, once the transaction has ended.
     over: Mutex<Option<Error>>,
     /// The log index of its conflict, if any; 0 if unknown.
@@ -195,7 +195,7 @@ impl Transaction {
     ) -> Boxed<'_, Result<StatementInfo>> {
         boxed(async move {
             let inner = &*self.inner;
-            let progress = inner.progress.lock().await;
+            let progress = inner.progress().await;
             inner.check()?;
             let Some(snapshot) = progress.snapshot.clone() else {
                 let (consistency, timeout) = (inner.options.consistency, inner.options.timeout);
@@ -213,10 +213,10 @@ impl Transaction {
 
     /// A concurrent reader of this transaction's snapshot.
     pub(super) async fn snapshot_reader(&self) -> Result<SnapshotReader> {
-        if self.inner.progress.lock().await.snapshot.is_none() {
+        if self.inner.progress().await.snapshot.is_none() {
             self.run(Vec::new(), CallKind::Read).await?;
         }
-        let progress = self.inner.progress.lock().await;
+        let progress = self.inner.progress().await;
         self.inner.check()?;
         progress.snapshot.as_ref().ok_or_else(over)?.snapshot_reader()
     }
@@ -228,6 +228,19 @@ impl Transaction {
 }
 
 impl Inner {
+    /// Waits for earlier statements. A query whose rows are still being read spools the rest.
+    pub(super) async fn progress(&self) -> tokio::sync::MutexGuard<'_, Progress> {
+        let mut progress = self.progress.lock().await;
+        if let Some(query) = &mut progress.query {
+            query.backpressure = None;
+            if let Err(error) = (&mut query.done).await {
+                self.snapshot_ended(&error);
+            }
+            progress.query = None;
+        }
+        progress
+    }
+
     /// Makes further statements fail with `reason`. The timer task releases the write lock.
     pub(super) fn abort(&self, reason: Error) {
         self.over.lock().get_or_insert(reason);

@@ -29,7 +29,7 @@ const MAX_INLINE: usize = 16;
 impl Transaction {
     /// Takes the write lock now, unless the transaction is optimistic.
     pub(crate) async fn prepare_to_write(&self) -> Result<()> {
-        let mut progress = self.inner.progress.lock().await;
+        let mut progress = self.inner.progress().await;
         self.inner.check()?;
         if progress.lock.is_some() || self.inner.options.mode == TransactionMode::Optimistic {
             return Ok(());
@@ -54,7 +54,7 @@ impl Inner {
             core.replica.check_not_claimed()?;
             if self.options.mode == TransactionMode::Immediate {
                 // It may never write. Only a commit would reveal that the lease had been lost.
-                self.catch_up().await?;
+                boxed(self.catch_up()).await?;
             }
             // Keys are not in the speculative state.
             let may_inherit = !progress.has_writes && self.key.is_none();
@@ -88,7 +88,8 @@ impl Inner {
             Some(snapshot) => snapshot,
             None => {
                 // It may outlive this transaction and its handle.
-                let snapshot = self.take_snapshot(ReadKind::LockHolder, &Cancel::new()).await?;
+                let snapshot =
+                    boxed(self.take_snapshot(ReadKind::LockHolder, &Cancel::new())).await?;
                 snapshot.protect();
                 snapshot
             }
@@ -98,7 +99,7 @@ impl Inner {
                 || InjectedBug::SkipUpgradeCheck.is_active()
             {
                 true => |_: &Recorded| true,
-                false => self.check_read_set(&progress.recorded, read, lock).await?,
+                false => boxed(self.check_read_set(&progress.recorded, read, lock)).await?,
             };
             let (call, old) = (self.call(snapshot.clone(), true), progress.take_record());
             let is_brief = old.len() <= MAX_INLINE
@@ -157,7 +158,7 @@ impl Inner {
         let is_applied = lock.wait_applied(self.limits()).await? == lock.base();
         let database = self.node.core()?.consensus.database().clone();
         let (deadline, cancel) = (self.limits().deadline, self.cancel.clone());
-        let is_unchanged = self.work(false, move || database.validate(read_set, deadline, &cancel));
-        Ok(if is_applied && is_unchanged.await? { is_costly } else { |_| false })
+        let is_unchanged = move || database.validate(read_set, deadline, &cancel);
+        Ok(if is_applied && self.work(false, is_unchanged).await? { is_costly } else { |_| false })
     }
 }

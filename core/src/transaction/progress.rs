@@ -9,8 +9,9 @@ use quorumlite_base::env::simulation::simulator;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::{WaitLimits, WriteGuard, check_size};
-use quorumlite_sqlite::{FOREIGN_KEYS_ON, Snapshot, Step};
+use quorumlite_sqlite::{Backpressure, FOREIGN_KEYS_ON, Snapshot, Step};
 
+use super::call::CallResult;
 use super::record::Recorded;
 
 /// A snapshot with at most this many brief statements is dropped inline.
@@ -35,6 +36,8 @@ pub(super) struct Progress {
     /// The data version at some time before the snapshot was taken.
     pub(super) version: u64,
     pub(super) lock: Option<WriteGuard>,
+    /// The query that is still using the snapshot.
+    pub(super) query: Option<RunningQuery>,
     /// The statements not yet sent, and their size.
     pub(super) recorded: Vec<Recorded>,
     pub(super) bytes: usize,
@@ -52,6 +55,13 @@ pub(super) struct Progress {
     chunks: VecDeque<Boxed<'static, Result<u64>>>,
     /// The writes in the chunks.
     sent_writes: Summary,
+}
+
+/// A query that produces its rows as they are read. It is already recorded.
+pub(super) struct RunningQuery {
+    pub(super) backpressure: Option<Backpressure>,
+    /// Fails if the snapshot has ended.
+    pub(super) done: Boxed<'static, Result<CallResult>>,
 }
 
 /// Distinct SQL texts, in bounded memory.

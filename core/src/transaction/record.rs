@@ -42,6 +42,12 @@ impl TransactionResult {
         TransactionResult::committed(ExecuteResult { rows, ..ExecuteResult::default() })
     }
 
+    /// The result of a query with more than its `first` rows.
+    pub(super) fn spooled(first: Rows, rest: Spool) -> TransactionResult {
+        let rest = Some(Arc::new(Mutex::new(Some(rest))));
+        TransactionResult { rest, ..TransactionResult::of_rows(first) }
+    }
+
     /// The total changes and the last rowid of `results`, without rows.
     pub(crate) fn total(results: &[TransactionResult]) -> TransactionResult {
         let mut rowids = results.iter().map(TransactionResult::last_insert_rowid);
@@ -191,16 +197,15 @@ impl Recorded {
         speculative: SpeculativeOutcome,
         is_locked: bool,
     ) -> (Option<Recorded>, Result<TransactionResult>) {
-        let SpeculativeOutcome { outcome, writes, tables, is_query, steps, rest, .. } = speculative;
+        let SpeculativeOutcome { outcome, writes, tables, is_query, steps, .. } = speculative;
         let validation = match speculative.callback_effect {
-            _ if rest.is_some() => Validation::ByTables,
             CallbackEffect::None => Validation::Anywhere,
             _ => Validation::Locally,
         };
         let result = outcome.map(|outcome| TransactionResult {
             counts: Arc::new(WriteCounts::new(outcome.rows_affected, outcome.last_insert_rowid)),
             rows: outcome.rows,
-            rest: rest.map(|rest| Arc::new(Mutex::new(Some(rest)))),
+            rest: None,
         });
         if is_locked && is_query {
             return (None, result);

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures_util::FutureExt;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{InjectedBug, blocking};
@@ -11,7 +12,9 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::check_size;
-use quorumlite_sqlite::{ReadKind, RunOptions, Snapshot, StepKind, Verb, precheck_statements};
+use quorumlite_sqlite::{
+    ReadKind, RunOptions, Snapshot, StepKind, Verb, is_query, precheck_statements,
+};
 
 use super::call::{Call, CallKind, is_snapshot_gone};
 use super::handle::{AbortOnDrop, Inner, Transaction, command_time, lock_lost, rolled_back};
@@ -35,7 +38,7 @@ impl Transaction {
     ) -> Boxed<'_, Result<Vec<TransactionResult>>> {
         boxed(async move {
             let waiting = AbortOnDrop(Some(&*self.inner));
-            let mut progress = self.inner.progress.lock().await;
+            let mut progress = self.inner.progress().await;
             // Dropped before `progress` is, so a cancelled statement can never be committed.
             let mut abort_guard = waiting;
             let _running = self.inner.running();
@@ -98,11 +101,21 @@ impl Inner {
             seed = seed.wrapping_add(1);
             (command_time(&core), seed)
         };
-        let work = move || match read_only {
+        let streamed = match (&statements[..], &kind) {
+            ([only], CallKind::Stream) if !is_brief && is_query(&only.sql) => {
+                Some(only.sql.clone())
+            }
+            _ => None,
+        };
+        let work = move |call: &mut Call| match read_only {
             true => Ok(call.read(&statements, &kind)),
             false => call.run_speculatively(statements, kind, next),
         };
-        let done = match self.work(is_brief, work).await {
+        let done = match streamed {
+            Some(sql) => boxed(self.stream(progress, sql, call, work)).await,
+            None => self.work(is_brief, move || work(&mut call)).await,
+        };
+        let done = match done {
             // INSERT OR ROLLBACK ends the transaction, perhaps because of a predecessor's row.
             Err(error) if error.kind() == ErrorKind::Constraint => {
                 boxed(self.discard(std::mem::take(progress))).await.and(Err(error))
@@ -220,21 +233,23 @@ impl Inner {
         }
     }
 
-    /// Runs `work` on this thread if it `is_brief`, and otherwise on a blocking one.
-    pub(super) async fn work<T: Send + 'static>(
+    /// Starts `work` on this thread if it `is_brief`, and otherwise on a blocking one.
+    pub(super) fn work<T: Send + 'static, F: FnOnce() -> Result<T> + Send + 'static>(
         &self,
         is_brief: bool,
-        work: impl FnOnce() -> Result<T> + Send + 'static,
-    ) -> Result<T> {
+        work: F,
+    ) -> impl Future<Output = Result<T>> + use<T, F> {
         let read_guard = self.node.reads().token();
         let work = move || {
             let _guards = (read_guard, StandardFloats::new());
             work()
         };
-        if is_brief {
-            return work();
+        match is_brief {
+            true => std::future::ready(work()).left_future(),
+            false => blocking::run(work)
+                .map(|done| done.unwrap_or_else(|e| Err(Error::closed().with_source(e))))
+                .right_future(),
         }
-        blocking::run(work).await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
     }
 
     /// No further statement can run. Earlier work can commit if only the snapshot was released.

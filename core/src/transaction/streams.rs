@@ -2,22 +2,25 @@
 
 use std::sync::Arc;
 
+use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{Spool, StreamTimeouts, is_query};
 
-use super::call::CallKind;
-use super::handle::Transaction;
-use super::progress::over;
-use super::record::TransactionResult;
+use super::call::{Call, CallKind, CallResult};
+use super::handle::{Inner, Transaction};
+use super::progress::{Progress, RunningQuery, over};
+use super::record::{Recorded, TransactionResult};
 use crate::row_stream::RowStream;
 
 impl Transaction {
     /// Streams a result of any size. Streams and other statements can be interleaved.
     ///
-    /// In a transaction that may write, the query runs to its end first, and keeps a large result
-    /// in a temporary file. The stream is independent of the transaction from then on.
+    /// In a transaction that may write, rows after the first 4 MiB are computed on demand. The next
+    /// statement or the commit moves an open stream's remaining rows to a temporary file, so the
+    /// stream is independent of the transaction from then on.
     ///
     /// In a [`read_only`](crate::TransactionOptions::read_only) one, rows are computed on demand.
     /// A stream ends at its last row, or when closed or dropped. Once the transaction ends, it
@@ -65,7 +68,7 @@ impl Transaction {
         rows.map(RowStream::new)
     }
 
-    /// Streams a finished query's rows. The transaction is not idle while they are fetched.
+    /// Streams a query's rows. The transaction is not idle while they are fetched.
     pub(crate) fn stream_of(
         &self,
         first: Rows,
@@ -74,7 +77,7 @@ impl Transaction {
     ) -> RowStream {
         let transaction = Arc::downgrade(&self.inner);
         let on_fetch = move || drop(transaction.upgrade().map(|inner| inner.running()));
-        RowStream::finished(first, rest, closing, Box::new(on_fetch))
+        RowStream::spooled(first, rest, closing, Box::new(on_fetch))
     }
 
     /// As [`Transaction::execute_batch`], but a query may leave rows for
@@ -84,5 +87,38 @@ impl Transaction {
         statements: Vec<Statement>,
     ) -> Result<Vec<TransactionResult>> {
         self.run(statements, CallKind::Stream).await
+    }
+}
+
+impl Inner {
+    /// Runs the query `sql` through `work`, and returns as soon as it has ended or has many rows.
+    pub(super) async fn stream(
+        &self,
+        progress: &mut Progress,
+        sql: String,
+        mut call: Call,
+        work: impl FnOnce(&mut Call) -> Result<CallResult> + Send + 'static,
+    ) -> Result<CallResult> {
+        // A slow consumer must leave the query most of its time.
+        let (rest, writer, backpressure) =
+            Spool::open(env::now() + (call.deadline - env::now()) / 4);
+        call.options.spool = Some(writer);
+        let done = self.work(false, move || {
+            let done = work(&mut call);
+            let error = done.as_ref().map_or_else(Some, |done| done.error.as_ref());
+            if let Some(writer) = &call.options.spool {
+                writer.finish(error.cloned().map_or(Ok(()), Err));
+            }
+            done
+        });
+        let Some(first) = std::future::poll_fn(|cx| rest.poll_first(cx)).await else {
+            return done.await;
+        };
+        progress.query = Some(RunningQuery { backpressure: Some(backpressure), done: boxed(done) });
+        Ok(CallResult {
+            recorded: Vec::from_iter(progress.lock.is_none().then(|| Recorded::tables_of(&sql))),
+            results: vec![TransactionResult::spooled(first, rest)],
+            ..CallResult::default()
+        })
     }
 }

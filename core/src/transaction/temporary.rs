@@ -35,7 +35,7 @@ impl Transaction {
         let inner = &self.inner;
         // Take the snapshot if there is none yet.
         self.run(Vec::new(), CallKind::Read).await?;
-        let mut progress = inner.progress.lock().await;
+        let mut progress = inner.progress().await;
         let _running = inner.running();
         let snapshot = match &progress.lock {
             None => progress.snapshot.clone().ok_or_else(over)?,

@@ -88,7 +88,7 @@ impl Inner {
             return Some(at);
         }
         // A statement that runs has a deadline of its own.
-        let mut progress = self.progress.lock().await;
+        let mut progress = self.progress().await;
         let Err(expired) = self.due() else { return Some(env::now()) };
         let (did, option, limit) = match expired {
             Expired::Idle => {
@@ -145,7 +145,7 @@ async fn watch(transaction: Weak<Inner>, cancel: Cancel) {
     if let Err(reason) = cancel.unless(enforce).await
         && let Some(transaction) = transaction.upgrade()
     {
-        let mut progress = transaction.progress.lock().await;
+        let mut progress = transaction.progress().await;
         if progress.lock.is_some() {
             transaction.abort(reason);
             std::mem::take(&mut *progress).release_snapshot();

@@ -43,6 +43,48 @@ async fn assert_intact(session: &Session, sum: i64) {
     assert_eq!(text(session, "PRAGMA integrity_check").await, "ok");
 }
 
+/// Streams `count` numbered rows of 100 kB (endlessly if negative), with the column `extra`.
+async fn cursor(session: &Session, count: i64, extra: &str) -> quorumlite::RowStream {
+    let sql = format!("{} SELECT i, zeroblob(100000), {extra} FROM s", numbers(count));
+    session.execute_streaming(sql, ()).await.unwrap().1.expect("a stream")
+}
+
+async fn fetch(cursor: &quorumlite::RowStream, numbers: std::ops::RangeInclusive<i64>) {
+    for i in numbers {
+        assert_eq!(cursor.next_rows(1).await.unwrap().unwrap().values()[0][0].as_i64(), Some(i));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cursor_in_a_transaction_computes_rows_on_demand() {
+    let (_dir, node, session) = standalone().await;
+    for begin in ["BEGIN", "BEGIN IMMEDIATE", "BEGIN CONCURRENT"] {
+        run(&session, begin).await;
+        fetch(&cursor(&session, -1, "0").await, 1..=100).await;
+        let open = cursor(&session, 100, "0").await;
+        fetch(&open, 1..=60).await;
+        run(&session, "INSERT INTO t DEFAULT VALUES; COMMIT").await;
+        fetch(&open, 61..=100).await;
+        assert!(open.next_batch().await.unwrap().is_none());
+    }
+    assert_intact(&session, 3).await;
+    run(&session, "BEGIN IMMEDIATE").await;
+    let _paused = cursor(&session, -1, "0").await;
+    tokio::time::timeout(TEST_TIMEOUT, node.close()).await.expect("closed").unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cursor_reports_a_late_error_and_its_reads_are_still_validated() {
+    let (_dir, node, session) = standalone().await;
+    run(&session, "BEGIN").await;
+    let rows = cursor(&session, 100, &format!("({SUM}), json(iif(i = 71, 'x', '1'))")).await;
+    fetch(&rows, 1..=70).await;
+    assert!(rows.next_batch().await.unwrap_err().message().contains("malformed JSON"));
+    node.execute("INSERT INTO t DEFAULT VALUES", ()).await.unwrap();
+    let refused = session.execute("INSERT INTO t DEFAULT VALUES", ()).await.unwrap_err();
+    assert_eq!(refused.code(), "CONFLICT");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_with_spilled_pages_and_chunks_survives_a_restart() {
     let (dir, node, session) = standalone().await;

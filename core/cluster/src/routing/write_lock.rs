@@ -105,7 +105,7 @@ impl Writes {
         let overlay = guard.lease.state.overlay.lock().take();
         let inherited = overlay.filter(|_| may_inherit).and_then(|overlay| guard.inherit(overlay));
         if inherited.is_none() {
-            guard.catch_up(WaitLimits { deadline: env::now() + timeout, ..limits }).await?;
+            boxed(guard.catch_up(WaitLimits { deadline: env::now() + timeout, ..limits })).await?;
         }
         queue.state.lock().held =
             Some((env::now(), *guard.lease.state.ready.get_or_init(env::now)));

@@ -470,8 +470,9 @@ impl SnapshotInner {
             State::Ended(error) => return Err(error.clone()),
             State::Starting => return Err(evicted()),
         };
-        let cancel = Cancel::child([cancel, &self.cancel]);
-        let running = ActiveRead::begin(deadline, &cancel);
+        let cancel =
+            if cancel.is(&self.cancel) { cancel } else { &Cancel::child([cancel, &self.cancel]) };
+        let running = ActiveRead::begin(deadline, cancel);
         let result = work(reader);
         drop(running);
         if self.shared_readers.lock().count == 0 {

@@ -30,9 +30,9 @@ use crate::runtime::context::{CallbackScope, Purpose, Tables};
 use crate::runtime::error::{Failure, is_corruption};
 use crate::runtime::limits::{CACHED_SQL, COMMAND_RESULT_LIMIT, MAX_INLINE_BYTES, RESULT_LIMIT};
 use crate::runtime::{command_context, error, internal, memory, stack};
-use crate::speculative::spool::Spool;
-use crate::speculative::{recording, spool};
-use crate::sql::{begins_with, first_keyword, is_dml, is_query, only_statement, trim};
+use crate::speculative::recording;
+use crate::speculative::spool::SpoolWriter;
+use crate::sql::{Verb, begins_with, first_keyword, is_dml, is_query, only_statement, trim};
 use crate::state::settings;
 use crate::state::settings::{Request, Switches};
 use crate::vfs::memory::vfs::vfs_of;
@@ -50,12 +50,12 @@ const UNDO: &str = "ROLLBACK TO quorumlite_statement";
 const RESERVE_BUDGETS: u64 = 4;
 
 /// How to run a statement.
-#[derive(Default, Clone)]
+#[derive(Default)]
 pub struct RunOptions {
     /// A statement that writes is refused.
     pub only_reads: bool,
-    /// A query's result has no size limit, and may continue in [`SpeculativeOutcome::rest`].
-    pub spools: bool,
+    /// Receives a query's rows if there are many, so that its result has no size limit.
+    pub spool: Option<SpoolWriter>,
     /// The step budget grows with the database.
     pub long_running: bool,
     /// Further parameter sets. They cannot be combined with callbacks.
@@ -78,8 +78,6 @@ pub struct SpeculativeOutcome {
     pub steps: u64,
     /// The transaction has now used more steps or returned more rows than an optimistic commit may.
     pub needs_lock: bool,
-    /// The rows after those in `outcome`.
-    pub rest: Option<Spool>,
     pub callback_effect: CallbackEffect,
     /// The function results that replicas need.
     pub answers: Option<Arc<RecordedCalls>>,
@@ -95,7 +93,6 @@ impl SpeculativeOutcome {
             is_query: false,
             steps: 0,
             needs_lock: false,
-            rest: None,
             callback_effect: CallbackEffect::None,
             answers: None,
         }
@@ -113,6 +110,7 @@ pub(crate) struct SpeculativeExecutor {
     conn: Connection,
     /// The VFS for temporary files.
     vfs: &'static CStr,
+    should_stop: Box<dyn Fn() -> bool + Send>,
     /// The statements compiled with this schema, by text.
     compiled_texts: foldhash::HashMap<String, Compiled>,
     /// The schema version, statistics counter and switches that the caches reflect. `None` if they
@@ -139,13 +137,14 @@ impl SpeculativeExecutor {
     pub(crate) fn open(
         path: &Path,
         reader: &Connection,
-        should_stop: impl FnMut() -> bool + Send + 'static,
+        should_stop: impl Fn() -> bool + Clone + Send + 'static,
     ) -> Result<SpeculativeExecutor> {
         let prepare = |conn: &mut Connection| overlay::index_of(conn)?.copy(reader).map(drop);
-        let conn = connection::open_speculative(path, prepare, should_stop)?;
+        let conn = connection::open_speculative(path, prepare, should_stop.clone())?;
         Ok(SpeculativeExecutor {
             conn,
             vfs: vfs_of(path)?,
+            should_stop: Box::new(should_stop),
             compiled_texts: Default::default(),
             schema: None,
             state: None,
@@ -277,13 +276,14 @@ impl SpeculativeExecutor {
         if clears_caches {
             self.compiled_texts.clear();
         }
-        let is_compiled = sql.len() <= CACHED_SQL
-            && self.compiled_texts.contains_key(sql)
-            && callbacks.is_empty();
         let is_brief = self.is_brief(statement) && !callbacks.has_hooks();
-        let run = || self.run_on_this_stack(statement, options, clears_caches, context);
+        let is_compiled = is_brief
+            || sql.len() <= CACHED_SQL
+                && self.compiled_texts.contains_key(sql)
+                && callbacks.is_empty();
+        let run = || self.run_on_this_stack(statement, options, clears_caches, is_brief, context);
         // Compilation needs more stack than an arbitrary thread may have.
-        if is_compiled || is_brief {
+        if is_compiled {
             stack::with_stack(run)
         } else {
             stack::with_deep_stack(run).map_err(error::failure)?
@@ -307,6 +307,7 @@ impl SpeculativeExecutor {
         statement: &Statement,
         options: &RunOptions,
         clears_caches: bool,
+        is_brief: bool,
         context: CommandContext,
     ) -> Result<SpeculativeOutcome, Failure> {
         let RunOptions { only_reads, ref callbacks, ref repeats, .. } = *options;
@@ -318,7 +319,10 @@ impl SpeculativeExecutor {
         }
         let recorder = TableRecorder::begin();
         let is_query = is_query(&statement.sql);
-        let writes = !is_query && writes(&self.conn, statement);
+        // A brief statement is known to compile.
+        let writes = !is_query
+            && (is_brief && Verb::of(&statement.sql) == Verb::Change
+                || writes(&self.conn, statement));
         if writes && only_reads {
             return Ok(SpeculativeOutcome::not_run(Err(refusals::write_in_query()), writes));
         }
@@ -328,12 +332,19 @@ impl SpeculativeExecutor {
         }
         let purpose = if is_query { Purpose::SpeculativeQuery } else { Purpose::SpeculativeWrite };
         let (conn, virtual_tables, mut answers) = (&self.conn, self.virtual_tables, None);
-        let mut rest = None;
+        // Functions and collations are defined only after an attempt has failed without them.
+        let mut may_call_back = callbacks.has_hooks();
         let run = || match () {
             () if is_query => {
-                execute::in_transaction(conn, virtual_tables, || match options.spools {
-                    true => spool::query(conn, statement, self.vfs, &mut rest),
-                    false => execute::run(conn, statement, RESULT_LIMIT),
+                execute::in_transaction(conn, virtual_tables, || {
+                    let Some(spool) = &options.spool else {
+                        return execute::run(conn, statement, RESULT_LIMIT);
+                    };
+                    // The application answers callbacks only while it waits for the statement.
+                    if std::mem::replace(&mut may_call_back, true) {
+                        spool.never_pause();
+                    }
+                    spool.query(conn, statement, self.vfs, &*self.should_stop)
                 })
             }
             () if only_reads => run_in_transaction(conn, statement, virtual_tables),
@@ -401,7 +412,6 @@ impl SpeculativeExecutor {
             is_query,
             steps,
             needs_lock,
-            rest,
             callback_effect,
             answers,
         })
