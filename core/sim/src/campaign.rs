@@ -22,9 +22,8 @@ const HANG_TIMEOUT: Duration = Duration::from_secs(300);
 const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.hugetlb=1:glibc.malloc.top_pad=8388608:\
     glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=1073741824";
 
-/// A range of seeds and how to run them.
+/// How to run seeds.
 pub struct Campaign {
-    pub seeds: Range<u64>,
     pub bug: Option<InjectedBug>,
     /// Runs each seed twice, to check determinism.
     pub twice: bool,
@@ -32,10 +31,10 @@ pub struct Campaign {
 
 impl Campaign {
     /// Prints the failing seeds and the coverage of the others. Returns true if all pass.
-    pub fn report(&self) -> bool {
+    pub fn report(&self, seeds: Range<u64>) -> bool {
         let (began, mut failed) = (Instant::now(), 0);
         let mut sums = BTreeMap::<String, u64>::new();
-        self.run(|seed, verdict| {
+        self.run(seeds.clone(), |seed, verdict| {
             match verdict {
                 Ok(summary) => {
                     for (what, count) in summary.split(' ').filter_map(|word| word.split_once('='))
@@ -51,7 +50,7 @@ impl Campaign {
             }
             true
         });
-        let Range { start, end } = self.seeds;
+        let Range { start, end } = seeds;
         println!(
             "{} seeds from {start} on, {failed} failed, in {:.0?}",
             end - start,
@@ -63,12 +62,17 @@ impl Campaign {
     }
 
     /// Passes each verdict to `should_continue`. If that returns false, running seeds finish and no more start.
-    fn run(&self, mut should_continue: impl FnMut(u64, Result<String, String>) -> bool) {
-        let seeds = Mutex::new(self.seeds.clone());
+    pub fn run(
+        &self,
+        seeds: impl Iterator<Item = u64> + Send,
+        mut should_continue: impl FnMut(u64, Result<String, String>) -> bool,
+    ) {
+        let seeds = Mutex::new(Some(seeds));
         let (verdict, verdicts) = mpsc::channel();
         thread::scope(|threads| {
             for core in 0..thread::available_parallelism().map_or(1, usize::from) {
-                let (verdict, next) = (verdict.clone(), || seeds.locked().next());
+                let (verdict, next) =
+                    (verdict.clone(), || seeds.locked().as_mut().and_then(Iterator::next));
                 threads.spawn(move || {
                     while let Some(seed) = next() {
                         _ = verdict.send((seed, self.run_seed(seed, core)));
@@ -78,7 +82,7 @@ impl Campaign {
             drop(verdict);
             for (seed, verdict) in verdicts {
                 if !should_continue(seed, verdict) {
-                    *seeds.locked() = 0..0;
+                    *seeds.locked() = None;
                 }
             }
         });
@@ -100,35 +104,6 @@ pub fn replay(seed: u64, bug: Option<InjectedBug>, log: Option<Level>) -> bool {
     let (mut command, _root) = process(seed, 0, bug);
     command.arg("--trace").args(log.map(|level| format!("--log={level}")));
     command.status().expect("this program starts").success()
-}
-
-/// Prints the table in `docs/testing.md`, for `only` or else all bugs. Returns whether each was
-/// found within `seeds` seeds.
-pub fn find_bugs(seeds: u64, only: &[InjectedBug]) -> bool {
-    println!("| bug | what it is | seeds needed | found by |\n|---|---|---:|---|");
-    let mut are_found = true;
-    for (bug, what) in InjectedBug::ALL.iter().filter(|(m, _)| only.is_empty() || only.contains(m))
-    {
-        let mut failed = BTreeMap::new();
-        Campaign { seeds: 0..seeds, bug: Some(*bug), twice: false }.run(|seed, outcome| {
-            // Ignore seeds that also fail without the bug.
-            if let Err(reason) = outcome
-                && verdict(seed, 0, None).is_ok()
-            {
-                failed.insert(seed, reason);
-            }
-            failed.is_empty()
-        });
-        let (needed, by) = match failed.first_key_value() {
-            Some((seed, reason)) => {
-                ((seed + 1).to_string(), reason.split(':').next().unwrap_or(reason))
-            }
-            None => (format!("over {seeds}"), "NOT FOUND"),
-        };
-        println!("| `{bug:?}` | {what} | {needed} | {} |", by.replace('_', " "));
-        are_found &= !failed.is_empty();
-    }
-    are_found
 }
 
 /// The command for one seed, and the folder that it works in.
@@ -159,7 +134,7 @@ fn has_free_space(folder: &str) -> bool {
 }
 
 /// Runs a seed. Returns its summary, or the reason for its failure.
-fn verdict(seed: u64, core: usize, bug: Option<InjectedBug>) -> Result<String, String> {
+pub fn verdict(seed: u64, core: usize, bug: Option<InjectedBug>) -> Result<String, String> {
     let (mut command, root) = process(seed, core, bug);
     let mut child = command.stdout(Stdio::piped()).spawn().expect("this program starts");
     let mut output = child.stdout.take().expect("it is piped");

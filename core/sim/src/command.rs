@@ -7,6 +7,7 @@ use clap::Parser;
 use quorumlite::simulation::{IS_SUPPORTED, InjectedBug};
 use tracing::Level;
 
+use crate::bug_search;
 use crate::campaign::{self, Campaign};
 use crate::run::Run;
 
@@ -40,9 +41,9 @@ enum Command {
     },
     /// Injects each bug in turn and prints how many seeds it takes to find.
     Bugs {
-        /// Fail if a bug is not found within this many seeds.
+        /// Fail if a bug is not found within this many seeds, not counting skipped ones.
         #[arg(long, default_value_t = 2000)]
-        seeds: u64,
+        seeds: usize,
         /// The bugs to inject (default: all).
         #[arg(value_parser = bug)]
         only: Vec<InjectedBug>,
@@ -78,10 +79,10 @@ pub fn main() -> ExitCode {
     }
     let passed = match Command::parse() {
         Command::Run { seeds, first, twice, bug } => {
-            Campaign { seeds: first..first.saturating_add(seeds), bug, twice }.report()
+            Campaign { bug, twice }.report(first..first.saturating_add(seeds))
         }
         Command::Replay { seed, bug, log } => campaign::replay(seed, bug, log),
-        Command::Bugs { seeds, only } => campaign::find_bugs(seeds, &only),
+        Command::Bugs { seeds, only } => bug_search::find_bugs(seeds, &only),
         Command::Seed { seed, root, core, bug, trace, log } => {
             Run { seed, bug, root, core, shows_trace: trace, log }.start()
         }

@@ -9,7 +9,7 @@
 //!
 //! The seed determines a `plan`. On each `machine` an `application` opens a node and runs
 //! `workloads`, while the `nemesis` injects faults and `invariants` are checked. `run` executes one
-//! seed in its own process; `campaign` executes many.
+//! seed in its own process; `campaign` executes many, and `bug_search` does so with injected bugs.
 //!
 //! Layers, lowest first: `kernel`; `trace`, `network` and `plan`; `machine`; `world`; `invariants`;
 //! `hooks` and `workloads`; `probes`; `application`; `supervisor`; `nemesis`; `run`.
@@ -17,6 +17,7 @@
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
 mod application;
+mod bug_search;
 mod campaign;
 mod command;
 mod hooks;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::rng::{self, one_in, pick};
+use fastrand::Rng;
 
 /// The log size in bytes that triggers a purge: the smallest allowed value.
 pub const MAX_LOG_BYTES: u64 = 1 << 20;
@@ -52,36 +52,62 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn draw() -> Plan {
-        let machines = pick(&[1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
-        let has_learner = machines > 3 && one_in(2);
+    /// The plan of `seed`, without running it.
+    pub fn of(seed: u64) -> Plan {
+        Plan::draw(&mut Rng::with_seed(seed))
+    }
+
+    /// This must be a run's first use of its generator, so that [`Plan::of`] agrees.
+    pub fn draw(random: &mut Rng) -> Plan {
+        let machines = pick(random, &[1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
+        let has_learner = machines > 3 && one_in(random, 2);
         let voters = machines - usize::from(has_learner);
         // Most runs are short, since most bugs appear early.
-        let seconds = pick(&[1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 4, 10]);
+        let seconds = pick(random, &[1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 4, 10]);
         Plan {
             machines,
-            initial_peers: pick(&[1, voters.min(3), voters]),
+            initial_peers: pick(random, &[1, voters.min(3), voters]),
             has_learner,
-            has_workers: one_in(8),
-            is_upgraded: one_in(8),
-            drift: pick(&[0, 100, 50_000]),
-            latency: Duration::from_micros(pick(&[50, 50, 500, 500, 2000, 2000, 20_000, 150_000])),
-            sync: Duration::from_micros(pick(&[200, 2000, 2000, 20_000])),
-            apply: Duration::from_millis(pick(&[0, 0, 2, 20])),
-            clients: pick(&[1, 1, 1, 1, 2, 3]),
-            think_time: Duration::from_millis(pick(&[200, 500, 1000, 1000])),
-            workloads: rng::some_of(Workload::ALL, 5),
-            has_long_reads: one_in(12),
-            faults: rng::some_of(Fault::ALL, 6),
-            member_fault: (voters >= 3 && one_in(3)).then(|| pick(MemberFault::ALL)),
-            removes_leader: machines == 2 && one_in(2),
-            overlap: pick(&[1, 2, 2, 3]),
-            faults_during_bootstrap: one_in(4),
+            has_workers: one_in(random, 8),
+            is_upgraded: one_in(random, 8),
+            drift: pick(random, &[0, 100, 50_000]),
+            latency: Duration::from_micros(pick(
+                random,
+                &[50, 50, 500, 500, 2000, 2000, 20_000, 150_000],
+            )),
+            sync: Duration::from_micros(pick(random, &[200, 2000, 2000, 20_000])),
+            apply: Duration::from_millis(pick(random, &[0, 0, 2, 20])),
+            clients: pick(random, &[1, 1, 1, 1, 2, 3]),
+            think_time: Duration::from_millis(pick(random, &[200, 500, 1000, 1000])),
+            workloads: some_of(random, Workload::ALL, 5),
+            has_long_reads: one_in(random, 12),
+            faults: some_of(random, Fault::ALL, 6),
+            member_fault: (voters >= 3 && one_in(random, 3))
+                .then(|| pick(random, MemberFault::ALL)),
+            removes_leader: machines == 2 && one_in(random, 2),
+            overlap: pick(random, &[1, 2, 2, 3]),
+            faults_during_bootstrap: one_in(random, 4),
             duration: Duration::from_secs(seconds),
-            ends_in_blackout: one_in(6),
-            checks_write_lock: one_in(4),
+            ends_in_blackout: one_in(random, 6),
+            checks_write_lock: one_in(random, 4),
         }
     }
+}
+
+fn one_in(random: &mut Rng, times: usize) -> bool {
+    random.usize(..times) == 0
+}
+
+fn pick<T: Copy>(random: &mut Rng, choices: &[T]) -> T {
+    choices[random.usize(..choices.len())]
+}
+
+/// Selects each of `choices` with probability 1/`times`, and at least one. Omitting most features
+/// finds more bugs than mixing all of them (Groce et al., "Swarm Testing", ISSTA 2012).
+fn some_of<T: Copy>(random: &mut Rng, choices: &[T], times: usize) -> Vec<T> {
+    let sure = random.usize(..choices.len());
+    let chosen = choices.iter().enumerate().filter(|(i, _)| *i == sure || one_in(random, times));
+    chosen.map(|(_, choice)| *choice).collect()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,7 +133,7 @@ impl Workload {
 /// Faults that a correct cluster survives at any time and in any combination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// One machine is cut off from all others.
+    /// One machine is cut off from all others. Sometimes it is the leader, until it is replaced.
     Isolation,
     /// Two groups are cut off from each other.
     Partition,

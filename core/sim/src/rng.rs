@@ -25,14 +25,6 @@ pub fn pick<T: Clone>(choices: &[T]) -> T {
     choices[below(choices.len())].clone()
 }
 
-/// Selects each of `choices` with probability 1/`times`, and at least one. Omitting most features
-/// finds more bugs than mixing all of them (Groce et al., "Swarm Testing", ISSTA 2012).
-pub fn some_of<T: Clone>(choices: &[T], times: usize) -> Vec<T> {
-    let sure = below(choices.len());
-    let chosen = choices.iter().enumerate().filter(|(i, _)| *i == sure || one_in(times));
-    chosen.map(|(_, choice)| choice.clone()).collect()
-}
-
 /// A random permutation of `0..end`.
 pub fn order(end: usize) -> Vec<usize> {
     let mut all: Vec<_> = (0..end).collect();

@@ -35,8 +35,9 @@ impl Run {
         configure_process(self.core);
         InjectedBug::choose(self.bug);
         kernel::start(self.seed);
+        let plan = kernel::with_random(Plan::draw);
         trace::start(self.root.display().to_string(), self.shows_trace, self.log);
-        let world = World::create(Plan::draw(), self.root);
+        let world = World::create(plan, self.root);
         hooks::install();
         std::thread::spawn(|| world.network.run());
         std::thread::spawn(supervisor::run);

@@ -32,6 +32,7 @@ mod slow {
             "lock-checks",
             "interrupted-holders",
             "removed-leaders",
+            "replaced-leaders",
             "large-transactions",
             "busy-retries",
         ] {

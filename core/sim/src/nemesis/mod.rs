@@ -21,6 +21,7 @@ use crate::{kernel, rng};
 impl Fault {
     fn inject(self) {
         match self {
+            Fault::Isolation if rng::one_in(2) => scenarios::replace_leader(),
             Fault::Isolation => links::isolate(victim(), fault_duration()),
             Fault::Partition => links::partition(),
             Fault::OneWay => links::one_way(),

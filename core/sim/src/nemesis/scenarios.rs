@@ -5,6 +5,7 @@ use std::thread::{scope, sleep};
 use std::time::Duration;
 
 use quorumlite::Consistency;
+use quorumlite::simulation::Observed;
 
 use super::members::{TIMEOUT, admin_call, is_healthy, transfer_to};
 use super::{links, processes};
@@ -15,7 +16,7 @@ use crate::probes::{liveness, write_lock};
 use crate::rng;
 use crate::trace::note;
 use crate::workloads::{self, Client, counter};
-use crate::world::world;
+use crate::world::{EventFilter, world};
 
 /// A leader does not transfer leadership to a voter whose responses take over 500 ms. It still
 /// commits entries with that voter.
@@ -35,6 +36,28 @@ fn increment(machine: usize) -> Option<i64> {
     })?
 }
 
+fn read(machine: usize, level: Consistency) {
+    world().call(machine, TIMEOUT * 2, move |node| async move {
+        let client = Client::new(machine, node);
+        workloads::create_schema(&client).await?;
+        counter::read(&client, level).await
+    });
+}
+
+/// Isolates the leader, and reads there as soon as its successor has written. The old leader
+/// notices the loss of its quorum less than a second later.
+pub fn replace_leader() {
+    let leader = world().leader();
+    let is_elected: EventFilter = |what| matches!(what, Observed::Voted { is_elected: true, .. });
+    links::isolate_during(leader, || {
+        let Some(next) = world().wait_for_event(is_elected, TIMEOUT) else { return };
+        if next != leader && (0..2).any(|_| increment(next).is_some()) {
+            world().count("replaced-leaders");
+            read(leader, rng::pick(&[Consistency::Acknowledged, Consistency::Linearizable]));
+        }
+    });
+}
+
 /// Transfers leadership to a node that has not applied an acknowledged write, and reads there.
 pub fn elect_lagging_node() {
     let leader = world().leader();
@@ -44,16 +67,13 @@ pub fn elect_lagging_node() {
     world().machine(next).next_command_takes = Some(time);
     increment(leader);
     transfer_to(next);
-    world().call(next, TIMEOUT * 2, move |node| async move {
-        let client = Client::new(next, node);
-        workloads::create_schema(&client).await?;
-        counter::read(&client, Consistency::Acknowledged).await
-    });
+    read(next, Consistency::Acknowledged);
     world().machine(next).next_command_takes = None;
 }
 
-/// Makes the leader of two commit its own removal, sometimes isolates it before it learns the
-/// outcome, and reads there after the remaining node has written. No other fault may be active.
+/// Makes the leader of two commit its own removal, usually isolates it just before or after it
+/// learns the outcome, and reads there after the remaining node has written. No other fault may be
+/// active.
 pub fn remove_leader() {
     liveness::check();
     let leader = world().leader();
@@ -64,20 +84,28 @@ pub fn remove_leader() {
     world().machine(leader).may_be_removed = true;
     let set_lag = |lag| world().network.change_link(other, leader, |link| link.lag = lag);
     set_lag(SLOW_ROUND_TRIP.saturating_sub(world().plan.latency * 2));
+    let (returned, has_returned) = mpsc::channel();
     scope(|threads| {
-        threads.spawn(|| {
+        threads.spawn(move || {
             admin_call(leader, "remove itself", move |node| async move {
                 node.remove_member(&name(leader), true, Some(TIMEOUT * 2)).await
             });
+            _ = returned.send(());
         });
         let is_alone = || world().status(other).is_some_and(|status| status.members.len() == 1);
         if !world().wait_until(TIMEOUT * 2, is_alone) {
             return;
         }
         world().count("removed-leaders");
-        match rng::one_in(2) {
-            true => links::isolate_during(leader, || read_on_removed(leader, other)),
-            false => read_on_removed(leader, other),
+        let check = || read_on_removed(leader, other);
+        match rng::below(3) {
+            0 => check(),
+            1 => links::isolate_during(leader, check),
+            _ => {
+                // The next heartbeat response would tell it about its successor.
+                _ = has_returned.recv_timeout(TIMEOUT);
+                links::isolate_during(leader, check);
+            }
         }
     });
     set_lag(Duration::ZERO);

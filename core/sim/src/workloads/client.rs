@@ -40,7 +40,7 @@ pub fn mode() -> TransactionMode {
     rng::pick(&[TransactionMode::Optimistic, TransactionMode::Deferred, TransactionMode::Immediate])
 }
 
-/// A large parameter. Three of them exceed a transaction chunk, which is 4 KiB in the simulation.
+/// A large parameter. Two of them exceed a transaction chunk, which is 2 KiB in the simulation.
 pub fn padding() -> Value {
     rng::bytes(rng::within(1500..=5000)).into()
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use quorumlite::{Consistency, Node, Params, ReadOptions, Result, SessionOptions};
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::client::{self, Client};
@@ -21,12 +22,13 @@ pub const SCHEMA: &[&str] = &[
 const READ: &str = "SELECT n FROM counter";
 
 pub(super) async fn step(client: &Client) -> Option<()> {
-    match rng::below(9) {
+    match rng::below(10) {
         0 | 1 => _ = increment(client).await?,
         2 | 3 => read(client, client::consistency()).await?,
         4 | 5 => _ = tokio::join!(increment(client), poll(client)),
         6 => _ = increment_with_lock(client, client::timeout(), client::random_pause()).await,
-        7 => read_in_session(client).await?,
+        7 => read_acknowledged(client).await?,
+        8 => read_pipelined(client).await?,
         _ => refused_reads::check_counted(&client.node)?,
     }
     read(client, Consistency::Session).await
@@ -103,10 +105,40 @@ async fn poll(client: &Client) -> Option<()> {
 }
 
 /// Reads as a compatibility layer does by default.
-async fn read_in_session(client: &Client) -> Option<()> {
+async fn read_acknowledged(client: &Client) -> Option<()> {
     let level = Consistency::Acknowledged;
     let acknowledged = histories().increments.latest();
     let begin = rng::pick(&[None, Some("BEGIN"), Some("BEGIN IMMEDIATE")]);
+    fresh_reads::check(level, acknowledged, read_in_session(client, level, begin).await?);
+    Some(())
+}
+
+/// Takes the write lock directly after an increment, and so reads a value that is not committed
+/// yet. Once the reader's own COMMIT has succeeded, session reads must see that value.
+async fn read_pipelined(client: &Client) -> Option<()> {
+    let (locked, is_locked) = oneshot::channel();
+    let before_commit = async move {
+        _ = locked.send(());
+        sleep(rng::millis(1..=5)).await;
+    };
+    let reader = async {
+        is_locked.await.ok()?;
+        let seen = read_in_session(client, Consistency::Session, Some("BEGIN IMMEDIATE")).await?;
+        let count = client.numbers(READ, Consistency::Session).await?[0];
+        client.seen.check(seen, count);
+        Some(())
+    };
+    let writer = increment_with_lock(client, client::timeout(), before_commit);
+    let (_, result) = tokio::join!(writer, reader);
+    result
+}
+
+/// Reads the counter in a new session, between `begin` and COMMIT if `begin` is given.
+async fn read_in_session(
+    client: &Client,
+    level: Consistency,
+    begin: Option<&'static str>,
+) -> Option<i64> {
     let work = async {
         let options = SessionOptions { consistency: Some(level), ..Default::default() };
         let session = client.node.session(options)?;
@@ -116,8 +148,7 @@ async fn read_in_session(client: &Client) -> Option<()> {
         session.execute("COMMIT", ()).await.map(|_| result)
     };
     let result = client.call(format!("{READ} in a session ({begin:?})"), work).await.ok()?;
-    fresh_reads::check(level, acknowledged, client::numbers(result.rows())[0]);
-    Some(())
+    Some(client::numbers(result.rows())[0])
 }
 
 /// The counter, if `node` answers at `level` without contacting another node.

@@ -1,0 +1,92 @@
+//! Searches for a seed that exposes each injected bug.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorumlite::simulation::InjectedBug;
+
+use crate::campaign::{self, Campaign};
+use crate::plan::{Fault, MemberFault, Plan, Workload};
+use crate::trace::FAILED;
+
+/// Prints the table in `docs/testing.md` row by row, for `only` or else all bugs. Returns whether
+/// each was found within `limit` runs, and no seed was seen to fail without its bug.
+pub fn find_bugs(limit: usize, only: &[InjectedBug]) -> bool {
+    println!("| bug | what it is | seeds run | seed | found by |\n|---|---|---:|---:|---|");
+    let mut passed = true;
+    for &(bug, what) in InjectedBug::ALL.iter().filter(|(m, _)| only.is_empty() || only.contains(m))
+    {
+        let seeds = || (0..u64::MAX).filter(move |seed| is_promising(bug, &Plan::of(*seed)));
+        let mut failed = BTreeMap::<u64, String>::new();
+        Campaign { bug: Some(bug), twice: false }.run(seeds().take(limit), |seed, outcome| {
+            if let Err(reason) = outcome
+                && failed.keys().all(|other| seed < *other)
+            {
+                match campaign::verdict(seed, 0, None) {
+                    Ok(_) => _ = failed.insert(seed, reason),
+                    Err(reason) => {
+                        eprintln!("seed {seed} {FAILED} without an injected bug: {reason}");
+                        passed = false;
+                    }
+                }
+            }
+            failed.is_empty()
+        });
+        if let Some((seed, reason)) = failed.first_key_value() {
+            let runs = seeds().take_while(|other| other <= seed).count();
+            let invariant = reason.split(':').next().unwrap_or(reason).replace('_', " ");
+            println!("| `{bug:?}` | {what} | {runs} | {seed} | {invariant} |");
+        } else {
+            println!("| `{bug:?}` | {what} | {limit} | | NOT FOUND |");
+            passed = false;
+        }
+    }
+    passed
+}
+
+/// Whether `plan` has the faults and workloads that usually expose `bug`. This only selects seeds:
+/// a plan never depends on the bug.
+fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
+    use InjectedBug::*;
+    // A short run with many kinds of fault omits most of them.
+    let injects = |fault| plan.faults.contains(&fault) && plan.faults.len() <= 3;
+    let runs = |workload| plan.workloads.contains(&workload);
+    let can_fail_over = plan.machines >= 3;
+    let loses_disk = plan.member_fault == Some(MemberFault::EmptyDisk);
+    match bug {
+        IgnoreFailedSync | ReadAfterFailure => injects(Fault::DiskFailure),
+        KeepLeadingAfterRestart => {
+            can_fail_over && (injects(Fault::PowerCut) || injects(Fault::DiskFailure))
+        }
+        ReadIndexWithoutQuorum => can_fail_over && injects(Fault::Isolation),
+        ForgetEarlierLeader => can_fail_over && injects(Fault::LaggingLeader),
+        KeepEarlyRead => runs(Workload::Registers) || runs(Workload::Counter),
+        SkipReadSetCheck => runs(Workload::ListAppend),
+        AcknowledgeDirtyRead => runs(Workload::Counter),
+        StaleForwardedIndex => runs(Workload::Counter) && plan.apply >= Duration::from_millis(20),
+        IgnoreBaseVersion | LeaseNeverExpires => {
+            can_fail_over && plan.checks_write_lock && plan.member_fault.is_none()
+        }
+        NeverPurge | LeakEntries => injects(Fault::Purge),
+        BusyKillsStateMachine => can_fail_over && injects(Fault::Snapshot),
+        BootstrapWithoutPeers => loses_disk && plan.initial_peers > 1,
+        EmptyNodeVotes => loses_disk,
+        RejoinedNodeCampaigns => loses_disk && plan.initial_peers == 1,
+        LatePrepare => can_fail_over && plan.faults_during_bootstrap && injects(Fault::Duplicates),
+        RemovedLeaderReadsAlone | RemovedLeaderKeepsLeading => plan.removes_leader,
+        _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ordinary_campaign_has_promising_plans_for_every_bug() {
+        let plans: Vec<_> = (0..2000).map(Plan::of).collect();
+        for &(bug, _) in InjectedBug::ALL {
+            assert!(plans.iter().any(|plan| is_promising(bug, plan)), "{bug:?}");
+        }
+    }
+}
