@@ -30,7 +30,9 @@ def test_fetches_continue_across_batches_and_commits(
         rows = [cursor.fetchone() for _ in range(2500)]
         connection.execute("DELETE FROM t WHERE id < 100")
         connection.commit()
-        rows += cursor.fetchmany(2000) + cursor.fetchall()
+        rows += cursor.fetchmany(2000)
+        assert len(rows) == 4500
+        rows += cursor.fetchall()
         assert [row[0] for row in rows] == list(range(6000))
         assert (cursor.fetchone(), cursor.fetchall()) == (None, [])
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
+from threading import get_ident
 from typing import TYPE_CHECKING, Any
 
 from .._errors import ProgrammingError
@@ -224,10 +225,12 @@ class Cursor:
             and self._converters is None
             and self.row_factory is None
             and connection.text_factory is str
+            # This repeats `Connection._check` to save a call per row. `_next_row` raises.
+            and connection._session is not None
+            and (connection._thread is None or connection._thread == get_ident())
+            and (row := next(rows, None)) is not None
         ):
-            connection._check()
-            for row in rows:
-                return row
+            return row
         return self._next_row()
 
     def fetchone(self) -> Any:
@@ -250,8 +253,23 @@ class Cursor:
     def fetchmany(self, size: int | None = None) -> list[Any]:
         """Return the next ``size`` rows, or ``arraysize``; fewer at the end."""
         most = self.arraysize if size is None else size
-        # As in `sqlite3`: without a bound.
-        return list(self) if most <= 0 else list(islice(self, most))
+        if most <= 0:
+            # As in `sqlite3`: without a bound.
+            return list(self)
+        fetched = []
+        for row in self:
+            fetched.append(row)
+            if (
+                len(fetched) < most
+                and self._converters is None
+                and self.row_factory is None
+                and self.connection.text_factory is str
+            ):
+                # No user code runs, so the checks for the first row hold for the rest of its batch.
+                fetched.extend(islice(self._rows or (), most - len(fetched)))
+            if len(fetched) >= most:
+                break
+        return fetched
 
     def fetchall(self) -> list[Any]:
         """Return the remaining rows."""
