@@ -98,10 +98,14 @@ impl Spool {
         check(file.read(&mut batch, offset))?;
         drop(state);
         self.0.resume.notify_one();
-        let (mut bytes, mut rows) = (&batch[..], Vec::new());
+        let malformed = || sqlite_io_error(FAILED, ffi::SQLITE_IOERR_READ);
+        let (mut bytes, mut rows) = (&batch[..], Vec::with_capacity(BATCH_ROWS));
         while !bytes.is_empty() {
-            let row: Option<_> = head.columns().iter().map(|_| unpack(&mut bytes)).collect();
-            rows.push(row.ok_or_else(|| sqlite_io_error(FAILED, ffi::SQLITE_IOERR_READ))?);
+            let mut row = Vec::with_capacity(head.columns().len());
+            for _ in head.columns().iter() {
+                row.push(unpack(&mut bytes).ok_or_else(malformed)?);
+            }
+            rows.push(row);
         }
         Poll::Ready(Some(Ok(head.like(rows))))
     }
