@@ -109,7 +109,7 @@ test("a read-only transaction does not wait for the write lock, and destroy() ca
     db.transaction().execute(async () => {}),
     { name: "AbortError" },
   );
-  await sleep(20);
+  while (node.status().writeLockWaiters !== 1) await sleep(1, null, { signal: t.signal });
   await db.destroy();
   await waiting;
   await holder.execute("COMMIT");

@@ -95,6 +95,9 @@ pub struct Status {
     pub write_lock_holder: Option<String>,
     /// How long that transaction has held the write lock, in microseconds.
     pub write_lock_held_us: Option<u64>,
+    /// The number of writers queued on this node for the write lock. A writer that waits only for
+    /// other nodes is queued on the leader.
+    pub write_lock_waiters: u64,
 }
 
 /// A command that ended the process or stopped the node at every attempt. The node applies neither

@@ -99,17 +99,26 @@ async fn a_session_describes_a_table_created_on_another_node() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster_with_table(&dir).await;
     let options = SessionOptions { consistency: Some(Acknowledged), ..SessionOptions::default() };
-    let session = nodes[1].session(options).unwrap();
+    let session = nodes[1].session(options.clone()).unwrap();
     session.describe_cached(READ).await.unwrap();
     let paused = pause_apply(&nodes[1]);
     nodes[0].execute("CREATE TABLE u(b)", ()).await.unwrap();
     let cached = timeout(TEST_TIMEOUT, session.describe_cached(READ)).await;
     cached.expect("a cache hit needs no read index").unwrap();
-    let (described, ()) = tokio::join!(session.describe_cached("SELECT b FROM u"), async {
-        sleep(MOMENT).await;
-        drop(paused);
-    });
-    described.unwrap();
+    let limited = nodes[1].session(SessionOptions { timeout: Some(MOMENT), ..options }).unwrap();
+    // On a slow machine, an attempt can time out before it has the read index.
+    let waits_for_apply = async {
+        loop {
+            let error = limited.describe_cached("SELECT b FROM u").await.unwrap_err();
+            assert_ne!(error.kind(), ErrorKind::Sql, "{error}");
+            if error.message().contains("did not reach") {
+                break;
+            }
+        }
+    };
+    timeout(TEST_TIMEOUT, waits_for_apply).await.expect("a cache miss waits for the table");
+    drop(paused);
+    session.describe_cached("SELECT b FROM u").await.unwrap();
     close(nodes).await;
 }
 

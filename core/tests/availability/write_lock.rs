@@ -113,10 +113,12 @@ async fn leadership_transfers_do_not_fail_the_holder() {
         spawn_waiter(&nodes[0], "INSERT INTO t VALUES (2)").await,
         spawn_waiter(&nodes[2], &insert(2)).await,
     ];
-    for leader in ["n3", "n2", "n1"] {
+    for (leader, node) in ["n1", "n2", "n3"].into_iter().zip(nodes).rev() {
         nodes[0].transfer_leadership(leader, None).await.unwrap();
-        // Give the waiters time to reach the new leader.
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        eventually("both waiters reach the new leader", || async {
+            (node.status().unwrap().write_lock_waiters >= 2).then_some(())
+        })
+        .await;
         run(&holder, "INSERT INTO t VALUES (1)").await;
     }
     run(&holder, "COMMIT").await;

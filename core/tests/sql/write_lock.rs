@@ -82,6 +82,7 @@ async fn a_busy_error_names_the_holder_and_changes_nothing() {
         let start = "database is locked: node \"a\" has held the write lock for ";
         assert!(e.message().starts_with(start), "{e}");
         assert_eq!(other.in_transaction(), in_transaction);
+        assert_eq!(node.status().unwrap().write_lock_waiters, 0);
     }
     run(&holder, "COMMIT").await;
     run(&other, "INSERT INTO t VALUES (3); COMMIT").await;

@@ -78,6 +78,11 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     );
     add("quorumlite_running_reads", "Running reads and streams.", gauge(status.running_reads));
     add("quorumlite_waiting_reads", "Queued reads and streams.", gauge(status.waiting_reads));
+    add(
+        "quorumlite_write_lock_waiters",
+        "Writers queued on this node for the write lock.",
+        gauge(status.write_lock_waiters),
+    );
 
     let calls = totals.counters;
     add("quorumlite_writes_total", "Writes that were acknowledged.", counter(&calls.writes));

@@ -110,6 +110,7 @@ impl Reporter {
             members,
             write_lock_held_us: holder.as_ref().map(|h| env::since(h.since).as_micros() as u64),
             write_lock_holder: holder.map(|holder| holder.node_id),
+            write_lock_waiters: self.arbiter.waiters() as u64,
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
 use quorumlite_base::env::{Elapsed, InjectedBug};
@@ -224,10 +225,8 @@ impl Router {
     where
         Fut: Future<Output = Result<u64>>,
     {
-        self.on_leader(false, deadline, Request::new(method, body), local, |body| {
-            Ok(codec::decode::<proto::BarrierResponse>(body, "a barrier")?.index)
-        })
-        .await
+        let local = move || local().map_ok(|index| proto::BarrierResponse { index });
+        Ok(self.call_leader(deadline, method, body, local).await?.index)
     }
 
     pub(crate) async fn member_change<Fut>(
@@ -240,10 +239,8 @@ impl Router {
     where
         Fut: Future<Output = Result<u64>>,
     {
-        self.on_leader(false, deadline, Request::new(method, body), local, |body| {
-            Ok(codec::decode::<proto::MemberResponse>(body, "a membership change")?.index)
-        })
-        .await
+        let local = move || local().map_ok(|index| proto::MemberResponse { index, listed: None });
+        Ok(self.call_leader(deadline, method, body, local).await?.index)
     }
 
     /// Requests a message from the leader. `local` produces it if this node leads.

@@ -20,7 +20,7 @@ use tokio::sync::{OnceCell, OwnedRwLockWriteGuard, RwLock, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::lease::{LEASE_TIME, RENEW_INTERVAL};
-use super::lock_queue::{Holder, LockQueue, ago, locked};
+use super::lock_queue::{Holder, LockQueue, Waiter, ago, locked};
 use crate::consensus::{Admission, codec};
 use crate::peers::Peers;
 use crate::proto;
@@ -199,6 +199,12 @@ impl LeaseArbiter {
             .or_else(|| self.queue.holder())
     }
 
+    /// The number of writers in this node's queue and, if it leads, in the cluster's queue.
+    pub(crate) fn waiters(&self) -> usize {
+        let in_cluster_queue = *self.term.lock().waiting.borrow();
+        in_cluster_queue + *self.queue.waiting.borrow()
+    }
+
     async fn current_term(self: &Arc<Self>) -> Result<Arc<Term>> {
         let leadership = &self.replica.consensus.leadership;
         leadership.check_leader()?;
@@ -340,14 +346,7 @@ impl Term {
 
     /// Awaits `turn`, and recalls the granted lease meanwhile.
     async fn wait<T>(&self, turn: impl Future<Output = T>) -> T {
-        struct Waiting<'a>(&'a watch::Sender<usize>);
-        impl Drop for Waiting<'_> {
-            fn drop(&mut self) {
-                self.0.send_modify(|count| *count -= 1);
-            }
-        }
-        self.waiting.send_modify(|count| *count += 1);
-        let _waiting = Waiting(&self.waiting);
+        let _waiter = Waiter::new(&self.waiting);
         turn.await
     }
 }

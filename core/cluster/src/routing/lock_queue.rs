@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
-use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, watch};
 
 use super::deadline::WaitLimits;
 use super::lease::{Lease, LeaseState};
@@ -33,6 +33,8 @@ pub(crate) struct Holder {
 pub(crate) struct LockQueue {
     replica: Arc<Replica>,
     order: Arc<RwLock<()>>,
+    /// The number of writers that wait for `order`.
+    pub(super) waiting: watch::Sender<usize>,
     pub(super) state: Mutex<QueueState>,
 }
 
@@ -52,7 +54,12 @@ pub(super) struct QueueState {
 
 impl LockQueue {
     pub(crate) fn new(replica: &Arc<Replica>) -> LockQueue {
-        LockQueue { replica: replica.clone(), order: Arc::default(), state: Mutex::default() }
+        LockQueue {
+            replica: replica.clone(),
+            order: Arc::default(),
+            waiting: watch::Sender::default(),
+            state: Mutex::default(),
+        }
     }
 
     /// Waits for this node's earlier transactions, on behalf of a single write. With a busy
@@ -86,6 +93,7 @@ impl LockQueue {
 
     async fn wait<T>(&self, turn: impl Future<Output = T>, limits: WaitLimits) -> Result<T> {
         let (mut turn, start) = (pin!(turn), env::now());
+        let _waiter = Waiter::new(&self.waiting);
         loop {
             // The busy timeout runs only while transactions of this node are the cause.
             let busy = self.state.lock().held.zip(limits.busy_timeout);
@@ -144,6 +152,22 @@ impl LockQueue {
         let granted = state.granted.upgrade();
         drop(state);
         granted.map(|lease| lease.to_proto(self.replica.node_id())).unwrap_or_default()
+    }
+}
+
+/// Counts one waiting writer until it is dropped.
+pub(super) struct Waiter<'a>(&'a watch::Sender<usize>);
+
+impl<'a> Waiter<'a> {
+    pub(super) fn new(count: &'a watch::Sender<usize>) -> Self {
+        count.send_modify(|count| *count += 1);
+        Waiter(count)
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.0.send_modify(|count| *count -= 1);
     }
 }
 

@@ -148,8 +148,8 @@ pub(crate) fn too_long() -> Error {
     Error::new(
         ErrorKind::Sql,
         "SQL_TOO_LONG",
-        "the write exceeds the step budget for replicated writes: split it into several, use fewer \
-         or smaller values, read with query() and write the result, or allow more with PRAGMA \
-         quorumlite_write_steps",
+        "the statement exceeds the step budget for writes and transactions: split it into several, \
+         use fewer or smaller values, run a long query outside a transaction, or allow more with \
+         PRAGMA quorumlite_write_steps",
     )
 }
