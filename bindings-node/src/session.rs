@@ -82,6 +82,8 @@ impl NativeSession {
 #[napi]
 impl NativeSession {
     /// See `Session.execute` in `ts/session.ts`; likewise for the methods below.
+    ///
+    /// With `streaming`, a large result is `[result, stream]` instead of an error.
     #[napi]
     pub fn execute<'e>(
         &self,
@@ -89,6 +91,7 @@ impl NativeSession {
         sql: String,
         params: Parameters,
         inline: bool,
+        streaming: bool,
         cancel: Cancel<'_>,
     ) -> Result<Object<'e>> {
         let (session, statement) = (self.session.clone(), statement(sql, params));
@@ -96,29 +99,11 @@ impl NativeSession {
             return outcome(env, self.bigint, Ok(NativeTransactionResult::success(result)));
         }
         self.run(env, cancel, async move {
-            session
-                .execute(statement.sql, statement.params)
-                .await
-                .map(NativeTransactionResult::success)
-        })
-    }
-
-    /// Returns `[result, stream]`: the first rows, and the remaining ones or null.
-    #[napi]
-    pub fn execute_streaming<'e>(
-        &self,
-        env: &'e Env,
-        sql: String,
-        params: Parameters,
-        inline: bool,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let (session, statement) = (self.session.clone(), statement(sql, params));
-        if inline && let Ok(Some(result)) = guarded(|| session.try_query_inline(&statement)) {
-            return outcome(env, self.bigint, Ok(streaming_success((result, None))));
-        }
-        self.run(env, cancel, async move {
-            session.execute_streaming(statement.sql, statement.params).await.map(streaming_success)
+            let (sql, params) = (statement.sql, statement.params);
+            match streaming {
+                true => session.execute_streaming(sql, params).await.map(streaming_success),
+                false => session.execute(sql, params).await.map(NativeTransactionResult::success),
+            }
         })
     }
 
@@ -206,8 +191,9 @@ impl NativeSession {
 }
 
 fn streaming_success((first, rest): (TransactionResult, Option<RowStream>)) -> Success {
+    let Some(rest) = rest else { return NativeTransactionResult::success(first) };
     Success::custom(move |env, bigint| {
-        let rest = rest.map(|rows| NativeStream::new(rows, bigint));
+        let rest = NativeStream::new(rest, bigint);
         given(env, (NativeTransactionResult::new(first, bigint), rest))
     })
 }

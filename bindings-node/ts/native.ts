@@ -140,19 +140,14 @@ export interface NativeSession {
     sql: string,
     params: NativeParams,
     inline: boolean,
+    streaming: boolean,
     cancel: Cancel,
-  ): Pending<NativeTransactionResult>;
+  ): Pending<NativeTransactionResult | [first: NativeTransactionResult, rest: NativeStream]>;
   executeBatch(
     sqls: string[],
     params: NativeParams[],
     cancel: Cancel,
   ): Pending<NativeTransactionResult[]>;
-  executeStreaming(
-    sql: string,
-    params: NativeParams,
-    inline: boolean,
-    cancel: Cancel,
-  ): Pending<[first: NativeTransactionResult, rest: NativeStream | null]>;
   queryStream(sql: string, params: NativeParams, cancel: Cancel): Pending<NativeStream | null>;
   describe(sql: string, cancel: Cancel): Pending<StatementInfo>;
   close(): Pending<null>;

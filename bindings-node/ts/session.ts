@@ -2,7 +2,12 @@
 
 import * as check from "./arguments.js";
 import { maybeInline } from "./inline.js";
-import type { NativeParams, NativeSession } from "./native.js";
+import type {
+  NativeParams,
+  NativeSession,
+  NativeStream,
+  NativeTransactionResult,
+} from "./native.js";
 import { inOrder } from "./order.js";
 import { call, unwrap } from "./outcome.js";
 import { toRows, toTransactionResult } from "./rows.js";
@@ -35,6 +40,11 @@ export let executeUnlimited: <R = Row>(
 
 /** For drivers: yields a result of any size in batches, inside or outside a transaction. */
 export let queryBatches: <R>(session: Session, ...args: DriverCall) => AsyncGenerator<R[]>;
+
+/** The result with the first rows, and the stream of the other rows or null. */
+function parts(from: NativeTransactionResult | [NativeTransactionResult, NativeStream]) {
+  return Array.isArray(from) ? from : ([from, null] as const);
+}
 
 function signalOption(options: unknown, name: string) {
   return check.signal(check.options(options, name, ["signal"]).signal);
@@ -85,19 +95,17 @@ export class Session {
   ): Promise<TransactionResult<R>> {
     const [statement, bound] = check.statement(sql, params, this.#dates);
     const signal = signalOption(options, "execute");
-    const result = await this.#inOrder(() =>
-      call(signal, (cancel) =>
-        maybeInline((may) => this.#native.execute(statement, bound, may, cancel)),
-      ),
+    const [result] = parts(
+      await this.#inOrder(() => this.#execute(statement, bound, false, signal)),
     );
     return toTransactionResult<R>(result);
   }
 
-  #executeStreaming(sql: string, params: NativeParams, signal: AbortSignal | undefined) {
+  #execute(sql: string, params: NativeParams, streaming: boolean, signal: AbortSignal | undefined) {
     return call(
       signal,
-      (cancel) => maybeInline((may) => this.#native.executeStreaming(sql, params, may, cancel)),
-      ([, late]) => late?.close(),
+      (cancel) => maybeInline((may) => this.#native.execute(sql, params, may, streaming, cancel)),
+      (late) => parts(late)[1]?.close(),
     );
   }
 
@@ -105,7 +113,7 @@ export class Session {
     const [statement, bound] = check.statement(sql, params, this.#dates);
     // A later `close` must wait for the last batch.
     return this.#inOrder(async () => {
-      const [first, rest] = await this.#executeStreaming(statement, bound, signal);
+      const [first, rest] = parts(await this.#execute(statement, bound, true, signal));
       const result = await toTransactionResult<R>(first);
       if (rest === null) return result;
       for await (const rows of batches<R>(rest, signal)) {
@@ -124,7 +132,9 @@ export class Session {
         (cancel) => this.#native.queryStream(statement, bound, cancel),
         (late) => late?.close(),
       );
-      return lazy ? ([null, lazy] as const) : this.#executeStreaming(statement, bound, signal);
+      return lazy
+        ? ([null, lazy] as const)
+        : parts(await this.#execute(statement, bound, true, signal));
     });
     try {
       if (first !== null) yield await toRows<R>(first.rows());

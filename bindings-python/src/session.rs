@@ -45,18 +45,40 @@ impl NativeSession {
         }
     }
 
-    /// How a blocking caller runs `sql`.
-    fn inline(&self, session: &Session, sql: &str) -> Inline {
+    /// Starts a statement for a blocking caller.
+    fn start_blocking(
+        &self,
+        py: Python<'_>,
+        sql: Any<'_, '_>,
+        params: Any<'_, '_>,
+        streaming: bool,
+    ) -> PyResult<Operation> {
+        let (call, session) = self.own.begin(py)?;
+        let statement = convert::statement(sql, params)?;
+        if !streaming
+            && !session.in_transaction()
+            && let Some(result) = self.try_query_blocking(py, &call, &session, &statement)?
+        {
+            return Ok(Operation::ended(call.process(), Ok(statement_result(result))));
+        }
+        let (sql, params) = (statement.sql, statement.params);
         let is_brief =
             if session.in_transaction() { sql != "COMMIT" } else { sql.starts_with("BEGIN") };
-        if self.has_callbacks.load(Ordering::Relaxed) {
+        let inline = if self.has_callbacks.load(Ordering::Relaxed) {
             // The caller must be free to answer them.
             Inline::Poll
         } else if is_brief {
             Inline::PollWithGilThenBlock
         } else {
             Inline::Block
-        }
+        };
+        Operation::start_with(py, &call, inline, async move {
+            if !streaming {
+                return session.execute(sql, params).await.map(statement_result);
+            }
+            let executed = session.execute_streaming(sql, params).await;
+            executed.map(|(result, rest)| Success::custom(move |py| cursor(py, result, rest)))
+        })
     }
 
     fn try_query_blocking(
@@ -102,17 +124,7 @@ impl NativeSession {
         sql: Any<'_, '_>,
         params: Any<'_, '_>,
     ) -> PyResult<Operation> {
-        let (call, session) = self.own.begin(py)?;
-        let statement = convert::statement(sql, params)?;
-        if !session.in_transaction()
-            && let Some(result) = self.try_query_blocking(py, &call, &session, &statement)?
-        {
-            return Ok(Operation::ended(call.process(), Ok(statement_result(result))));
-        }
-        let inline = self.inline(&session, &statement.sql);
-        Operation::start_with(py, &call, inline, async move {
-            session.execute(statement.sql, statement.params).await.map(statement_result)
-        })
+        self.start_blocking(py, sql, params, false)
     }
 
     /// Like `execute_inline`, for results of any size. The outcome is the counters, the first rows
@@ -123,13 +135,7 @@ impl NativeSession {
         sql: Any<'_, '_>,
         params: Any<'_, '_>,
     ) -> PyResult<Operation> {
-        let (call, session) = self.own.begin(py)?;
-        let statement = convert::statement(sql, params)?;
-        let inline = self.inline(&session, &statement.sql);
-        Operation::start_with(py, &call, inline, async move {
-            let executed = session.execute_streaming(statement.sql, statement.params).await;
-            executed.map(|(result, rest)| Success::custom(move |py| cursor(py, result, rest)))
-        })
+        self.start_blocking(py, sql, params, true)
     }
 
     /// The fast path for a brief read with plain positional parameters, outside a transaction. On
