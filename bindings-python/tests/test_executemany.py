@@ -144,3 +144,37 @@ def test_large_rows_are_written_as_the_iterator_advances(connection: dbapi2.Conn
     with connection:
         assert connection.executemany("INSERT INTO t(b) VALUES (?)", rows()).rowcount == 40
     assert connection.execute("SELECT sum(length(b)) FROM t").fetchone() == (24_000_000,)
+
+
+def test_autocommit_commits_all_batches_at_once() -> None:
+    with quorumlite.open(":memory:") as node:
+        connection = dbapi2.connect(node, autocommit=True)
+        connection.execute("CREATE TABLE t(a, b)")
+
+        def rows() -> Iterator[Any]:
+            yield from ROWS
+            assert connection.total_changes > 0
+            assert node.query("SELECT count(*) FROM t")[0][0] == 0
+
+        assert connection.executemany("INSERT INTO t VALUES (?, ?)", rows()).rowcount == len(ROWS)
+        assert not connection.in_transaction
+        assert node.query("SELECT count(*) FROM t")[0][0] == len(ROWS)
+        connection.close()
+
+
+@pytest.mark.parametrize("count", [3, 5_000])
+@pytest.mark.parametrize(
+    ("last", "message"),
+    [((0, None), "UNIQUE"), ((-1, 7), "FOREIGN KEY"), ((-1, object()), "not supported")],
+)
+def test_autocommit_writes_nothing_after_an_error(
+    count: int, last: Any, message: str, connection: dbapi2.Connection
+) -> None:
+    connection.isolation_level = None
+    connection.execute("PRAGMA foreign_keys = ON")
+    connection.execute("CREATE TABLE u(a UNIQUE, b REFERENCES t DEFERRABLE INITIALLY DEFERRED)")
+    rows = [(i, None) for i in range(count)]
+    with pytest.raises(dbapi2.Error, match=message):
+        connection.executemany("INSERT INTO u VALUES (?, ?)", [*rows, last])
+    assert not connection.in_transaction
+    assert connection.execute("SELECT count(*) FROM u").fetchone() == (0,)

@@ -195,3 +195,23 @@ def test_cancelling_a_task_ends_the_wait(node: quorumlite.Node, connect: Connect
 
     asyncio.run(main())
     assert values(node) == ["holder", "again"]
+
+
+def test_rollback_ends_an_interrupted_transaction_in_autocommit_mode(
+    node: quorumlite.Node, connect: Connect
+) -> None:
+    holder, waiter = connect(), connect(autocommit=True)
+    holder.execute(INSERT, ["holder"])
+    waiter.execute("BEGIN")
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(waiter.execute, INSERT, ["interrupted"])
+        while not wait([running], 0.05).done:
+            waiter.interrupt()
+    holder.commit()
+    with pytest.raises(dbapi2.DatabaseError):
+        waiter.execute(INSERT, ["reports the rollback"])
+    with pytest.raises(dbapi2.ProgrammingError, match="call rollback"):
+        waiter.execute(INSERT, ["refused"])
+    waiter.rollback()
+    waiter.execute(INSERT, ["later"])
+    assert values(node) == ["holder", "later"]

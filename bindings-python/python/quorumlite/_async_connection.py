@@ -224,13 +224,17 @@ class Connection:
         interrupt = None
         if sql is not None and _only_reads(sql):
             interrupt = self._end_read
-        elif sql is not None and first_keyword(sql) in _LOCKING and not self._conn._has_writes():
+        elif (
+            sql is not None
+            and first_keyword(sql) in _LOCKING
+            and not self._conn._executor.has_writes()
+        ):
             interrupt = self._end_first_write
         return await run(self._start, function, interrupt)
 
     def _end_first_write(self) -> None:
         connection = self._connection
-        if connection and not connection._has_writes():
+        if connection and not connection._executor.has_writes():
             connection.interrupt()
 
     def _end_read(self) -> None:

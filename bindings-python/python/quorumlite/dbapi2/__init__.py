@@ -32,7 +32,6 @@ from ._blob import (
     Blob as Blob,
 )
 from ._callbacks import enable_callback_tracebacks as enable_callback_tracebacks
-from ._connection import LEGACY_TRANSACTION_CONTROL as LEGACY_TRANSACTION_CONTROL
 from ._connection import Connection as Connection
 from ._constants import *  # noqa: F403
 from ._cursor import (
@@ -41,6 +40,7 @@ from ._cursor import (
 from ._errors import (
     Warning as Warning,  # noqa: A004
 )
+from ._executor import LEGACY_TRANSACTION_CONTROL as LEGACY_TRANSACTION_CONTROL
 from ._row import (
     Row as Row,
 )

@@ -89,10 +89,10 @@ class Blob:
             f"UPDATE {name}.{table} SET {column} = CAST("
             f"substr({column}, 1, ?) || ? || substr({column}, ?) AS BLOB) WHERE rowid = ?"
         )
-        with self._connection._lock:
-            self._connection._begin_alone()
+        with self._connection._executor.lock:
+            self._connection._executor.begin_alone()
             self._connection._run(sql, [at, data, at + len(data) + 1, self._row])
-            self._connection._wrote = True
+            self._connection._executor.wrote = True
         self._value[at : at + len(data)] = data
 
     def read(self, length: int = -1, /) -> bytes:

@@ -53,7 +53,8 @@ class Callbacks:
         self._node, self._session = node, session
         self._by_key: dict[object, _Callback] = {}
         self._relay: Relay | None = None
-        self._serving: int | None = None
+        # The thread that is running callbacks.
+        self.serving: int | None = None
 
     def name(self, kind: str, name: str, arity: int, call: Callable[..., Any] | None) -> None:
         """Define a function or a collation, or remove it."""
@@ -100,7 +101,7 @@ class Callbacks:
 
     def check_outside(self) -> None:
         """Refuse use from inside a callback, which would deadlock on its own statement."""
-        if self._serving is not None and self._serving == get_ident():
+        if self.serving == get_ident():
             raise ProgrammingError(
                 "a callback cannot use the connection whose statement has called it: use another "
                 "connection"
@@ -112,7 +113,7 @@ class Callbacks:
         if relay is None or operation.done:
             return operation.wait()
         calls = _Calls(relay, list(self._by_key.values()))
-        self._serving = get_ident()
+        self.serving = get_ident()
         try:
             relay.watch(operation)
             while not operation.done:
@@ -123,7 +124,7 @@ class Callbacks:
             relay.fail("interrupted")
             raise
         finally:
-            self._serving = None
+            self.serving = None
         try:
             return operation.wait()
         except Error as error:

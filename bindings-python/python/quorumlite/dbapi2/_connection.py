@@ -5,7 +5,7 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable, Iterator
 from functools import lru_cache
-from threading import RLock, get_ident
+from threading import get_ident
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
@@ -13,14 +13,14 @@ from .. import _errors as errors
 from .._quorumlite import limit
 from .._sync.session import Session
 from ._blob import Blob
-from ._callbacks import Callbacks, report
+from ._callbacks import Callbacks
 from ._cursor import Cursor
 from ._database import open_database, split_options
 from ._dump import dump
 from ._errors import Warning as _Warning
 from ._errors import closed, translated, unsupported
+from ._executor import LEGACY_TRANSACTION_CONTROL, Executor
 from ._statement import Statement
-from ._trace import expanded
 from ._types import adapted_plain
 
 if TYPE_CHECKING:
@@ -29,28 +29,17 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
     from .._async.node import AsyncNode
-    from .._quorumlite import NativeStream, Operation, TransactionResult, Tuples
+    from .._quorumlite import TransactionResult, Tuples
     from .._results import StatementInfo
     from .._sync.node import Node
     from ._database import Database
     from ._statement import ManyParameters, Parameters
 
-    _Executed = tuple[TransactionResult, Tuples | None, NativeStream | None]
-
-_T = TypeVar("_T")
 _CursorT = TypeVar("_CursorT", bound=Cursor)
-
-LEGACY_TRANSACTION_CONTROL = -1
-"""For ``autocommit``: ``isolation_level`` says when a transaction begins."""
 
 _LEVELS = ("", "DEFERRED", "IMMEDIATE", "EXCLUSIVE")
 # The number of query texts remembered for the fast path.
 _QUERIES = 256
-
-_ENDED = ("COMMAND_VOIDED", "SQLITE_INTERRUPT")
-# A failed batch is retried in this many parts.
-_RETRY_PARTS = 16
-_WRITES_NOTHING = frozenset(("SELECT", "VALUES", "EXPLAIN", "SAVEPOINT"))
 
 
 class Connection:
@@ -80,6 +69,8 @@ class Connection:
     _session: Session | None = None
     _node: Node | AsyncNode
     _owned: Node | None = None
+    # Known queries, which may use the fast path. This default is never changed.
+    _queries: set[str] = set()  # noqa: RUF012
 
     def __init__(
         self,
@@ -98,24 +89,12 @@ class Connection:
         if self._initialized:
             self.close()
         self._initialized = False
-        self._isolation_level = _checked_level(isolation_level)
-        self._autocommit = _checked_autocommit(autocommit)
+        isolation_level = _checked_level(isolation_level)
+        autocommit = _checked_autocommit(autocommit)
         self._detect_types = detect_types
         self._thread = get_ident() if check_same_thread else None
         self._cached = lru_cache(max(cached_statements, 0))(Statement._of)
-        # Makes checking for an open transaction and acting on the result atomic.
-        self._lock = RLock()
-        # The error that ended the transaction, until the application commits or rolls back.
-        self._lost: errors.Error | None = None
-        # Whether a COMMIT has reported `_lost`. Only a repeated COMMIT then still fails.
-        self._commit_failed = False
-        # Whether a statement may have written since the last BEGIN.
-        self._wrote = False
-        self._trace: Callable[[str], object] | None = None
-        # Known queries, which may use the fast path.
-        self._queries: set[str] = set()
-        self._running: set[Operation[Any]] = set()
-        self._interrupts = 0
+        self._queries = set()
         self.row_factory = None
         self.text_factory = str
         try:
@@ -133,12 +112,13 @@ class Connection:
             raise translated(error) from None
         self._session = Session._wrap(self._native, self._node)
         self._callbacks = Callbacks(self._node._native, self._native)
+        self._executor = Executor(self._session, self._callbacks, isolation_level, autocommit)
         self._initialized = True
         if timeout != 5.0:
             self._session.execute(f"PRAGMA busy_timeout = {int(timeout * 1000)}")
         if read_only:
             self._session.execute("PRAGMA query_only = ON")
-        if self._autocommit is False:
+        if self._executor.autocommit is False:
             self._session.execute("BEGIN")
 
     def _check(self) -> Session:
@@ -165,12 +145,8 @@ class Connection:
         return self._cached(sql) if isinstance(sql, str) else Statement._of(sql)
 
     def _describe(self, sql: str) -> StatementInfo:
-        session = self._check()
-        self._callbacks.check_outside()
-        try:
-            return session.describe(sql)
-        except errors.Error as error:
-            raise translated(error) from None
+        self._check()
+        return self._executor.describe(sql)
 
     def _has_read(self, sql: str) -> None:
         if len(self._queries) >= _QUERIES:
@@ -179,224 +155,32 @@ class Connection:
             self._queries.add(sql)
 
     def _read_plain(self, sql: str, parameters: Parameters) -> Tuples | None:
-        """Try the fast path. Return ``None`` if a setting or transaction rules it out."""
+        """Try the fast path for one of `_queries`. Return ``None`` if it does not apply."""
         session = self._session
         if (
             session is None
-            or type(sql) is not str
-            or sql not in self._queries
             or (self._thread is not None and self._thread != get_ident())
-            or self._trace is not None
-            or self._lost is not None
-            or self._autocommit is False
+            or self._executor.trace is not None
+            or self._executor.lost is not None
+            or self._executor.autocommit is False
             or adapted_plain
         ):
             return None
-        interrupts = self._interrupts
+        interrupts = self._executor.interrupts
         try:
             return session._native.read_plain(sql, parameters)
         except errors.Error as error:
             if error.code == "SQL_PARAMETERS":
                 return None
-            raise self._translated(error, interrupts) from None
-
-    def _translated(self, error: errors.Error, interrupts: int) -> errors.Error:
-        """Translate an error. `interrupts` is the interrupt count from before the call."""
-        # An aborted operation reports the second code.
-        if interrupts != self._interrupts and error.code in ("CANCELLED", "INTERNAL_PANIC"):
-            error = errors.OperationalError(
-                "interrupted", kind="Timeout", code="CANCELLED", retryable=True
-            )
-        return translated(error)
+            raise self._executor.translated(error, interrupts) from None
 
     def _last_insert_rowid(self) -> int:
         return 0 if self._session is None else self._session.last_insert_rowid
 
-    def _has_writes(self) -> bool:
-        """Whether a rollback could discard writes."""
-        return self._wrote and self._native.in_transaction
-
-    def _send(self, start: Callable[..., Operation[_T]], *arguments: Any) -> _T:
-        """Run an operation under `_lock`, and record whether its failure ended the transaction."""
-        self._callbacks.check_outside()
-        was_open, interrupts = self._native.in_transaction, self._interrupts
-        try:
-            operation = start(*arguments)
-            if operation.done:
-                return operation.wait()
-            try:
-                self._running.add(operation)
-                if interrupts != self._interrupts:
-                    operation.cancel()
-                return self._callbacks.wait(operation)
-            finally:
-                self._running.discard(operation)
-        except errors.Error as error:
-            # OR ROLLBACK also ends a transaction in SQLite. After other errors SQLite keeps it
-            # open, so the remaining statements must not be committed on their own.
-            expected = error.kind in ("Sql", "Constraint")
-            if was_open and not expected and not self._native.in_transaction:
-                self._lost, self._commit_failed = self._translated(error, interrupts), False
-            raise self._translated(error, interrupts) from error.__cause__
-        except OverflowError as error:
-            raise OverflowError(
-                f"Python int too large to convert to SQLite INTEGER; {error}"
-            ) from None
-        except ValueError as error:
-            if isinstance(error.__cause__, UnicodeEncodeError):
-                raise error.__cause__ from None
-            raise
-
     def _run(self, sql: str, values: Any = None) -> TransactionResult:
         self._check()
-        with self._lock:
-            return self._send(self._native.execute_inline, sql, values)
-
-    def _batches(self, stream: NativeStream) -> Iterator[Tuples]:
-        """Yield the remaining rows of a stream in batches."""
-        interrupts = self._interrupts
-        while True:
-            if interrupts != self._interrupts:
-                stream.close()
-            try:
-                with self._lock:
-                    rows = self._send(stream.next_tuples)
-            except BaseException:
-                # A batch may be lost, so later fetches must fail too.
-                stream.close()
-                raise
-            if rows is None:
-                return
-            yield rows
-
-    def _show(self, sql: str, values: Any = ()) -> None:
-        if (trace := self._trace) is not None:
-            try:
-                trace(expanded(sql, values))
-            except Exception as error:
-                report(error, trace)
-
-    def _control(self, sql: str) -> _Executed:
-        """Begin or end a transaction."""
-        if self._trace is not None:
-            self._show(sql)
-        executed = self._send(self._native.execute_streaming, sql, None)
-        self._wrote = False
-        return executed
-
-    def _commit(self, sql: str = "COMMIT") -> _Executed:
-        if self._lost is not None:
-            self._commit_failed = True
-            raise self._lost
-        was_open = self._native.in_transaction
-        try:
-            return self._control(sql)
-        except errors.Error as error:
-            if was_open and not self._native.in_transaction:
-                self._lost, self._commit_failed = error, True
-            raise
-
-    def _check_lost(self) -> None:
-        """Refuse the remaining statements of a transaction that an error has ended."""
-        if self._lost is None or self._commit_failed:
-            self._lost = None
-            return
-        what = (
-            "it is not known whether the transaction was committed ({}): call rollback(), and look "
-            "for what it has written before you run it again"
-            if self._lost.code.endswith("MAYBE_APPLIED")
-            else "the transaction was rolled back by an error ({}): call rollback(), and run all "
-            "of it again"
-        )
-        raise errors.ProgrammingError(
-            what.format(self._lost), kind="Config", code="CONFIG_TRANSACTION_OVER"
-        ) from self._lost
-
-    def _execute(self, statement: Statement, values: Any) -> _Executed:
-        if statement.commits and not values:
-            return self._commit(statement.sql)
-        if self._trace is not None:
-            self._show(statement.sql, values)
-        execute = self._native.execute_streaming
-        if self._lost is not None:
-            if not statement.rolls_back:
-                self._check_lost()
-            self._lost = None
-            if statement.rolls_back and not self._native.in_transaction:
-                # SQLite would still have a transaction to roll back.
-                self._send(execute, "BEGIN DEFERRED", None)
-        try:
-            executed = self._send(execute, statement.sql, values)
-        except errors.ProgrammingError as error:
-            if error.code != "SQL_PARAMETERS" or isinstance(values, dict):
-                raise
-            named = statement.by_position(values, self._describe)
-            if named is None:
-                raise
-            executed = self._send(execute, statement.sql, named)
-        if statement.keyword not in _WRITES_NOTHING:
-            self._wrote = statement.keyword != "BEGIN"
-        return executed
-
-    def _execute_batch(self, statement: Statement, batch: list[Any]) -> list[TransactionResult]:
-        """Run the statement for each item. As in SQLite, an error keeps earlier writes."""
-        in_transaction = self.in_transaction
-        if self._trace is None and len(batch) > 1:
-            try:
-                results = self._send(self._native.execute_many, statement.sql, batch)
-                self._wrote = True
-                return results
-            except (OverflowError, TypeError, ValueError):
-                # A value that cannot be stored: nothing was sent.
-                pass
-            except (errors.IntegrityError, errors.OperationalError, errors.ProgrammingError) as e:
-                # Nothing was written if a statement failed. A batch that stalled the cluster must
-                # not be sent again.
-                alone = e.kind in ("Sql", "Constraint")
-                if not alone or e.code in _ENDED or in_transaction != self.in_transaction:
-                    raise
-            if len(batch) > _RETRY_PARTS:
-                size = len(batch) // _RETRY_PARTS
-                parts = (batch[i : i + size] for i in range(0, len(batch), size))
-                return [done for part in parts for done in self._execute_batch(statement, part)]
-        return [self._execute(statement, values)[0] for values in batch]
-
-    def _begin_for(self, statement: Statement) -> bool:
-        """Begin the implicit transaction that a statement needs, and return whether one began."""
-        if self._lost is not None:
-            if statement.commits or statement.rolls_back:
-                return False
-            self._check_lost()
-        if self._autocommit is True or self._native.in_transaction:
-            return False
-        if self._autocommit is False:
-            # An error ended the previous transaction.
-            self._control("BEGIN")
-        elif self._isolation_level is not None and statement.begins:
-            self._control(f"BEGIN {self._isolation_level}")
-        else:
-            return False
-        return True
-
-    def _undo_begin(self, error: BaseException) -> None:
-        """Roll back an implicit transaction whose first statement was interrupted."""
-        interrupted = isinstance(error, errors.Error) and error.code == "CANCELLED"
-        if (interrupted or isinstance(error, KeyboardInterrupt)) and not self._wrote:
-            self.rollback()
-
-    def _begin_alone(self) -> None:
-        """Begin a transaction if ``autocommit`` requires one, ignoring ``isolation_level``."""
-        self._check_lost()
-        if self._autocommit is False and not self.in_transaction:
-            self._control("BEGIN")
-
-    def _begin_script(self) -> None:
-        self._begin_alone()
-        self._commit_for_script()
-
-    def _commit_for_script(self) -> None:
-        if self._autocommit == LEGACY_TRANSACTION_CONTROL and self.in_transaction:
-            self._commit()
+        with self._executor.lock:
+            return self._executor.send(self._native.execute_inline, sql, values)
 
     # Statements.
 
@@ -422,8 +206,8 @@ class Connection:
             return self.cursor().execute(sql, parameters)
         cursor = object.__new__(Cursor)
         cursor._connection, cursor.row_factory = self, self.row_factory
-        rows = self._read_plain(sql, parameters)
-        if rows is None:
+        is_query = type(sql) is str and sql in self._queries
+        if not is_query or (rows := self._read_plain(sql, parameters)) is None:
             self._check()
             cursor._execute(self, sql, parameters)
         else:
@@ -457,32 +241,32 @@ class Connection:
     def isolation_level(self) -> str | None:
         """How a transaction begins before a statement that changes rows; ``None``: it does not."""
         self._check()
-        return self._isolation_level
+        return self._executor.isolation_level
 
     @isolation_level.setter
     def isolation_level(self, level: str | None) -> None:
         self._check()
-        self._isolation_level = _checked_level(level)
+        self._executor.isolation_level = _checked_level(level)
         if level is None:
-            with self._lock:
-                self._commit_for_script()
+            with self._executor.lock:
+                self._executor.commit_for_script()
 
     @property
     def autocommit(self) -> bool | int:
         """``False`` keeps a transaction open, as in PEP 249. ``True`` never begins one."""
         self._check()
-        return self._autocommit
+        return self._executor.autocommit
 
     @autocommit.setter
     def autocommit(self, value: bool | int) -> None:
         self._check()
         value = _checked_autocommit(value)
-        with self._lock:
+        with self._executor.lock:
             if value is True and self.in_transaction:
-                self._commit()
+                self._executor.commit()
             elif value is False and not self.in_transaction:
-                self._control("BEGIN")
-            self._autocommit = value
+                self._executor.control("BEGIN")
+            self._executor.autocommit = value
 
     def commit(self) -> None:
         """Commit the open transaction, if there is one.
@@ -492,27 +276,15 @@ class Connection:
             OperationalError: The transaction has ended. A repeated ``commit`` raises the same
                 error; other statements run normally, with or without a ``rollback``.
         """
-        self._end("COMMIT")
+        self._check()
+        with self._executor.lock:
+            self._executor.end(commit=True)
 
     def rollback(self) -> None:
         """Roll back the open transaction, if there is one."""
-        self._end("ROLLBACK")
-
-    def _end(self, how: str) -> None:
         self._check()
-        if self._autocommit is True:
-            return
-        with self._lock:
-            try:
-                if how == "ROLLBACK":
-                    self._lost = None
-                    if self._native.in_transaction:
-                        self._control(how)
-                elif self._lost is not None or self._native.in_transaction:
-                    self._commit()
-            finally:
-                if self._autocommit is False and not self.in_transaction:
-                    self._control("BEGIN")
+        with self._executor.lock:
+            self._executor.end(commit=False)
 
     def __enter__(self) -> Self:
         self._check()
@@ -549,9 +321,9 @@ class Connection:
         session = self._check()
         self._callbacks.check_outside()
         forked = session._native.forked
-        if not forked and self._autocommit is False and session.in_transaction:
-            with self._lock:
-                self._control("ROLLBACK")
+        if not forked and self._executor.autocommit is False and session.in_transaction:
+            with self._executor.lock:
+                self._executor.control("ROLLBACK")
         self._session = None
         owned, self._owned = self._owned, None
         try:
@@ -563,13 +335,9 @@ class Connection:
 
     def interrupt(self) -> None:
         """Interrupt running statements, from any thread. A write may still be applied."""
-        session = self._session
-        if session is None:
+        if self._session is None:
             raise self._no_session()
-        self._interrupts += 1
-        session._native.interrupt()
-        for operation in tuple(self._running):
-            operation.cancel()
+        self._executor.interrupt()
 
     def iterdump(self, *, filter: str | None = None) -> Iterator[str]:  # noqa: A002
         """Yield SQL that recreates the database. ``filter`` is a LIKE pattern for object names.
@@ -596,11 +364,11 @@ class Connection:
     def set_trace_callback(self, trace_callback: Callable[[str], object] | None) -> None:
         """Call back with each statement, its parameters written into it."""
         self._check()
-        self._trace = trace_callback
+        self._executor.trace = trace_callback
 
     def _name(self, kind: str, name: str, arity: int, call: Callable[..., Any] | None) -> None:
         self._check()
-        with self._lock:
+        with self._executor.lock:
             self._callbacks.name(kind, name, arity, call)
 
     def create_function(
@@ -633,14 +401,14 @@ class Connection:
     def set_authorizer(self, authorizer_callback: Callable[..., Any] | None) -> None:
         """Set a callback that authorizes each action. ``SQLITE_IGNORE`` works only in reads."""
         self._check()
-        with self._lock:
+        with self._executor.lock:
             self._callbacks.put("authorizer", "authorizer", "", 5, authorizer_callback)
 
     def set_progress_handler(self, progress_handler: Callable[..., Any] | None, n: int) -> None:
         """Call the handler about every ``n`` instructions (hundreds at least); true aborts."""
         self._check()
         every = min(operator.index(n), 2**31)
-        with self._lock:
+        with self._executor.lock:
             self._callbacks.put(
                 "progress", "progress", "", every, progress_handler if n > 0 else None
             )

@@ -103,8 +103,9 @@ class Cursor:
         """Run one statement, beginning a transaction if ``isolation_level`` requires it."""
         connection = self._begin()
         try:
-            self._forget()
-            if (rows := connection._read_plain(sql, parameters)) is not None:
+            self._description = self._rows = self._stream = self._converters = self._counted = None
+            is_query = type(sql) is str and sql in connection._queries
+            if is_query and (rows := connection._read_plain(sql, parameters)) is not None:
                 self._rows, self._last, self._has_run = rows, None, True
             else:
                 self._execute(connection, sql, parameters)
@@ -114,23 +115,25 @@ class Cursor:
 
     def _execute(self, connection: Connection, sql: str, values: Any) -> None:
         # Other writers wait while this runs in a transaction, so it makes few calls.
-        statement = connection._statement(sql)
+        statement = connection._cached(sql) if type(sql) is str else connection._statement(sql)
         if statement.is_blank:
             return
         if adapted_plain or plain_size(values) is None:
             values = statement.bound(values, connection._describe)
-        with connection._lock:
-            began = connection._begin_for(statement)
+        executor = connection._executor
+        with executor.lock:
+            is_open = executor.lost is None and connection._native.in_transaction
+            began = not is_open and executor.begin_for(statement)
             try:
-                result, rows, self._stream = connection._execute(statement, values)
+                result, rows, self._stream = executor.execute(statement, values)
             except BaseException as error:
                 if began:
-                    connection._undo_begin(error)
+                    executor.undo_begin(error)
                 raise
         self._rows, self._last, self._has_run = rows, result, True
         if statement.changes_rows:
             self._counted = (result,)
-        elif statement.keyword in ("SELECT", "WITH"):
+        elif statement.keyword in ("SELECT", "WITH") and sql not in connection._queries:
             connection._has_read(sql)
         if rows is not None and (detect_types := connection._detect_types):
             declared = declared_types(connection, statement, rows)
@@ -141,6 +144,9 @@ class Cursor:
 
         It also accepts a pandas or polars data frame, a pyarrow table or a NumPy array. Thousands
         of rows share one write, which is much faster than calling ``execute`` for each.
+
+        In autocommit mode the call is atomic: after an error, no row is written. In a transaction,
+        the rows before the error stay in it.
         """
         connection = self._begin()
         try:
@@ -150,16 +156,9 @@ class Cursor:
                 raise ProgrammingError("executemany() can only execute DML statements.")
             describe = connection._describe
             items = rows_of(seq_of_parameters, lambda: statement.names(describe))
-            counted: list[TransactionResult] = []
-            with connection._lock:
-                began = connection._begin_for(statement)
-                try:
-                    for batch in batches(items, lambda item: statement.bound(item, describe)):
-                        counted += connection._execute_batch(statement, batch)
-                except BaseException as error:
-                    if began:
-                        connection._undo_begin(error)
-                    raise
+            bound = batches(items, lambda item: statement.bound(item, describe))
+            with connection._executor.lock:
+                counted = connection._executor.execute_many(statement, bound)
             if statement.changes_rows:
                 self._counted = counted
         finally:
@@ -180,13 +179,15 @@ class Cursor:
             sql_script.encode()
             if "\0" in sql_script:
                 raise ValueError("embedded null character")
-            with connection._lock:
-                connection._begin_script()
+            with connection._executor.lock:
+                connection._executor.begin_script()
                 for sql in split_script(sql_script):
                     statement = connection._statement(sql.strip())
-                    if not statement.is_blank and (rest := connection._execute(statement, [])[2]):
+                    if not statement.is_blank and (
+                        rest := connection._executor.execute(statement, [])[2]
+                    ):
                         # A later row may raise an error.
-                        for _ in connection._batches(rest):
+                        for _ in connection._executor.batches(rest):
                             pass
         finally:
             self._busy = False
@@ -196,7 +197,7 @@ class Cursor:
         return self
 
     def _batches(self) -> Iterator[Tuples]:
-        return iter(()) if self._stream is None else self.connection._batches(self._stream)
+        return iter(()) if self._stream is None else self.connection._executor.batches(self._stream)
 
     def _next_row(self) -> Any:
         """Fetch and convert a row, or raise `StopIteration`."""
