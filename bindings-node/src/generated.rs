@@ -228,6 +228,7 @@ pub struct Status {
     pub members: Vec<Member>,
     pub write_lock_holder: Option<String>,
     pub write_lock_held_us: Option<f64>,
+    pub write_lock_waiters: f64,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -268,6 +269,7 @@ impl From<quorumlite::Status> for Status {
             members: from.members.into_iter().map(Into::into).collect(),
             write_lock_holder: from.write_lock_holder,
             write_lock_held_us: from.write_lock_held_us.map(|v| v as f64),
+            write_lock_waiters: from.write_lock_waiters as f64,
         }
     }
 }

@@ -164,6 +164,7 @@ pub(crate) struct Status {
     pub members: Vec<Member>,
     pub write_lock_holder: Option<String>,
     pub write_lock_held_us: Option<u64>,
+    pub write_lock_waiters: u64,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -204,6 +205,7 @@ impl From<quorumlite::Status> for Status {
             members: from.members.into_iter().map(Into::into).collect(),
             write_lock_holder: from.write_lock_holder,
             write_lock_held_us: from.write_lock_held_us,
+            write_lock_waiters: from.write_lock_waiters,
         }
     }
 }
@@ -401,6 +403,7 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("members", self.members)?;
         dict.set_item("write_lock_holder", self.write_lock_holder)?;
         dict.set_item("write_lock_held_us", self.write_lock_held_us)?;
+        dict.set_item("write_lock_waiters", self.write_lock_waiters)?;
         Ok(dict)
     }
 }

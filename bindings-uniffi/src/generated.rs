@@ -288,6 +288,7 @@ pub struct Status {
     pub members: Vec<Member>,
     pub write_lock_holder: Option<String>,
     pub write_lock_held_us: Option<u64>,
+    pub write_lock_waiters: u64,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -328,6 +329,7 @@ impl From<quorumlite::Status> for Status {
             members: from.members.into_iter().map(Into::into).collect(),
             write_lock_holder: from.write_lock_holder,
             write_lock_held_us: from.write_lock_held_us,
+            write_lock_waiters: from.write_lock_waiters,
         }
     }
 }

@@ -26,8 +26,8 @@ export const ErrorCode = {
   /** The write was voided before any node applied it, and has no effect. */
   COMMAND_VOIDED: "COMMAND_VOIDED",
   /**
-   * A write exceeds the limit on steps or copied bytes; `ALTER TABLE` can do so if triggers or
-   * views are very long.
+   * A write, or a query in a transaction, exceeds the limit on steps or copied bytes; `ALTER
+   * TABLE` can do so if triggers or views are very long.
    */
   SQL_TOO_LONG: "SQL_TOO_LONG",
   /** The value of `PRAGMA quorumlite_write_steps` is not a number in the allowed range. */

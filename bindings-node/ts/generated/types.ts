@@ -292,6 +292,11 @@ export interface Status {
   writeLockHolder: string | null;
   /** How long that transaction has held the write lock, in microseconds. */
   writeLockHeldUs: number | null;
+  /**
+   * The number of writers queued on this node for the write lock. A writer that waits only for
+   * other nodes is queued on the leader.
+   */
+  writeLockWaiters: number;
 }
 
 /** A member of the cluster. */

@@ -30,8 +30,8 @@ class ErrorCode:
     COMMAND_VOIDED: Final = "COMMAND_VOIDED"
     """The write was voided before any node applied it, and has no effect."""
     SQL_TOO_LONG: Final = "SQL_TOO_LONG"
-    """A write exceeds the limit on steps or copied bytes; ``ALTER TABLE`` can do so if triggers
-    or views are very long."""
+    """A write, or a query in a transaction, exceeds the limit on steps or copied bytes; ``ALTER
+    TABLE`` can do so if triggers or views are very long."""
     SQL_WRITE_STEPS: Final = "SQL_WRITE_STEPS"
     """The value of ``PRAGMA quorumlite_write_steps`` is not a number in the allowed range."""
     SQL_SWITCH: Final = "SQL_SWITCH"

@@ -392,6 +392,9 @@ class Status(Record, Ready):
     than the holder and the leader learn of it after about 250 ms."""
     write_lock_held_us: int | None
     """How long that transaction has held the write lock, in microseconds."""
+    write_lock_waiters: int
+    """The number of writers queued on this node for the write lock. A writer that waits only
+    for other nodes is queued on the leader."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -431,6 +434,7 @@ def make_status(fields: dict[str, Any]) -> Status:
         [*map(make_member, fields["members"])],
         fields["write_lock_holder"],
         fields["write_lock_held_us"],
+        fields["write_lock_waiters"],
     )
 
 

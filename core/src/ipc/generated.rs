@@ -82,6 +82,8 @@ pub(super) struct Status {
     pub write_lock_holder: Option<String>,
     #[prost(uint64, optional, tag = "81903295")]
     pub write_lock_held_us: Option<u64>,
+    #[prost(uint64, tag = "37320160")]
+    pub write_lock_waiters: u64,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -122,6 +124,7 @@ impl From<quorumlite_base::status::Status> for Status {
             members: from.members.into_iter().map(Into::into).collect(),
             write_lock_holder: from.write_lock_holder,
             write_lock_held_us: from.write_lock_held_us,
+            write_lock_waiters: from.write_lock_waiters,
         }
     }
 }
@@ -241,6 +244,7 @@ impl From<Status> for quorumlite_base::status::Status {
             members: from.members.into_iter().map(Into::into).collect(),
             write_lock_holder: from.write_lock_holder,
             write_lock_held_us: from.write_lock_held_us,
+            write_lock_waiters: from.write_lock_waiters,
         }
     }
 }

@@ -24,8 +24,8 @@ public enum ErrorCode {
     public static let `sqlTooComplex` = "SQL_TOO_COMPLEX"
     /// The write was voided before any node applied it, and has no effect.
     public static let `commandVoided` = "COMMAND_VOIDED"
-    /// A write exceeds the limit on steps or copied bytes; `ALTER TABLE` can do so if triggers
-    /// or views are very long.
+    /// A write, or a query in a transaction, exceeds the limit on steps or copied bytes; `ALTER
+    /// TABLE` can do so if triggers or views are very long.
     public static let `sqlTooLong` = "SQL_TOO_LONG"
     /// The value of `PRAGMA quorumlite_write_steps` is not a number in the allowed range.
     public static let `sqlWriteSteps` = "SQL_WRITE_STEPS"

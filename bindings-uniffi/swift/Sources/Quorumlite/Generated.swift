@@ -419,6 +419,9 @@ public struct Status: Sendable, Hashable {
     public let writeLockHolder: String?
     /// How long that transaction has held the write lock, in microseconds.
     public let writeLockHeldUs: UInt64?
+    /// The number of writers queued on this node for the write lock. A writer that waits only
+    /// for other nodes is queued on the leader.
+    public let writeLockWaiters: UInt64
 }
 
 extension Status {
@@ -458,6 +461,7 @@ extension Status {
         members = native.members.map { Member($0) }
         writeLockHolder = native.writeLockHolder
         writeLockHeldUs = native.writeLockHeldUs
+        writeLockWaiters = native.writeLockWaiters
     }
 }
 

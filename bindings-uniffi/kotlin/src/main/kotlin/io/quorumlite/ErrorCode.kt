@@ -28,8 +28,8 @@ public object ErrorCode {
     /** The write was voided before any node applied it, and has no effect. */
     public const val COMMAND_VOIDED: String = "COMMAND_VOIDED"
     /**
-     * A write exceeds the limit on steps or copied bytes; `ALTER TABLE` can do so if triggers
-     * or views are very long.
+     * A write, or a query in a transaction, exceeds the limit on steps or copied bytes; `ALTER
+     * TABLE` can do so if triggers or views are very long.
      */
     public const val SQL_TOO_LONG: String = "SQL_TOO_LONG"
     /** The value of `PRAGMA quorumlite_write_steps` is not a number in the allowed range. */

@@ -379,6 +379,11 @@ public data class Status(
     val writeLockHolder: String?,
     /** How long that transaction has held the write lock, in microseconds. */
     val writeLockHeldUs: Long?,
+    /**
+     * The number of writers queued on this node for the write lock. A writer that waits only
+     * for other nodes is queued on the leader.
+     */
+    val writeLockWaiters: Long,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -417,6 +422,7 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     members = members.map { it.toPublic() },
     writeLockHolder = writeLockHolder,
     writeLockHeldUs = writeLockHeldUs?.toLong(),
+    writeLockWaiters = writeLockWaiters.toLong(),
 )
 
 /** A member of the cluster. */
