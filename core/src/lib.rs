@@ -38,6 +38,7 @@
 //! ```
 //!
 //! [`Node::transaction`] reads, decides and writes, on any node, and holds nobody up.
+//! [`Node::watch`] returns a query's result again whenever it changes.
 //!
 //! The database file belongs to the node: another SQLite library that opens it meanwhile, in this
 //! process or another one, finds it locked. What else the crate does in a process is in
@@ -66,6 +67,7 @@ mod session;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod watch;
 mod write_queue;
 
 pub use backup::{
@@ -123,6 +125,7 @@ pub use session::{Session, SessionOptions, first_row_only};
 pub use transaction::{
     Attempts, Transaction, TransactionMode, TransactionOptions, TransactionResult,
 };
+pub use watch::Watch;
 pub use write_queue::QueuedWrite;
 
 /// Compiles the programs of the guide.

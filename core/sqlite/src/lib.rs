@@ -70,6 +70,7 @@ pub use runtime::callbacks;
 pub use runtime::context::ChangeCounters;
 pub use runtime::limits::limit;
 pub use runtime::stack::DEEP_STACK;
+pub use speculative::dependency::{Dependencies, Dependency};
 pub use speculative::executor::{RunOptions, SpeculativeOutcome};
 pub use speculative::read_set::ReadSet;
 pub use speculative::spool::{Backpressure, Spool, SpoolWriter};

@@ -17,6 +17,7 @@ use quorumlite_base::error::Result;
 
 use crate::local::LocalNode;
 use crate::lock::Queues;
+use crate::watch::LazyDispatcher;
 
 /// A member of a cluster, or a standalone database, inside this process.
 ///
@@ -27,11 +28,12 @@ use crate::lock::Queues;
 pub struct Node {
     pub(crate) local: LocalNode,
     lock_queues: Arc<Queues>,
+    pub(crate) dispatcher: Arc<LazyDispatcher>,
 }
 
 impl Node {
     pub(crate) fn new(local: LocalNode) -> Node {
-        Node { local, lock_queues: Arc::default() }
+        Node { local, lock_queues: Arc::default(), dispatcher: Arc::default() }
     }
 
     /// Closes this handle. Closing the last one transfers leadership, stops the node and releases

@@ -6,6 +6,7 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use super::Node;
 use crate::local::ReadOptions;
 use crate::row_stream::RowStream;
+use crate::watch::Watch;
 
 impl Node {
     /// Reads with the node's default consistency.
@@ -42,6 +43,31 @@ impl Node {
         options: ReadOptions,
     ) -> impl Future<Output = Result<RowStream>> + Send {
         self.local.query_stream(statement, options)
+    }
+
+    /// Starts a live query, which yields its result at once and again whenever a write on any node
+    /// has changed it. A slow consumer gets only the newest result. Results include this handle's
+    /// earlier writes. See `docs/live-queries.md`.
+    ///
+    /// ```
+    /// # use quorumlite::{Config, Node, params};
+    /// # #[tokio::main(flavor = "multi_thread")]
+    /// # async fn main() -> quorumlite::Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// node.execute("CREATE TABLE todo(owner INTEGER, title TEXT)", ()).await?;
+    /// let todos = node.watch("SELECT title FROM todo WHERE owner = ?", params![7]).await?;
+    /// assert_eq!(todos.next(None).await?.map(|rows| rows.len()), Some(0));
+    ///
+    /// node.execute("INSERT INTO todo VALUES (?, ?)", params![7, "buy milk"]).await?;
+    /// assert_eq!(todos.next(None).await?.map(|rows| rows.len()), Some(1));
+    /// # node.close().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Node::query`].
+    pub async fn watch(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Watch> {
+        Watch::open(&self.local, &self.dispatcher, Statement::new(sql, params)).await
     }
 
     /// Runs a read on the calling thread, without a runtime, if it needs no waiting: at `none`, at

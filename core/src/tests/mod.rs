@@ -5,6 +5,7 @@ mod failure;
 mod feature_versions;
 mod instructions;
 mod keys;
+mod live_queries;
 mod members;
 mod queue;
 mod reads;

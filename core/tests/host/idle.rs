@@ -57,6 +57,11 @@ async fn idle_nodes_seldom_wake_up() {
     let dir = tempfile::tempdir().unwrap();
     let standalone = Node::open(Config::new(dir.path())).await.unwrap();
     standalone.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    for _ in 0..100 {
+        let watch = standalone.watch("SELECT a FROM t", ()).await.unwrap();
+        watch.next(None).await.unwrap();
+        tokio::spawn(async move { watch.next(None).await });
+    }
     let times = wake_ups().await;
     assert!(times < 5.0, "a node alone has nothing to look at: {times:.1} times a second");
     standalone.close().await.unwrap();

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use quorumlite::{Config, Consistency, Node, params};
+use quorumlite::{Config, Consistency, Node, Role, params};
 
-use crate::support::{Cluster, equal_content, eventually, free_address, integer, member, query};
+use crate::support::proxy::Proxy;
+use crate::support::{
+    Cluster, TEST_TIMEOUT, equal_content, eventually, free_address, integer, member, query,
+};
 
 const LOG_BYTES: u64 = 1024 * 1024;
 
@@ -207,4 +210,36 @@ async fn a_long_write_while_a_member_needs_a_snapshot_stops_no_node() {
     equal_content(&all).await;
     back.close().await.unwrap();
     cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_live_query_continues_after_a_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, listen] = [free_address(), free_address()];
+    let leader = Node::open(small_log(member(dir.path(), "n1", &first, &[]))).await.unwrap();
+    let proxy = Proxy::start(listen.clone()).await;
+    let config = member(dir.path(), "n2", &listen, &[&first]).advertise(proxy.address());
+    let learner = Node::open(config.role(Role::Learner)).await.unwrap();
+    let schema = ["CREATE TABLE t(a)", "CREATE TABLE filler AS SELECT 0 AS a"];
+    learner.execute_batch(schema).await.unwrap();
+    let watch = learner.watch("SELECT count(*) FROM t", ()).await.unwrap();
+    let next = || async { integer(&watch.next(Some(TEST_TIMEOUT)).await.unwrap().unwrap()) };
+    assert_eq!(next().await, 0);
+
+    proxy.set_blocked(true);
+    // The cut is asynchronous, so the first write after it may still arrive.
+    leader.execute("UPDATE filler SET a = 1", ()).await.unwrap();
+    let index = leader.execute("INSERT INTO t VALUES (1)", ()).await.unwrap().index;
+    eventually("a purge of the insert", || async {
+        leader.execute("UPDATE filler SET a = ?", params![vec![7u8; 400_000]]).await.unwrap();
+        (leader.status().unwrap().purged_index > index).then_some(())
+    })
+    .await;
+    proxy.set_blocked(false);
+    assert_eq!(next().await, 1);
+    leader.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
+    assert_eq!(next().await, 2);
+    assert!(learner.status().unwrap().snapshot.is_some());
+    learner.close().await.unwrap();
+    leader.close().await.unwrap();
 }

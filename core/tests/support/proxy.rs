@@ -18,7 +18,8 @@ enum Link {
 /// Forwards connections to a node, and can cut them.
 pub struct Proxy {
     address: String,
-    cuts: watch::Sender<u64>,
+    /// Each update cuts all connections. New ones are dropped while the value is true.
+    cuts: watch::Sender<bool>,
 }
 
 impl Proxy {
@@ -40,11 +41,13 @@ impl Proxy {
     async fn over(target: String, link: Link) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
-        let (cuts, cut) = watch::channel(0);
+        let (cuts, cut) = watch::channel(false);
         tokio::spawn(async move {
             while let Ok((mut near, _)) = listener.accept().await {
                 let (target, mut cut) = (target.clone(), cut.clone());
-                cut.mark_unchanged();
+                if *cut.borrow_and_update() {
+                    continue;
+                }
                 tokio::spawn(async move {
                     let Ok(mut far) = TcpStream::connect(target).await else { return };
                     let pass_on = async {
@@ -70,7 +73,12 @@ impl Proxy {
 
     /// Cuts all open connections, losing any data in flight.
     pub fn cut(&self) {
-        self.cuts.send_modify(|cuts| *cuts += 1);
+        self.cuts.send_modify(|_| {});
+    }
+
+    /// Cuts all open connections, and drops new ones while `blocked`.
+    pub fn set_blocked(&self, blocked: bool) {
+        self.cuts.send_replace(blocked);
     }
 }
 

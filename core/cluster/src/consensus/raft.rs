@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftLogStorage;
 use quorumlite_base::env;
 use quorumlite_base::env::{TaskGroup, blocking};
@@ -291,6 +292,14 @@ impl Consensus {
     /// Why this node has stopped, if it has.
     pub fn failure(&self) -> Option<Error> {
         self.raft.failure.get()
+    }
+
+    /// Waits until this node has failed or shut down, and returns the cause.
+    pub async fn stopped(&self) -> Error {
+        // Every failure stops Raft, which closes this channel.
+        let mut metrics = self.raft.server_metrics();
+        while metrics.changed().await.is_ok() {}
+        self.raft.failure.cause().await
     }
 
     /// Whether this leader has committed an entry that another node applied, as far as the retained

@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod checkout;
+mod dependencies;
 pub(crate) mod gate;
 pub(crate) mod inline;
 pub(crate) mod inline_cache;

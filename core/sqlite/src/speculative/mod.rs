@@ -8,6 +8,7 @@
 //! The commit compares the results (`apply/replay.rs`), so a wrong speculative result causes a
 //! conflict.
 
+pub(crate) mod dependency;
 pub(crate) mod executor;
 pub(crate) mod read_set;
 pub(crate) mod recording;

@@ -16,6 +16,13 @@ use crate::runtime::context::{CallbackScope, Purpose};
 use crate::runtime::internal::reload_schema;
 use crate::runtime::{error, internal};
 
+/// For the table that owns root page `?1`, and for each of its indexes: the root page, whether the
+/// table may be a shadow table, and the table's lowercase name.
+pub(super) const RELATED: &str = "SELECT rootpage, EXISTS (SELECT 1 FROM sqlite_schema AS v \
+     WHERE v.type = 'table' AND v.rootpage = 0 AND instr(lower(s.tbl_name), lower(v.name) || '_') = 1), \
+     lower(tbl_name) FROM sqlite_schema AS s \
+     WHERE tbl_name COLLATE NOCASE = (SELECT tbl_name FROM sqlite_schema WHERE rootpage = ?1)";
+
 pub struct ReadSet {
     /// The reads and the preceding writes. They are compiled only once there is a concurrent write.
     texts: Option<[BTreeSet<String>; 2]>,
@@ -108,9 +115,6 @@ impl ReadSet {
     }
 
     fn add_table_of(&mut self, conn: &Connection, page: i64) -> Result<()> {
-        const RELATED: &str = "SELECT rootpage, EXISTS (SELECT 1 FROM sqlite_schema AS v WHERE v.type = 'table' AND \
-             v.rootpage = 0 AND instr(lower(s.tbl_name), lower(v.name) || '_') = 1) FROM sqlite_schema AS s \
-             WHERE tbl_name COLLATE NOCASE = (SELECT tbl_name FROM sqlite_schema WHERE rootpage = ?1)";
         if !self.pages.insert(page) {
             return Ok(());
         }

@@ -1,5 +1,5 @@
-//! [`WriteHistory`]: recently applied SQL texts. [`super::read_set`] derives their tables on
-//! demand, which keeps that work off the apply thread.
+//! [`WriteHistory`]: recently applied SQL texts. [`super::read_set`] and [`super::dependency`]
+//! derive their tables on demand, which keeps that work off the apply thread.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -94,10 +94,16 @@ impl Database {
     /// # Errors
     /// As [`Readers::read`].
     pub fn validate(&self, mut reads: ReadSet, deadline: Instant, cancel: &Cancel) -> Result<bool> {
-        let Some(written) = self.shared.written.lock().since(reads.index()) else {
+        let Some(written) = self.written_since(reads.index()) else {
             return Ok(false);
         };
         self.readers().with_connection(deadline, cancel, |conn| reads.survives(conn, &written))
+    }
+
+    /// The distinct SQL texts of the entries after `index`, including failed statements and those
+    /// being applied. `None` if they are unknown, as after a load.
+    pub fn written_since(&self, index: u64) -> Option<Vec<Arc<str>>> {
+        self.shared.written.lock().since(index)
     }
 
     /// Compiles statements before they are proposed.

@@ -1,0 +1,12 @@
+//! Live queries. They are local to a node, and add no work to the apply thread.
+//!
+//! One task (`dispatcher`) derives the written tables from the applied SQL, and signals a channel
+//! for each. A live query (`query`) subscribes to the channels of its tables, and runs again only
+//! while its consumer waits in [`Watch::next`].
+
+mod dispatcher;
+mod handle;
+mod query;
+
+pub(crate) use dispatcher::LazyDispatcher;
+pub use handle::Watch;

@@ -1,0 +1,149 @@
+//! [`LiveQuery`]: runs a query again after its tables were written, and compares the results.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::select_all;
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{Rows, Statement};
+use quorumlite_sqlite::Dependency;
+use tokio::sync::watch;
+
+use super::dispatcher::{Dispatcher, LazyDispatcher};
+use crate::local::{LocalNode, ReadOptions};
+
+/// The errors after which a read is retried automatically.
+const RETRIED: [&str; 2] = ["BUSY_READ_INTERRUPTED", "BUSY_READ_QUEUE"];
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+pub(super) struct LiveQuery {
+    node: LocalNode,
+    pub(super) dispatcher: Arc<Dispatcher>,
+    statement: Statement,
+    /// A channel for each dependency. Empty only while `is_stale` is set.
+    subscriptions: Vec<watch::Receiver<()>>,
+    /// The query must run. Cleared only when its result is stored, which makes `next` cancel safe.
+    is_stale: bool,
+    /// The rows of the read that validated the statement, and the applied index before that read.
+    initial: Option<(Rows, u64)>,
+    /// The rows or the error message that the consumer received last.
+    last: Option<Result<Rows, String>>,
+}
+
+impl LiveQuery {
+    /// Runs `statement` once, at the handle's default consistency.
+    pub(super) async fn open(
+        node: &LocalNode,
+        dispatcher: &LazyDispatcher,
+        statement: Statement,
+    ) -> Result<LiveQuery> {
+        let index = node.core()?.consensus.database().applied_index();
+        let rows = node.query_with(statement.clone(), ReadOptions::default()).await?;
+        Ok(LiveQuery {
+            node: node.clone(),
+            dispatcher: dispatcher.get_or_start(node)?,
+            statement,
+            subscriptions: Vec::new(),
+            is_stale: true,
+            initial: Some((rows, index)),
+            last: None,
+        })
+    }
+
+    /// See [`Watch::next`](super::Watch::next).
+    pub(super) async fn next(&mut self, deadline: Option<Instant>) -> Result<Option<Rows>> {
+        while until(deadline, self.wait_until_due()).await.transpose()?.is_some() {
+            match self.read().await {
+                Err(error) if RETRIED.contains(&error.code()) => env::sleep(RETRY_DELAY).await,
+                Err(error) if !is_statement_error(&error) => return Err(error),
+                // Subscribing failed, so there is no channel to wait for.
+                Err(error) if self.subscriptions.is_empty() => return Err(error),
+                result => {
+                    self.is_stale = false;
+                    if self.store_if_changed(&result) {
+                        return result.map(Some);
+                    }
+                }
+            }
+            // Under constant writes there is no wait that could time out.
+            if deadline.is_some_and(|deadline| env::now() >= deadline) {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits until the result may have changed, and the replica has all that the handle has seen.
+    async fn wait_until_due(&mut self) -> Result<()> {
+        if !self.is_stale {
+            let changed = select_all(self.subscriptions.iter_mut().map(|s| boxed(s.changed())));
+            // A closed channel also counts as a change.
+            let _ = changed.await;
+            self.is_stale = true;
+        }
+        let (core, position) = (self.node.core()?, self.node.position());
+        if core.consensus.database().applied_index() < position {
+            core.replica.wait_applied(position, env::now() + env::FOREVER).await?;
+        }
+        Ok(())
+    }
+
+    async fn read(&mut self) -> Result<Rows> {
+        if self.subscriptions.first().is_none_or(|schema| schema.has_changed().is_err()) {
+            self.subscriptions.clear();
+            self.subscriptions = self.subscribe().await?;
+        }
+        for subscription in &mut self.subscriptions {
+            subscription.mark_unchanged();
+        }
+        if let Some((rows, index)) = self.initial.take()
+            && index == self.node.core()?.consensus.database().visible_index()
+        {
+            return Ok(rows);
+        }
+        let options = ReadOptions { consistency: Some(Consistency::None), ..Default::default() };
+        self.node.query_with(self.statement.clone(), options).await
+    }
+
+    /// Returns the channels of the query's dependencies, starting with the schema's.
+    async fn subscribe(&self) -> Result<Vec<watch::Receiver<()>>> {
+        // Subscribe before compiling, in order to notice a concurrent schema change.
+        let mut subscriptions = vec![self.dispatcher.subscribe(Dependency::Schema)];
+        let (sql, deadline) = (self.statement.sql.clone(), self.node.deadline(None));
+        let (reads, guard) = (&self.node.core()?.reads, self.node.reads().token());
+        let dependencies = reads
+            .on_reader(deadline, self.node.closing(), guard, move |readers, cancel, _permit| {
+                readers.query_dependencies(&sql, deadline, cancel)
+            })
+            .await?;
+        subscriptions.extend(dependencies.into_iter().map(|d| self.dispatcher.subscribe(d)));
+        Ok(subscriptions)
+    }
+
+    fn store_if_changed(&mut self, result: &Result<Rows>) -> bool {
+        let result = result.as_ref().map_err(Error::message);
+        let last = self.last.as_ref().map(|last| last.as_ref().map_err(String::as_str));
+        let is_changed = last != Some(result);
+        if is_changed {
+            self.last = Some(result.cloned().map_err(str::to_owned));
+        }
+        is_changed
+    }
+}
+
+/// Whether `error` follows from the schema or the data, so that a later write may resolve it.
+pub(super) fn is_statement_error(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Sql | ErrorKind::Forbidden)
+        || error.code() == "BUSY_RESULT_TOO_LARGE"
+}
+
+/// Runs `work`, or returns `None` at `deadline`. Without a deadline it sets no timer.
+pub(super) async fn until<F: Future>(deadline: Option<Instant>, work: F) -> Option<F::Output> {
+    match deadline {
+        Some(deadline) => env::timeout_at(deadline, work).await.ok(),
+        None => Some(work.await),
+    }
+}
