@@ -22,7 +22,16 @@ Params = list[Value] | dict[str, Value] | None
 Block = list[Any]
 
 KINDS = {"Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config"}
-VERBS = ("execute", "execute_batch", "query", "session", "script", "transaction")
+VERBS = (
+    "execute",
+    "execute_batch",
+    "query",
+    "session",
+    "script",
+    "transaction",
+    "watch",
+    "watch_next",
+)
 RUNNERS = {"sqlite3", "python", "rust", "node", "kotlin", "swift"}
 
 
@@ -59,6 +68,8 @@ class Step:
     in_transaction: bool | None = None
     block: Block = field(default_factory=list)
     """A transaction's actions: SQL strings, and nested lists for savepoints."""
+    idle: bool = False
+    """Whether the step expects that nothing arrives."""
 
     def __str__(self) -> str:
         return f"{self.verb}: " + "; ".join(call.sql for call in self.calls)
@@ -236,6 +247,10 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
         block = _block(raw[verb], prefix)
         calls = [Call(str(block))]
         outcomes = [_outcome(raw, prefix)]
+    elif verb == "watch_next":
+        _only(raw, results | {verb, "error"} if raw[verb] else {verb}, "step")
+        calls = [Call(str(raw[verb]))]
+        outcomes = [_outcome(raw, prefix)]
     else:
         if verb == "execute":
             results |= {"rows_affected", "last_insert_rowid"}
@@ -252,4 +267,5 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
             raise FormatError(f"not an error: {error}")
         if outcomes != [Outcome()] * len(outcomes):
             raise FormatError("a step expects an error or a result, not both")
-    return Step(verb, calls, outcomes, error, raw.get("in_transaction"), block)
+    idle = raw.get("watch_next") is False
+    return Step(verb, calls, outcomes, error, raw.get("in_transaction"), block, idle)

@@ -33,6 +33,8 @@ class Oracle:
         self.db = self.connect()
         self.db.execute("CREATE TEMP TABLE _oracle(x)")
         self.connection = self.connect()
+        self.watched = Call("")
+        self.watch_result = ""
 
     def connect(self) -> sqlite3.Connection:
         """Opens one more connection to the same database."""
@@ -122,6 +124,13 @@ def check_step(oracle: Oracle, step: Step) -> str | None:
     try:
         if step.verb == "query":
             results = [oracle.run(step.calls[0])]
+        elif step.verb in ("watch", "watch_next"):
+            if step.verb == "watch":
+                oracle.watched, oracle.watch_result = step.calls[0], ""
+            results = [oracle.run(oracle.watched)]
+            previous, oracle.watch_result = oracle.watch_result, repr(results[0][:2])
+            if (previous == oracle.watch_result) != step.idle:
+                return "the result changed" if step.idle else "the result did not change"
         elif step.verb == "session":
             results = [oracle.session(step.calls[0])]
         elif step.verb == "script":

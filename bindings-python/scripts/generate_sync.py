@@ -14,7 +14,7 @@ from pathlib import Path
 PACKAGE = Path(__file__).resolve().parent.parent / "python" / "quorumlite"
 
 # ``Wrapper[x]`` and ``Wrapper(x)`` become ``x``.
-WRAPPERS = {"Awaitable", "MaybeAwaitable", "Request", "maybe_await"}
+WRAPPERS = {"Awaitable", "MaybeAwaitable", "Request", "WatchRequest", "maybe_await"}
 
 # Applied in this order to code, docstrings and messages.
 RENAMES = {

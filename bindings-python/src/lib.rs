@@ -13,6 +13,7 @@ mod errors;
 mod events;
 mod gc;
 mod generated;
+mod inbox;
 mod lock;
 mod locks;
 mod logging;
@@ -32,6 +33,7 @@ mod stream;
 mod tool;
 mod transaction;
 mod tuples;
+mod watch;
 
 use pyo3::prelude::*;
 
@@ -78,6 +80,8 @@ mod _quorumlite {
     use crate::transaction::{NativeAttempts, NativeTransaction, TransactionResult};
     #[pymodule_export]
     use crate::tuples::Tuples;
+    #[pymodule_export]
+    use crate::watch::{NativeWatch, open_watch};
 
     use super::*;
 

@@ -18,6 +18,7 @@ import case_format
 CASES = case_format.load()
 NODE_IDS = ("n1", "n2", "n3")
 TIMEOUT = 30.0
+IDLE = 0.05
 
 LEFT_OVER = (
     "SELECT type, name FROM sqlite_schema"
@@ -59,6 +60,28 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, quor
         yield nodes
 
 
+class Handles(ExitStack):
+    """The objects that stay open between the steps of a case."""
+
+    def __init__(self, node: quorumlite.Node) -> None:
+        super().__init__()
+        self.node = node
+        self.session = self.enter_context(node.session())
+        self.watch: quorumlite.Watch | None = None
+
+    def run_watch(self, step: case_format.Step) -> str | None:
+        """Runs a step of the live query. Returns the mismatch, or None."""
+        if step.verb == "watch":
+            if self.watch is not None:
+                self.watch.close()
+            call = step.calls[0]
+            self.watch = self.enter_context(self.node.watch(call.sql, call.params))
+        rows = self.watch.next(IDLE if step.idle else TIMEOUT)
+        if (rows is None) != step.idle:
+            return f"received {rows}"
+        return None if rows is None else check_rows(step.outcomes[0], rows)
+
+
 def check_rows(
     expected: case_format.Outcome, rows: quorumlite.Rows, affected: int = 0, rowid: int = 0
 ) -> str | None:
@@ -69,20 +92,20 @@ def check_rows(
 
 def run_step(
     node: quorumlite.Node,
-    session: quorumlite.Session,
+    handles: Handles,
     step: case_format.Step,
     consistency: str | None = None,
 ) -> str | None:
     """Runs one step on a node. Returns the mismatch, or None."""
-    difference = run_call(node, session, step, consistency)
-    if difference is None and step.in_transaction not in (None, session.in_transaction):
+    difference = run_call(node, handles, step, consistency)
+    if difference is None and step.in_transaction not in (None, handles.session.in_transaction):
         return f"in_transaction is not {step.in_transaction}"
     return difference
 
 
 def run_call(
     node: quorumlite.Node,
-    session: quorumlite.Session,
+    handles: Handles,
     step: case_format.Step,
     consistency: str | None,
 ) -> str | None:
@@ -93,8 +116,10 @@ def run_call(
             rows = node.query(call.sql, call.params, consistency=consistency)
             differences = [check_rows(step.outcomes[0], rows)]
         elif step.verb == "session":
-            rows = session.execute(call.sql, call.params).rows
+            rows = handles.session.execute(call.sql, call.params).rows
             differences = [check_rows(step.outcomes[0], rows)]
+        elif step.verb in ("watch", "watch_next"):
+            differences = [handles.run_watch(step)]
         elif step.verb == "script":
             affected = node.execute_script(call.sql).rows_affected
             expected = step.outcomes[0].rows_affected
@@ -158,9 +183,9 @@ def alone(
 def test_standalone(case: case_format.Case, alone: quorumlite.Node) -> None:
     """A standalone node, on disk and in memory."""
     prefix = f"c{CASES.index(case)}_"
-    with alone.session() as session:
+    with Handles(alone) as handles:
         for step in case.steps(prefix):
-            difference = run_step(alone, session, step)
+            difference = run_step(alone, handles, step)
             assert difference is None, f"{case.file}: {step}\n{difference}"
     clean_up(alone, prefix)
 
@@ -173,18 +198,18 @@ def test_cluster(case: case_format.Case, via: str, cluster: dict[str, quorumlite
     node = cluster[via]
     others = {node_id: other for node_id, other in cluster.items() if node_id != via}
     prefix = f"c{CASES.index(case)}{via}_"
-    session = node.session()
+    handles = Handles(node)
     try:
         for step in case.steps(prefix):
-            difference = run_step(node, session, step, "linearizable")
+            difference = run_step(node, handles, step, "linearizable")
             assert difference is None, f"{case.file} on {via}: {step}\n{difference}"
             if step.verb != "query":
                 continue
             for node_id, other in others.items():
-                difference = run_step(other, session, step, "acknowledged")
+                difference = run_step(other, handles, step, "acknowledged")
                 assert difference is None, f"{case.file} on {node_id}: {step}\n{difference}"
     finally:
-        session.close()
+        handles.close()
         hashes = {}
         for node_id, member in cluster.items():
             member.query("SELECT 1", consistency="linearizable")

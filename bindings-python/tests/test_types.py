@@ -55,6 +55,8 @@ def test_a_users_program(tmp_path: Path) -> None:
                     db.row_factory = aio.Row
                     print(cursor.rowcount, [row async for row in cursor], await db.execute("y"))
                 async with await aio.open(where) as node:
+                    async for rows in node.watch("x", [1]):
+                        print(rows.columns)
                     return (await (await node.enqueue("x"))).index
             """
         )

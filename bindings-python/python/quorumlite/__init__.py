@@ -67,7 +67,7 @@ from ._sync.lock import Lock
 from ._sync.node import Node
 from ._sync.queue import QueuedWrite
 from ._sync.session import Session
-from ._sync.streams import EventStream, RowStream
+from ._sync.streams import EventStream, RowStream, Watch
 from ._sync.transaction import Transaction
 from ._types import (
     BackupFormat,
@@ -137,6 +137,7 @@ __all__ = [
     "TransactionResult",
     "UnavailableError",
     "Value",
+    "Watch",
     "__version__",
     "aio",
     "check",

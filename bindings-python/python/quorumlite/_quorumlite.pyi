@@ -17,6 +17,7 @@ __all__ = [
     "NativeStream",
     "NativeTransaction",
     "NativeUpload",
+    "NativeWatch",
     "Operation",
     "Relay",
     "Result",
@@ -39,6 +40,7 @@ __all__ = [
     "migrator",
     "next_lock_holder",
     "open",
+    "open_watch",
     "parse_url",
     "plain_size",
     "recover_lost_quorum",
@@ -167,6 +169,16 @@ class NativeEvents:
     def ready(self) -> Operation[None]: ...
     def take(self) -> tuple[bool, _Fields | None]: ...
     def close(self) -> None: ...
+
+@final
+class NativeWatch:
+    @property
+    def closed(self) -> bool: ...
+    def ready(self, timeout: object) -> Operation[bool]: ...
+    def take(self) -> Rows | None: ...
+    def close(self) -> None: ...
+
+def open_watch(node: NativeNode, sql: object, params: object) -> Operation[NativeWatch]: ...
 
 @final
 class NativeLock:

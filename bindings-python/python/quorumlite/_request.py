@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Generator
+from collections.abc import AsyncIterator, Coroutine, Generator
 from types import TracebackType
 from typing import Any, TypeVar, final
 
+from ._quorumlite import Rows
+
 _T = TypeVar("_T")
+_Watch = TypeVar("_Watch", bound=AsyncIterator[Rows])
 
 
-@final
 class Request(Coroutine[Any, Any, _T]):
     """A coroutine that can be awaited, or used with ``async with`` to close its result."""
 
     __slots__ = ("_coroutine", "_result")
+
+    _result: _T
 
     def __init__(self, coroutine: Coroutine[Any, Any, _T]) -> None:
         self._coroutine = coroutine
@@ -46,3 +50,18 @@ class Request(Coroutine[Any, Any, _T]):
         leave = getattr(self._result, "__aexit__", None)
         if leave is not None:
             await leave(exc_type, exc, traceback)
+
+
+@final
+class WatchRequest(Request[_Watch]):
+    """A request for a live query, which ``async for`` can use without awaiting it first."""
+
+    __slots__ = ()
+
+    def __aiter__(self) -> WatchRequest[_Watch]:
+        return self
+
+    async def __anext__(self) -> Rows:
+        if not hasattr(self, "_result"):
+            self._result = await self._coroutine
+        return await anext(self._result)

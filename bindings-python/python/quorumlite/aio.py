@@ -17,7 +17,7 @@ from ._async.lock import AsyncLock
 from ._async.node import AsyncNode
 from ._async.queue import AsyncQueuedWrite
 from ._async.session import AsyncSession
-from ._async.streams import AsyncEventStream, AsyncRowStream
+from ._async.streams import AsyncEventStream, AsyncRowStream, AsyncWatch
 from ._async.transaction import AsyncTransaction
 from ._errors import Error as Error
 from ._generated import Options, expand_options
@@ -64,6 +64,7 @@ __all__ = [
     "AsyncRowStream",
     "AsyncSession",
     "AsyncTransaction",
+    "AsyncWatch",
     "Connection",
     "Cursor",
     "connect",

@@ -12,7 +12,7 @@ from .._fastapi import register_rows
 from .._generated import Consistency
 from .._migrations import MigrationReport, Migrations, start_migrator
 from .._quorumlite import NativeNode, Result, Rows
-from .._request import Request
+from .._request import Request, WatchRequest
 from .._results import LockHolder, ScriptSummary
 from .._tasks import IS_ASYNC, MaybeAwaitable, run
 from .._types import (
@@ -29,7 +29,7 @@ from .cluster import AsyncClusterMethods
 from .lock import AsyncLock
 from .queue import AsyncQueuedWrite
 from .session import AsyncSession
-from .streams import AsyncRowStream
+from .streams import AsyncRowStream, AsyncWatch
 from .transaction import AsyncTransaction
 
 if TYPE_CHECKING:
@@ -203,6 +203,20 @@ class AsyncNode(AsyncClusterMethods):
         options = (consistency, max_staleness, timeout, idle_timeout)
         native = await run(self._native.query_stream, sql, params, *options)
         return AsyncRowStream._wrap(native, self)
+
+    def watch(self, sql: str, params: Params = None) -> WatchRequest[AsyncWatch]:
+        """Start a live query: ``async for rows in node.watch(sql):``.
+
+        It yields the current result, and then a new one whenever a write on any node changes it. A
+        slow consumer gets only the newest result. Arguments and errors are as for ``query``. See
+        docs/live-queries.md.
+        """
+
+        async def start() -> AsyncWatch:
+            native = await run(_quorumlite.open_watch, self._native, sql, params)
+            return AsyncWatch._wrap(native, self)
+
+        return WatchRequest(start())
 
     def transaction(
         self,

@@ -1,4 +1,4 @@
-"""Iterators over rows and events."""
+"""Iterators over rows, events and the results of live queries."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, TypeVar, final
 
 from .._generated import Event, make_event
 from .._handle import Handle
-from .._quorumlite import NativeEvents, NativeStream, Row
+from .._quorumlite import NativeEvents, NativeStream, NativeWatch, Row, Rows
 from .._tasks import IS_ASYNC, run
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
 _ROWS_PER_FETCH = 1000
-_Native = TypeVar("_Native", bound=NativeEvents | NativeStream)
+_Native = TypeVar("_Native", bound=NativeEvents | NativeStream | NativeWatch)
 
 
 class _AsyncStream(Handle[_Native]):
@@ -109,3 +109,46 @@ class AsyncEventStream(_AsyncStream[NativeEvents]):
                 raise StopAsyncIteration
             # Waiting is separate from taking, so cancellation loses no event.
             await run(self._native.ready)
+
+
+@final
+class AsyncWatch(_AsyncStream[NativeWatch]):
+    """The results of a live query, for use with ``async for``.
+
+    It ends when it is closed or garbage collected.
+    """
+
+    __slots__ = ()
+    _CREATED_BY = "node.watch(sql)"
+
+    async def next(self, timeout: float | None = None) -> Rows | None:
+        """Return the newest result once it differs from the previous one.
+
+        The first call does not wait for a change. A cancelled wait loses no result.
+
+        Args:
+            timeout: Seconds to wait for a change; unlimited by default. Unlike cancellation, it
+                lets a running query finish.
+
+        Returns:
+            All rows, or ``None`` at the timeout and after ``close``.
+
+        Raises:
+            ProgrammingError: The query now fails, for example because its table was dropped. The
+                next call waits for a different outcome.
+            ClosedError: The node was closed.
+        """
+        while await run(self._native.ready, timeout, quick=True):
+            if (rows := self._native.take()) is not None:
+                return rows
+        return None
+
+    async def __anext__(self) -> Rows:
+        if (rows := await self.next()) is None:
+            raise StopAsyncIteration
+        return rows
+
+    @property
+    def closed(self) -> bool:
+        """Whether ``close`` was called."""
+        return self._native.closed

@@ -28,7 +28,7 @@ from .cluster import ClusterMethods
 from .lock import Lock
 from .queue import QueuedWrite
 from .session import Session
-from .streams import RowStream
+from .streams import RowStream, Watch
 from .transaction import Transaction
 
 if TYPE_CHECKING:
@@ -196,6 +196,20 @@ class Node(ClusterMethods):
         options = (consistency, max_staleness, timeout, idle_timeout)
         native = self._native.query_stream(sql, params, *options).wait()
         return RowStream._wrap(native, self)
+
+    def watch(self, sql: str, params: Params = None) -> Watch:
+        """Start a live query: ``for rows in node.watch(sql):``.
+
+        It yields the current result, and then a new one whenever a write on any node changes it. A
+        slow consumer gets only the newest result. Arguments and errors are as for ``query``. See
+        docs/live-queries.md.
+        """
+
+        def start() -> Watch:
+            native = _quorumlite.open_watch(self._native, sql, params).wait()
+            return Watch._wrap(native, self)
+
+        return start()
 
     def transaction(
         self,

@@ -38,6 +38,8 @@ struct RawStep {
     session: Option<String>,
     script: Option<String>,
     transaction: Option<Vec<Action>>,
+    watch: Option<String>,
+    watch_next: Option<bool>,
     in_transaction: Option<bool>,
     params: Option<RawParams>,
     columns: Option<Vec<String>>,
@@ -115,6 +117,9 @@ pub enum Call {
     Session(Statement),
     Script(String),
     Transaction(Vec<Action>),
+    Watch(Statement),
+    /// Whether a result must arrive.
+    WatchNext(bool),
 }
 
 /// One call and its expected outcome.
@@ -192,6 +197,8 @@ impl Step {
             Call::Session(s) => format!("session: {}", s.sql),
             Call::Script(text) => format!("script: {text}"),
             Call::Transaction(actions) => format!("transaction: {actions:?}"),
+            Call::Watch(s) => format!("watch: {}", s.sql),
+            Call::WatchNext(arrives) => format!("watch_next: {arrives}"),
             Call::Batch(list) => {
                 let sql: Vec<_> = list.iter().map(|s| s.sql.as_str()).collect();
                 format!("execute_batch: {}", sql.join("; "))
@@ -264,6 +271,18 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
     };
     let counts = raw.rows_affected.is_some() || raw.last_insert_rowid.is_some();
     let expects = counts || raw.columns.is_some() || raw.rows.is_some();
+    if let Some(call) = subscription_call(raw, prefix)? {
+        let has_other_verb =
+            [&raw.execute, &raw.query, &raw.session, &raw.script].iter().any(|sql| sql.is_some())
+                || raw.execute_batch.is_some()
+                || raw.transaction.is_some();
+        let has_other_key = counts || raw.results.is_some() || raw.in_transaction.is_some();
+        if has_other_verb || has_other_key || (expects && raw.error.is_some()) {
+            return Err("a step has one verb and the keys that belong to it".into());
+        }
+        let (outcomes, error) = (vec![outcome.decode(prefix)?], raw.error.clone());
+        return Ok(Step { call, outcomes, error, in_transaction: None });
+    }
     if let Some(step) = session_step(raw, &outcome, prefix)? {
         return Ok(step);
     }
@@ -294,6 +313,16 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
         return Err("a step expects an error or a result, not both".into());
     }
     Ok(Step { call, outcomes, error: raw.error.clone(), in_transaction: None })
+}
+
+/// The call, if the step uses a live query.
+fn subscription_call(raw: &RawStep, prefix: &str) -> Result<Option<Call>, String> {
+    Ok(Some(match (&raw.watch, raw.watch_next) {
+        (None, None) => return Ok(None),
+        (Some(sql), None) => Call::Watch(statement(sql, &raw.params, prefix)?),
+        (None, Some(arrives)) if raw.params.is_none() => Call::WatchNext(arrives),
+        _ => return Err("a step has one verb and the keys that belong to it".into()),
+    }))
 }
 
 /// The step, if it is one of a session, a script or a transaction.

@@ -1,6 +1,7 @@
 //! Every case of `conformance/cases`, standalone on a disk and in memory, and through each node of a cluster of three.
 
 mod case_format;
+mod subscriptions;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use quorumlite::{
     Config, Consistency, Error, Node, ReadOptions, Rows, Session, SessionOptions, Statement,
     Transaction, Value, WriteOptions,
 };
+use subscriptions::Subscriptions;
 
 use crate::support::free_address;
 
@@ -32,6 +34,7 @@ fn at(consistency: Option<Consistency>) -> ReadOptions {
 async fn run_step(
     node: &Node,
     session: &Session,
+    subscriptions: &mut Subscriptions,
     step: &Step,
     consistency: Option<Consistency>,
 ) -> Result<(), String> {
@@ -65,6 +68,8 @@ async fn run_step(
             .transaction(|tx| async move { run_actions(&tx, actions).await })
             .await
             .map(|rows| step.outcomes[0].rows_difference(&rows)),
+        Call::Watch(statement) => subscriptions.watch(node, statement, &step.outcomes[0]).await,
+        Call::WatchNext(arrives) => subscriptions.watch_next(*arrives, &step.outcomes[0]).await,
     };
     if let Some(expected) = step.in_transaction
         && expected != session.in_transaction()
@@ -109,14 +114,23 @@ async fn run(case: &Case, nodes: &[Node], via: usize, p: &str) -> Result<(), Str
         node.session(SessionOptions::default()).map_err(|e| format!("a session: {e:?}"))
     };
     let session = open(&nodes[via])?;
+    let mut subscriptions = Subscriptions::default();
     for step in case.steps(p)? {
         let on = |n: usize, e: String| format!("on n{}: {}\n{e}", n + 1, step.sql());
-        run_step(&nodes[via], &session, &step, level).await.map_err(|e| on(via, e))?;
+        run_step(&nodes[via], &session, &mut subscriptions, &step, level)
+            .await
+            .map_err(|e| on(via, e))?;
         if matches!(step.call, Call::Query(_)) {
             for (n, other) in nodes.iter().enumerate().filter(|(n, _)| *n != via) {
-                run_step(other, &session, &step, Some(Consistency::Acknowledged))
-                    .await
-                    .map_err(|e| on(n, e))?;
+                run_step(
+                    other,
+                    &session,
+                    &mut subscriptions,
+                    &step,
+                    Some(Consistency::Acknowledged),
+                )
+                .await
+                .map_err(|e| on(n, e))?;
             }
         }
     }
