@@ -25,3 +25,4 @@ mod stream;
 mod tool;
 mod transaction;
 mod value;
+mod watch;

@@ -1,5 +1,6 @@
 // The format of the conformance cases, as conformance/README.md describes it.
 
+import assert from "node:assert/strict";
 import { readFileSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { parse } from "smol-toml";
@@ -9,7 +10,19 @@ import { PACKAGE } from "./support.mjs";
 const CASES = join(dirname(PACKAGE), "conformance", "cases");
 const RUNNERS = ["sqlite3", "python", "rust", "node", "kotlin", "swift"];
 const KINDS = ["Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config"];
-const VERBS = ["execute", "execute_batch", "query", "session", "script", "transaction"];
+const VERBS = [
+  "execute",
+  "execute_batch",
+  "query",
+  "session",
+  "script",
+  "transaction",
+  "watch",
+  "watch_next",
+];
+// How long a step waits for a value that it expects, and for one that it does not.
+const EXPECTED = { timeoutMs: 30_000 };
+const UNEXPECTED = { timeoutMs: 50 };
 
 function only(table, allowed, where) {
   const unknown = Object.keys(table).filter((key) => !allowed.includes(key));
@@ -71,11 +84,13 @@ function step(raw, prefix) {
     const allowed = {
       execute: [...results, ...counts, "params"],
       query: [...results, "params"],
+      watch: [...results, "params"],
+      watch_next: results,
       session: [...results, "params", "in_transaction"],
       script: ["rows_affected"],
     };
     only(raw, [...allowed[verb], verb, "error"], "step");
-    calls = [call({ sql: raw[verb], params: raw.params }, prefix)];
+    calls = [call({ sql: String(raw[verb]), params: raw.params }, prefix)];
     outcomes = [outcome(raw, prefix)];
   }
   if (raw.error) {
@@ -90,7 +105,7 @@ function step(raw, prefix) {
   const text = calls.map((c) => c.sql).join("; ");
   const block = blockOf(raw.transaction ?? [], prefix);
   const { error, in_transaction: inTransaction } = raw;
-  return { verb, calls, outcomes, error, inTransaction, text, block };
+  return { verb, action: raw[verb], calls, outcomes, error, inTransaction, text, block };
 }
 
 /** A transaction's steps: SQL strings, with nested arrays for savepoints. */
@@ -179,9 +194,31 @@ function difference(expected, columns, rows, affected, rowid) {
   return undefined;
 }
 
-/** Runs one step on a node or in the case's session. Returns the mismatch, or undefined. */
-export async function runStep(node, session, step, consistency) {
-  const difference = await runCall(node, session, step, consistency);
+/** The handles that the steps of one case share. */
+export class CaseState {
+  watch;
+
+  constructor(node) {
+    this.session = node.session();
+  }
+
+  async close() {
+    await this.session.close();
+    await this.watch?.close();
+  }
+}
+
+/** Returns the next value of a subscription, or checks that there is none. */
+async function receive(subscription, isExpected) {
+  const received = await subscription.next(isExpected ? EXPECTED : UNEXPECTED);
+  assert.equal(received !== null, isExpected, `received ${show(received)}`);
+  return received;
+}
+
+/** Runs one step on a node or on a handle of the case. Returns the mismatch, or undefined. */
+export async function runStep(node, state, step, consistency) {
+  const difference = await runCall(node, state, step, consistency);
+  const { session } = state;
   const { inTransaction } = step;
   if (difference || inTransaction === undefined || inTransaction === session.inTransaction) {
     return difference;
@@ -206,7 +243,8 @@ async function runBlock(tx, block) {
   return rows;
 }
 
-async function runCall(node, session, { verb, calls, outcomes, error, block }, consistency) {
+async function runCall(node, state, step, consistency) {
+  const { verb, action, calls, outcomes, error, block } = step;
   let results;
   try {
     const [{ sql, params }] = calls;
@@ -215,7 +253,13 @@ async function runCall(node, session, { verb, calls, outcomes, error, block }, c
     } else if (verb === "execute") {
       results = [await node.execute(sql, params)];
     } else if (verb === "session") {
-      results = [await session.execute(sql, params)];
+      results = [await state.session.execute(sql, params)];
+    } else if (verb === "watch") {
+      await state.watch?.close();
+      state.watch = await node.watch(sql, params);
+      results = [{ rows: await receive(state.watch, true) }];
+    } else if (verb === "watch_next") {
+      results = [{ rows: (await receive(state.watch, action)) ?? { arrays: [] } }];
     } else if (verb === "script") {
       const { rowsAffected } = await node.executeScript(sql);
       results = [{ rowsAffected, rows: { columns: [], arrays: [] } }];

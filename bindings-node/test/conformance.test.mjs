@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { open } from "quorumlite";
-import { load, runStep } from "./conformance.mjs";
+import { CaseState, load, runStep } from "./conformance.mjs";
 import { SLOW, cluster, standalone } from "./support.mjs";
 
 const CASES = load();
@@ -23,12 +23,12 @@ for (const [place, openNode] of Object.entries(places)) {
     for (const [i, c] of CASES.entries()) {
       await t.test(c.name, { skip: c.skip }, async () => {
         const prefix = `c${i}_`;
-        const session = node.session();
+        const state = new CaseState(node);
         for (const step of c.steps(prefix)) {
-          const difference = await runStep(node, session, step);
+          const difference = await runStep(node, state, step);
           assert.equal(difference, undefined, `${c.file}: ${step.verb}: ${step.text}`);
         }
-        await session.close();
+        await state.close();
         await cleanUp(node, prefix);
       });
     }
@@ -51,21 +51,21 @@ test("cluster", SLOW, async (t) => {
       await t.test(`${c.name} through ${via}`, { skip: c.skip }, async () => {
         const prefix = `c${i}${via}_`;
         const hashes = new Set();
-        const session = node.session();
+        const state = new CaseState(node);
         try {
           for (const step of c.steps(prefix)) {
             const where = `${c.file}: ${step.verb}: ${step.text}`;
-            let difference = await runStep(node, session, step, "linearizable");
+            let difference = await runStep(node, state, step, "linearizable");
             assert.equal(difference, undefined, `on ${via}: ${where}`);
             if (step.verb !== "query") continue;
             for (const [id, other] of nodes) {
               if (other === node) continue;
-              difference = await runStep(other, session, step, "acknowledged");
+              difference = await runStep(other, state, step, "acknowledged");
               assert.equal(difference, undefined, `on ${id}: ${where}`);
             }
           }
         } finally {
-          await session.close();
+          await state.close();
           for (const member of nodes.values()) {
             await member.query("SELECT 1", [], { consistency: "linearizable" });
             hashes.add((await member.contentHash()).hash);

@@ -142,6 +142,14 @@ test(`random arguments (QUORUMLITE_FUZZ_SEED=${SEED})`, async (t) => {
         bounded(),
       ),
     () => node.query(sql(), params(), bounded()),
+    async () =>
+      (
+        await node.watch(
+          sql(),
+          params(),
+          or(() => ({})),
+        )
+      ).next(bounded()),
     () => node.executeScript(sql(), bounded()),
     // Never touch a file outside the test's directory.
     () => node.executeScriptFile(join(dir, "none"), any()),

@@ -189,6 +189,11 @@ export interface NativeEvents {
   close(): void;
 }
 
+export interface NativeWatch {
+  next(timeout: Seconds): Pending<NativeRows | null>;
+  close(): void;
+}
+
 export interface Cancellation {
   cancel(): void;
 }
@@ -350,6 +355,12 @@ interface Native {
   splitAtParameters(sql: string): (string | number)[];
   splitScript(script: string): string[];
   open(options: NativeOpenOptions, cancel: Cancel): Pending<NativeNode>;
+  openWatch(
+    node: NativeNode,
+    sql: string,
+    params: NativeParams,
+    cancel: Cancel,
+  ): Pending<NativeWatch>;
   takeLock(
     node: NativeNode,
     name: string,

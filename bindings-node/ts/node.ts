@@ -16,6 +16,7 @@ import { toResult, toRows, toRowsSync } from "./rows.js";
 import { type Session, toSession } from "./session.js";
 import { chosenConsistency, sessionOptions } from "./session-options.js";
 import { type RowStream, toStream } from "./stream.js";
+import type { SubscriptionOptions } from "./subscription.js";
 import { type Transaction, runTransaction } from "./transaction.js";
 import type {
   BackupOptions,
@@ -44,6 +45,7 @@ import type {
   VoterOptions,
   WriteOptions,
 } from "./types.js";
+import { type Watch, openWatch } from "./watch.js";
 
 // Only this module can make a Node.
 const MADE_BY_OPEN = Symbol("made by open");
@@ -279,6 +281,22 @@ export class Node {
       (late) => late.close(),
     );
     return toStream<R>(opened, signal);
+  }
+
+  /**
+   * Starts a live query: `for await (const rows of await node.watch(sql))`. It yields the result at
+   * once, and again whenever a write on any node has changed it. A slow consumer gets only the
+   * newest result.
+   *
+   * @throws {QuorumliteError} As for `query`.
+   */
+  async watch<R = Row, P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
+    options?: SubscriptionOptions,
+  ): Promise<Watch<R>> {
+    const [statement, bound] = check.statement(sql, params, this.#dates);
+    return openWatch<R>(this.#native, statement, bound, signalOption(options, "watch"));
   }
 
   /**
