@@ -1,8 +1,8 @@
-//! [`NativeStream`]: the core's `RowStream`.
+//! [`NativeStream`]: the core's `RowStream` and `Watch`.
 
 use std::sync::Arc;
 
-use quorumlite::RowStream;
+use quorumlite::{RowStream, Watch};
 
 use crate::cancellation::Cancellation;
 use crate::node::NativeNode;
@@ -13,32 +13,47 @@ use crate::value::{Rows, Statement};
 /// Rows per batch: enough to amortize the cost of an FFI call.
 const BATCH_ROWS: usize = 256;
 
-/// The native handle of a stream of rows. When it is dropped, the read ends.
+#[derive(Clone)]
+enum Source {
+    Query(Arc<RowStream>),
+    Watch(Arc<Watch>),
+}
+
+/// The native handle of a streaming or live query. When it is dropped, the read ends.
 #[derive(uniffi::Object)]
 pub struct NativeStream {
-    rows: Arc<RowStream>,
+    source: Source,
     /// Keeps the node open. `None` in a transaction, where `NativeAttempts` does that.
     _node: Option<Arc<NativeNode>>,
 }
 
 impl NativeStream {
     pub(crate) fn new(rows: RowStream, node: Option<Arc<NativeNode>>) -> Arc<Self> {
-        Arc::new(NativeStream { rows: Arc::new(rows), _node: node })
+        Arc::new(NativeStream { source: Source::Query(Arc::new(rows)), _node: node })
     }
 }
 
 #[uniffi::export]
 impl NativeStream {
-    /// The next non-empty batch; `None` at the end. `end` interrupts the wait.
+    /// The next non-empty batch of a query, or the next result of a live query; `None` at the end.
+    /// `end` interrupts the wait.
     pub async fn next_rows(&self) -> Result<Option<Rows>> {
-        let rows = self.rows.clone();
-        let next = cancellable(async move { rows.next_rows(BATCH_ROWS).await }).await?;
-        Ok(next.map(Into::into))
+        let source = self.source.clone();
+        let work = async move {
+            match source {
+                Source::Query(rows) => rows.next_rows(BATCH_ROWS).await,
+                Source::Watch(watch) => watch.next(None).await,
+            }
+        };
+        Ok(cancellable(work).await?.map(Into::into))
     }
 
     /// Closes the stream and wakes its reader. Idempotent. (UniFFI reserves the name `close`.)
     pub fn end(&self) {
-        self.rows.close();
+        match &self.source {
+            Source::Query(rows) => rows.close(),
+            Source::Watch(watch) => watch.close(),
+        }
     }
 }
 
@@ -55,5 +70,19 @@ impl NativeNode {
         let work = async move { node.query_stream(statement.into(), options).await };
         let rows = cancellation.run(cancellable(work)).await?;
         Ok(rows.map(|rows| NativeStream::new(rows, Some(self))))
+    }
+
+    /// Starts a live query. Cancellation stops it and returns `None`.
+    pub async fn watch(
+        self: Arc<Self>,
+        statement: Statement,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Option<Arc<NativeStream>>> {
+        let quorumlite::Statement { sql, params } = statement.into();
+        let work = async move {
+            let source = Source::Watch(Arc::new(self.node.watch(sql, params).await?));
+            Ok(Arc::new(NativeStream { source, _node: Some(self) }))
+        };
+        cancellation.run(cancellable(work)).await
     }
 }

@@ -100,6 +100,15 @@ fn values_round_trip_and_a_dropped_write_completes() {
     let first = wait(events.next()).expect("an event").expect("it is open");
     assert_eq!((first.kind.as_str(), first.node_id), ("leader_changed", Some(status.node_id)));
 
+    let watch = wait(node.clone().watch(sql("SELECT a FROM t", Vec::new()), Cancellation::new()));
+    let watch = watch.expect("a live query").expect("not cancelled");
+    let result = wait(watch.next_rows()).expect("a result").expect("it is open");
+    assert_eq!(result.rows, [[Value::Integer { value: 1 }]]);
+    let mut pending = pin!(watch.next_rows());
+    assert!(pending.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    watch.end();
+    assert_eq!(wait(pending), Ok(None));
+
     assert_eq!(open_nodes(), 1, "the only test that opens one");
     wait(node.shutdown()).expect("closed");
     assert_eq!(open_nodes(), 0);

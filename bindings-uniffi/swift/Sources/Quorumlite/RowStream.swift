@@ -45,7 +45,7 @@ public struct RowStream: AsyncSequence, Sendable {
             }
         }
 
-        private mutating func batch() async throws -> Rows? {
+        mutating func batch() async throws -> Rows? {
             let stream: NativeStream
             switch state {
             case .ended: return nil
@@ -60,7 +60,7 @@ public struct RowStream: AsyncSequence, Sendable {
             return rows.map { Rows($0) }
         }
 
-        private mutating func end() {
+        mutating func end() {
             (state, rest) = (.ended, nil)
         }
     }

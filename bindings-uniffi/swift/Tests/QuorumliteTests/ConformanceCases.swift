@@ -108,11 +108,16 @@ struct Step {
     let inTransaction: Bool?
     /// The body of a transaction step.
     var actions: [Action] = []
+    /// Whether a `watch_next` step expects a result.
+    var expectsResult = true
 
     var text: String { "\(verb): \(calls.map(\.sql).joined(separator: "; "))" }
 
     init(_ raw: Any, _ prefix: String) throws {
-        let verbs = ["execute", "execute_batch", "query", "session", "script", "transaction"]
+        let verbs = [
+            "execute", "execute_batch", "query", "session", "script", "transaction",
+            "watch", "watch_next",
+        ]
         let given = (raw as? [String: Any]).map { t in verbs.filter { t[$0] != nil } } ?? []
         guard given.count == 1 else { throw FormatError("a step has one verb, not \(given)") }
         verb = given[0]
@@ -136,6 +141,11 @@ struct Step {
             table = try Table(raw, [verb, "error"] + results, "step")
             actions = try table.list(verb).map { try Action($0, prefix) }
             calls = [Statement("\(actions)")]
+            outcomes = [try Outcome(table, prefix)]
+        } else if verb == "watch_next" {
+            table = try Table(raw, [verb, "error"] + results, "step")
+            expectsResult = try table.get(verb)
+            calls = []
             outcomes = [try Outcome(table, prefix)]
         } else {
             let allowed =

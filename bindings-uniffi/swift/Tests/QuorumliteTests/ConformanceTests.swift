@@ -19,9 +19,9 @@ final class ConformanceTests: NodeTestCase {
             // Each case has a fresh node to itself.
             let config = Config(directory: try location(), timeout: 30)
             try await withNode(config) { node in
-                let session = try node.session()
+                let handles = try Handles(node)
                 for step in try c.steps("s_") {
-                    if let difference = try await run(step, on: node, in: session) {
+                    if let difference = try await run(step, on: node, in: handles) {
                         XCTFail("\(c.file): \(c.name): \(step.text): \(difference)")
                         break
                     }
@@ -65,17 +65,17 @@ final class ConformanceTests: NodeTestCase {
     private func differs(
         _ c: Case, _ prefix: String, via node: Node, of nodes: [Node]
     ) async throws -> String? {
-        let session = try node.session()
+        let handles = try Handles(node)
         for step in try c.steps(prefix) {
             if let difference = try await run(
-                step, on: node, in: session, consistency: .linearizable)
+                step, on: node, in: handles, consistency: .linearizable)
             {
                 return "\(step.text): \(difference)"
             }
             if step.verb != "query" { continue }
             for other in nodes where other !== node {
                 if let difference = try await run(
-                    step, on: other, in: session, consistency: .acknowledged)
+                    step, on: other, in: handles, consistency: .acknowledged)
                 {
                     return "read elsewhere: \(step.text): \(difference)"
                 }
@@ -86,17 +86,18 @@ final class ConformanceTests: NodeTestCase {
 
     /// Runs one step on the node or session. Returns the mismatch, or `nil`.
     private func run(
-        _ step: Step, on node: Node, in session: Session, consistency: Consistency = .session
+        _ step: Step, on node: Node, in handles: Handles, consistency: Consistency = .session
     ) async throws -> String? {
-        if let difference = try await call(step, on: node, in: session, consistency) {
+        if let difference = try await call(step, on: node, in: handles, consistency) {
             return difference
         }
+        let session = handles.session
         guard let open = step.inTransaction, open != session.inTransaction else { return nil }
         return "inTransaction is not \(open)"
     }
 
     private func call(
-        _ step: Step, on node: Node, in session: Session, _ consistency: Consistency
+        _ step: Step, on node: Node, in handles: Handles, _ consistency: Consistency
     ) async throws -> String? {
         let results: [(rows: Rows, affected: Int?, rowid: Int64?)]
         do {
@@ -109,7 +110,8 @@ final class ConformanceTests: NodeTestCase {
                 let r = try await node.execute(call.sql, call.params)
                 results = [(r.rows, r.rowsAffected, r.lastInsertRowid)]
             case "session":
-                results = [(try await session.execute(call.sql, call.params).rows, nil, nil)]
+                let r = try await handles.session.execute(call.sql, call.params)
+                results = [(r.rows, nil, nil)]
             case "script":
                 let affected = try await node.executeScript(call.sql).rowsAffected
                 results = [(Rows(columns: [], values: []), affected, nil)]
@@ -118,6 +120,8 @@ final class ConformanceTests: NodeTestCase {
                     try await self.runActions(step.actions, in: tx)
                 }
                 results = [(rows, nil, nil)]
+            case "watch", "watch_next":
+                results = [(try await handles.watch(step), nil, nil)]
             default:
                 results = try await node.executeBatch(step.calls).map {
                     ($0.rows, $0.rowsAffected, $0.lastInsertRowid)

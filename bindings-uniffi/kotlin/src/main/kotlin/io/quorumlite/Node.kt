@@ -240,6 +240,30 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
+     * A live query: emits its result at once, and again whenever a write on any node has changed it. A slow
+     * collector gets only the newest result and never delays writes.
+     *
+     * The flow is cold: each collector has its own live query, until it stops collecting or the query fails.
+     *
+     * @param sql one read-only statement.
+     * @throws QuorumliteException.Sql while collecting, if the SQL is or becomes invalid.
+     * @throws QuorumliteException.Forbidden while collecting, if the statement writes.
+     * @throws QuorumliteException.Closed while collecting, if the node closes.
+     */
+    public fun watch(sql: String, vararg params: Any?): Flow<Rows> = watch(Statement(sql, params.asList()))
+
+    /** A live query, with positional parameters. */
+    public fun watch(sql: String, params: List<Any?>): Flow<Rows> = watch(Statement(sql, params))
+
+    /** A live query, with named parameters. */
+    public fun watch(sql: String, params: Map<String, Any?>): Flow<Rows> = watch(Statement(sql, params))
+
+    internal fun watch(s: Statement): Flow<Rows> {
+        val statement = statement(s)
+        return batchFlow { open().watch(statement, it) }
+    }
+
+    /**
      * Runs [work] in a transaction that reads, decides and writes, commits it, and returns what [work]
      * returned:
      *

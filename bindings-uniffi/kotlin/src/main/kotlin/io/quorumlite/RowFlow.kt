@@ -5,13 +5,18 @@ import io.quorumlite.ffi.NativeStream
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.flow
 
-/** A cold flow of rows: each collector calls [open], and the read stops with the collector. */
+/** Like [batchFlow], but emits single rows. */
 internal fun rowFlow(open: suspend (Cancellation) -> NativeStream?): Flow<Row> = flow {
+    batchFlow(open).collect { rows -> for (row in rows) emit(row) }
+}
+
+/** A cold flow of a stream's batches: each collector calls [open], and the read stops with the collector. */
+internal fun batchFlow(open: suspend (Cancellation) -> NativeStream?): Flow<Rows> = flow {
     val stream = openHandle(open)
     try {
         while (true) {
             val rows = detachable({ stream.end() }) { stream.nextRows()?.let(::rows) } ?: break
-            for (row in rows) emit(row)
+            emit(rows)
         }
     } finally {
         stream.end()

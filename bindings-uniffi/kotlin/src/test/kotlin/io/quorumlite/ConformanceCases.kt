@@ -10,7 +10,7 @@ import org.tomlj.TomlTable
 
 private val RUNNERS = setOf("sqlite3", "python", "rust", "node", "kotlin", "swift")
 private val KINDS = setOf("Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config")
-private val VERBS = setOf("execute", "execute_batch", "query", "session", "script", "transaction")
+private val VERBS = setOf("execute", "execute_batch", "query", "session", "script", "transaction", "watch", "watch_next")
 private val ROWS = setOf("columns", "rows")
 private val COUNTS = setOf("rows_affected", "last_insert_rowid")
 
@@ -50,6 +50,8 @@ internal class Step(
     val inTransaction: Boolean? = null,
     /** A transaction's body: SQL strings, and nested lists for savepoints. */
     val block: List<Any> = emptyList(),
+    /** Whether a `watch_next` step expects a result. */
+    val expectsResult: Boolean = true,
 ) {
     constructor(verb: String, setup: Call) : this(verb, listOf(setup), listOf(Expected()), null)
 
@@ -121,6 +123,10 @@ private fun step(raw: TomlTable, prefix: String): Step {
         block = block(raw.getArray(verb)!!, prefix)
         calls = listOf(Call(block.toString(), null))
         expected = listOf(expected(raw, prefix))
+    } else if (verb == "watch_next") {
+        raw.only(ROWS + setOf(verb, "error"), "step")
+        calls = emptyList()
+        expected = listOf(expected(raw, prefix))
     } else {
         val allowed =
             when (verb) {
@@ -142,7 +148,8 @@ private fun step(raw: TomlTable, prefix: String): Step {
     if (error != null) {
         require(error.first in KINDS && Regex("[A-Z][A-Z0-9_]*").matches(error.second)) { "no error" }
     }
-    return Step(verb, calls, expected, error, raw.getBoolean("in_transaction"), block)
+    val expectsResult = raw.getBoolean("watch_next") != false
+    return Step(verb, calls, expected, error, raw.getBoolean("in_transaction"), block, expectsResult)
 }
 
 private fun block(raw: TomlArray, prefix: String): List<Any> =

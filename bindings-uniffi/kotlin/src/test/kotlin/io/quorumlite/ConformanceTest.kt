@@ -41,9 +41,9 @@ internal class ConformanceTest {
                 assumeTrue(case.skip == null, case.skip)
                 test {
                     val prefix = "c${i}_"
-                    node.session().use { session ->
+                    Handles(node).use { handles ->
                         for (step in case.steps(prefix)) {
-                            val difference = difference(node, session, step, null)
+                            val difference = difference(node, handles, step, null)
                             assertEquals(null, difference, "${case.file}: $step")
                         }
                     }
@@ -82,9 +82,9 @@ internal class ConformanceTest {
         val node = nodes.getValue(via)
         val level = Consistency.LINEARIZABLE
         val hashes = HashSet<String>()
-        val session = node.session()
+        val handles = Handles(node)
         suspend fun check(id: String, on: Node, step: Step, at: Consistency = level) =
-            assertEquals(null, difference(on, session, step, at), "on $id: ${case.file}: $step")
+            assertEquals(null, difference(on, handles, step, at), "on $id: ${case.file}: $step")
         try {
             for (step in case.steps(prefix)) {
                 check(via, node, step)
@@ -94,7 +94,7 @@ internal class ConformanceTest {
                 }
             }
         } finally {
-            session.close()
+            handles.close()
             for (member in nodes.values) {
                 member.query("SELECT 1", consistency = level)
                 hashes.add(member.contentHash().hash)
@@ -113,18 +113,18 @@ internal class ConformanceTest {
 }
 
 /** Runs one step on the node or session. Returns the mismatch, or `null`. */
-private suspend fun difference(node: Node, session: Session, step: Step, level: Consistency?): String? {
+private suspend fun difference(node: Node, handles: Handles, step: Step, level: Consistency?): String? {
     val open = step.inTransaction
-    return callDifference(node, session, step, level)
-        ?: if (open == null || open == session.inTransaction) null else "inTransaction is not $open"
+    return callDifference(node, handles, step, level)
+        ?: if (open == null || open == handles.session.inTransaction) null else "inTransaction is not $open"
 }
 
-private suspend fun callDifference(node: Node, session: Session, step: Step, level: Consistency?): String? {
+private suspend fun callDifference(node: Node, handles: Handles, step: Step, level: Consistency?): String? {
     val results =
         try {
             when (step.verb) {
                 "execute_batch" -> node.executeBatch(step.calls.map(Call::statement))
-                "session" -> listOf(inSession(session, step.calls.single()))
+                "session" -> listOf(inSession(handles.session, step.calls.single()))
                 "script" -> {
                     val affected = node.executeScript(step.calls.single().sql).rowsAffected
                     listOf(ExecuteResult(affected, 0, 0, Rows(emptyList(), emptyList())))
@@ -133,6 +133,7 @@ private suspend fun callDifference(node: Node, session: Session, step: Step, lev
                     val rows = node.transaction { tx -> runBlock(tx, step.block) }
                     listOf(ExecuteResult(0, 0, 0, rows))
                 }
+                "watch", "watch_next" -> listOf(ExecuteResult(0, 0, 0, handles.watch(step)))
                 else -> listOf(single(node, step.verb, step.calls.single(), level))
             }
         } catch (e: QuorumliteException) {

@@ -77,6 +77,13 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         }
 
     /**
+     * Calls [listener] with each result of a live query, one at a time: see [Node.watch]. It may block. Cancel
+     * the future to stop. The future fails if the query fails, [listener] throws or the node closes.
+     */
+    public fun watch(statement: Statement, listener: Consumer<Rows>): CompletableFuture<Void?> =
+        calls.completion { node.watch(statement).deliverTo(listener) }
+
+    /**
      * Runs [work] in a transaction, commits when its stage completes, and returns the stage's
      * value: see [Node.transaction]. **[work] may run more than once.** It may block on `join`. An
      * exception, a failed stage or cancellation before the commit rolls back.

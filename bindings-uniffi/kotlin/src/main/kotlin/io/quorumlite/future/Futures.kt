@@ -7,13 +7,17 @@ import java.util.concurrent.CompletionException
 import java.util.concurrent.CompletionStage
 import java.util.concurrent.ExecutionException
 import java.util.concurrent.ForkJoinPool
+import java.util.function.Consumer
 import java.util.function.Function
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.CoroutineStart
+import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.SupervisorJob
 import kotlinx.coroutines.asCoroutineDispatcher
+import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.future.await
 import kotlinx.coroutines.launch
+import kotlinx.coroutines.withContext
 
 /**
  * Completes futures and runs their chained stages. A ForkJoinPool adds a thread when a stage blocks
@@ -58,6 +62,10 @@ internal fun CoroutineScope.completion(call: suspend () -> Unit): CompletableFut
     call()
     null
 }
+
+/** Calls [listener] for each value. Listeners may block on I/O, so they do not run on [threads]. */
+internal suspend fun <T> Flow<T>.deliverTo(listener: Consumer<T>): Unit =
+    withContext(Dispatchers.IO) { collect { listener.accept(it) } }
 
 /** Awaits a callback. Unwraps exceptions from `join` and `get`, so that conflicts are retried. */
 internal suspend fun <A, T> Function<A, out CompletionStage<T>>.await(argument: A): T {

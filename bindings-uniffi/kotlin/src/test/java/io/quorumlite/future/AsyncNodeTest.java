@@ -25,10 +25,12 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -206,6 +208,21 @@ class AsyncNodeTest {
         assertTrue(transaction.cancel(true));
         assertThrows(CancellationException.class, read::join);
         assertEquals(0, count());
+    }
+
+    @Test
+    void aListenerGetsResultsUntilItIsCancelledOrThrows() throws InterruptedException {
+        Statement query = new Statement("SELECT v FROM t");
+        BlockingQueue<Rows> results = new LinkedBlockingQueue<>();
+        CompletableFuture<Void> watch = node.watch(query, results::add);
+        assertEquals(0, results.take().size());
+        node.execute("INSERT INTO t(v) VALUES ('ann')").join();
+        assertEquals("ann", results.take().get(0).getString("v"));
+
+        assertTrue(watch.cancel(true));
+        node.execute("DELETE FROM t").join();
+        assertNull(results.poll(50, TimeUnit.MILLISECONDS));
+        failure(IndexOutOfBoundsException.class, node.watch(query, rows -> rows.get(0)));
     }
 
     @Test

@@ -1,0 +1,45 @@
+internal import QuorumliteFFI
+
+/// The results of a live query: `for try await rows in node.watch(sql) { ... }`.
+///
+/// Each iteration has its own live query. It stops on an error or cancellation, or when the
+/// iterator is released, as by `break` or `return`.
+public struct Watch: AsyncSequence, Sendable {
+    public typealias Element = Rows
+
+    // Each batch of this stream is a whole result.
+    let stream: RowStream
+
+    public func makeAsyncIterator() -> Iterator { Iterator(base: stream.makeAsyncIterator()) }
+
+    public struct Iterator: AsyncIteratorProtocol {
+        var base: RowStream.Iterator
+
+        /// Waits for a result that differs from the previous one. Returns nil after an error.
+        ///
+        /// - Throws: `QuorumliteError`, `CancellationError`.
+        public mutating func next() async throws -> Rows? {
+            do {
+                return try await base.batch()
+            } catch {
+                base.end()
+                throw error
+            }
+        }
+    }
+}
+
+extension Node {
+    /// A live query: yields its result at once, and again whenever a write on any node has changed
+    /// it. A slow consumer gets only the newest result and never delays writes.
+    ///
+    /// The iteration throws `sql` if the SQL is or becomes invalid, `forbidden` if it writes, and
+    /// `closed` if the node closes.
+    public func watch(_ sql: String, _ params: Params = []) -> Watch {
+        let statement = Statement(sql, params)
+        let stream = RowStream { [native] in
+            try await native.watch(statement: statement.native, cancellation: $0)
+        }
+        return Watch(stream: stream)
+    }
+}
