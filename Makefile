@@ -188,6 +188,7 @@ example-test: python-build $(STAMPS)/demo-data
 	$(TARGET)/debug/examples/hello | diff - examples/hello.expected
 	$(BIN)/python examples/python/hello.py | diff - examples/hello.expected
 	$(BIN)/python examples/python/cluster.py --flights 30000
+	$(PYTEST) tests/test_examples.py::test_todo_list
 	NOTES_DATA=:memory: $(BIN)/python examples/python/django_notes/manage.py makemigrations --check
 	$(BIN)/python examples/python/django_notes/manage.py test notes
 

@@ -189,3 +189,58 @@ def test_workers(tmp_path: Path, free_port: Callable[[], int]) -> None:
     for printed in outputs.values():
         assert printed.endswith("all done\n"), printed
         assert "Traceback" not in printed, printed
+
+
+def server_events(response: http.client.HTTPResponse, name: str) -> Iterator[Any]:
+    """Yield the data of each server-sent event with this name."""
+    end = time.monotonic() + HANG
+    for line in response:
+        assert time.monotonic() < end, f"no matching {name} event"
+        if line.decode() == f"event: {name}\n":
+            yield json.loads(response.readline().removeprefix(b"data: "))
+
+
+@pytest.mark.slow
+def test_todo_list(tmp_path: Path, free_port: Callable[[], int]) -> None:
+    ports = {"HTTP_PORT": first_of(3, free_port), "RAFT_PORT": first_of(3, free_port)}
+    urls = {f"n{n}": f"http://127.0.0.1:{ports['HTTP_PORT'] + n}" for n in (1, 2, 3)}
+    with ExitStack() as stack:
+
+        def fetch(request: str | urllib.request.Request) -> http.client.HTTPResponse:
+            return stack.enter_context(urllib.request.urlopen(request, timeout=HANG))
+
+        def write(name: str, path: str, key: str, **params: object) -> None:
+            body, headers = json.dumps(params).encode(), {"Idempotency-Key": key}
+            fetch(urllib.request.Request(urls[name] + path, body, headers))
+
+        def expect(*todos: dict[str, object]) -> None:
+            for browser in browsers.values():
+                assert next(server_events(browser, "todos")) == list(todos)
+
+        servers = {
+            name: stack.enter_context(started("todo.py", [name[1:]], tmp_path, **ports))
+            for name in urls
+        }
+        for server in servers.values():
+            said_until(server, "serves")
+        assert urls["n3"] in fetch(urls["n1"]).read().decode()
+        for origin, allowed in ((urls["n2"], urls["n2"]), ("http://other.example", None)):
+            preflight = urllib.request.Request(
+                urls["n1"], headers={"Origin": origin}, method="OPTIONS"
+            )
+            assert fetch(preflight).headers["Access-Control-Allow-Origin"] == allowed
+
+        browsers = {name: fetch(f"{url}/events") for name, url in urls.items()}
+        expect()
+        write("n1", "/add", "first", text="milk")
+        expect({"id": 1, "text": "milk", "done": 0})
+
+        leader = next(s["leader"] for s in server_events(browsers["n1"], "status") if s["leader"])
+        servers[leader].kill()
+        del browsers[leader]
+        one, other = browsers
+        write(one, "/add", "first", text="milk")  # A resent write adds nothing.
+        write(one, "/check", "second", id=1, done=True)
+        expect({"id": 1, "text": "milk", "done": 1})
+        write(other, "/remove", "third", id=1)
+        expect()

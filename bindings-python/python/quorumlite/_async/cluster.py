@@ -11,7 +11,7 @@ from .streams import AsyncEventStream
 
 
 class AsyncClusterMethods(Handle[NativeNode]):
-    """The base class of ``AsyncNode``."""
+    """A base class of ``AsyncNode``."""
 
     __slots__ = ()
 

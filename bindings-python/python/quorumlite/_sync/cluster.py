@@ -10,7 +10,7 @@ from .streams import EventStream
 
 
 class ClusterMethods(Handle[NativeNode]):
-    """The base class of ``Node``."""
+    """A base class of ``Node``."""
 
     __slots__ = ()
 
