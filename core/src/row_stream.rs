@@ -90,8 +90,12 @@ impl RowStream {
     /// Rows that were already returned remain valid.
     pub async fn next_rows(&self, max: usize) -> Result<Option<Rows>> {
         let mut state = self.state.lock().await;
-        let next = std::future::poll_fn(|cx| state.poll(&self.head, &self.cancel, max, cx));
-        next.await.transpose()
+        let mut next = std::future::poll_fn(|cx| state.poll(&self.head, &self.cancel, max, cx));
+        tokio::select! {
+            biased;
+            rows = &mut next => rows.transpose(),
+            _ = self.cancel.unless(std::future::pending::<Result<()>>()) => next.await.transpose(),
+        }
     }
 
     /// Like [`RowStream::next_rows`], but returns a whole batch.

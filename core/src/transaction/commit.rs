@@ -60,7 +60,8 @@ impl Transaction {
     /// As [`Transaction::rollback`]. Fails with `Conflict` if the transaction has seen changes that
     /// did not commit.
     pub(crate) async fn try_rollback(&self) -> Result<()> {
-        let progress = std::mem::take(&mut *self.inner.progress().await);
+        // An open cursor spools its rows in the background, without the write lock.
+        let progress = std::mem::take(&mut *self.inner.progress.lock().await);
         match self.inner.end() {
             Ok(()) => self.inner.discard(progress).await.map(drop),
             Err(_) => Ok(()),
@@ -135,7 +136,7 @@ impl Inner {
         let read = progress.snapshot.as_ref().map_or(0, |snapshot| snapshot.index());
         let predecessors =
             progress.lock.as_ref().map(|lock| lock.predecessors(self.limits().deadline));
-        progress.may_pass_on &= !progress.has_writes;
+        progress.may_pass_on &= !progress.has_writes && progress.query.is_none();
         progress.pass_on();
         drop(progress);
         match predecessors.filter(|_| !InjectedBug::AcknowledgeDirtyRead.is_active()) {

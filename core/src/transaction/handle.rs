@@ -55,8 +55,8 @@ pub(super) struct Inner {
     /// The session's `PRAGMA busy_timeout`; `None` outside sessions.
     pub(super) busy_timeout: Mutex<Option<Duration>>,
     pub(super) cancel: Cancel,
-    /// One statement at a time.
-    progress: tokio::sync::Mutex<Progress>,
+    /// One statement at a time. Before using the snapshot, lock it through [`Inner::progress`].
+    pub(super) progress: tokio::sync::Mutex<Progress>,
     /// The error for further statements, once the transaction has ended.
     over: Mutex<Option<Error>>,
     /// The log index of its conflict, if any; 0 if unknown.
@@ -194,7 +194,7 @@ impl Transaction {
         callbacks: Callbacks,
     ) -> Boxed<'_, Result<StatementInfo>> {
         boxed(async move {
-            let inner = &*self.inner;
+            let inner = &self.inner;
             let progress = inner.progress().await;
             inner.check()?;
             let Some(snapshot) = progress.snapshot.clone() else {
@@ -229,9 +229,10 @@ impl Transaction {
 
 impl Inner {
     /// Waits for earlier statements. A query whose rows are still being read spools the rest.
-    pub(super) async fn progress(&self) -> tokio::sync::MutexGuard<'_, Progress> {
+    pub(super) async fn progress(self: &Arc<Self>) -> tokio::sync::MutexGuard<'_, Progress> {
         let mut progress = self.progress.lock().await;
         if let Some(query) = &mut progress.query {
+            let _running = self.running();
             query.backpressure = None;
             if let Err(error) = (&mut query.done).await {
                 self.snapshot_ended(&error);

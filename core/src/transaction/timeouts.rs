@@ -8,6 +8,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_cluster::WaitLimits;
+use quorumlite_sqlite::Backpressure;
 
 use super::handle::{Inner, lock_lost};
 use crate::local::Timed;
@@ -88,7 +89,11 @@ impl Inner {
             return Some(at);
         }
         // A statement that runs has a deadline of its own.
-        let mut progress = self.progress().await;
+        let mut progress = self.progress.lock().await;
+        let backpressure = progress.query.as_ref().and_then(|query| query.backpressure.as_ref());
+        if backpressure.is_some_and(Backpressure::is_query_behind) {
+            self.clock.lock().idle_since = env::now();
+        }
         let Err(expired) = self.due() else { return Some(env::now()) };
         let (did, option, limit) = match expired {
             Expired::Idle => {
@@ -108,6 +113,8 @@ impl Inner {
                 std::mem::take(&mut *progress).release_snapshot();
             }
             None => {
+                // Ending the snapshot waits until an open cursor has spooled its rows.
+                progress.query = None;
                 let snapshot = progress.snapshot.clone()?;
                 _ = blocking::run(move || snapshot.end(too_long(did, limit))).await;
             }
@@ -145,7 +152,7 @@ async fn watch(transaction: Weak<Inner>, cancel: Cancel) {
     if let Err(reason) = cancel.unless(enforce).await
         && let Some(transaction) = transaction.upgrade()
     {
-        let mut progress = transaction.progress().await;
+        let mut progress = transaction.progress.lock().await;
         if progress.lock.is_some() {
             transaction.abort(reason);
             std::mem::take(&mut *progress).release_snapshot();

@@ -4,8 +4,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorumlite::{
-    BackupFormat, BackupOptions, Config, Migration, Node, Params, Session, Statement, WriteOptions,
-    params,
+    BackupFormat, BackupOptions, Config, Migration, Node, Params, Session, SessionOptions,
+    Statement, WriteOptions, params,
 };
 
 use crate::support::process::{self, Processes};
@@ -69,8 +69,23 @@ async fn a_cursor_in_a_transaction_computes_rows_on_demand() {
     }
     assert_intact(&session, 3).await;
     run(&session, "BEGIN IMMEDIATE").await;
+    let outlives = cursor(&session, 100, "0").await;
+    run(&session, "ROLLBACK; BEGIN IMMEDIATE").await;
+    fetch(&outlives, 1..=100).await;
     let _paused = cursor(&session, -1, "0").await;
     tokio::time::timeout(TEST_TIMEOUT, node.close()).await.expect("closed").unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_holder_with_an_open_cursor_loses_the_write_lock() {
+    let (_dir, node, other) = standalone().await;
+    let idle_timeout = std::time::Duration::from_millis(500);
+    let session = node.session(SessionOptions { idle_timeout, ..Default::default() }).unwrap();
+    run(&session, "BEGIN; INSERT INTO t(n) VALUES (5)").await;
+    let _paused = cursor(&session, -1, "0").await;
+    run(&other, "INSERT INTO t DEFAULT VALUES").await;
+    assert_eq!(session.execute("COMMIT", ()).await.unwrap_err().code(), "BUSY_WRITE_LOCK_LOST");
+    assert_intact(&other, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@
 use std::collections::VecDeque;
 use std::ffi::CStr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
@@ -34,6 +35,10 @@ const BATCH_ROWS: usize = 1000;
 const BATCH_BYTES: usize = 256 << 10;
 /// How often a paused query checks whether it was interrupted.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A paused query occupies a thread of the blocking pool, so any further ones keep running.
+const MAX_PAUSED: usize = 64;
+static PAUSED: AtomicUsize = AtomicUsize::new(0);
 
 /// The consumer's side: rows that can be read once, in batches.
 pub struct Spool(Arc<Shared>);
@@ -173,11 +178,14 @@ impl SpoolWriter {
     fn pause(&self, should_stop: &dyn Fn() -> bool) -> Result<(), Failure> {
         let mut state = self.0.state.lock();
         while !state.is_abandoned {
-            let may_pause = state.pauses_until.is_some_and(|until| env::now() < until);
+            let may_pause = state.pauses_until.is_some_and(|until| env::now() < until)
+                && PAUSED.load(Ordering::Relaxed) < MAX_PAUSED;
             if state.batches.is_empty() || !may_pause || should_stop() {
                 return Ok(());
             }
+            PAUSED.fetch_add(1, Ordering::Relaxed);
             self.0.resume.wait_until(&mut state, env::now() + CHECK_INTERVAL);
+            PAUSED.fetch_sub(1, Ordering::Relaxed);
         }
         Err(Failure::Statement(Error::closed()))
     }
@@ -205,6 +213,14 @@ impl SpoolWriter {
             consumer.wake();
         }
         result
+    }
+}
+
+impl Backpressure {
+    /// Whether the query is running and its consumer has read every batch so far.
+    pub fn is_query_behind(&self) -> bool {
+        let state = self.0.state.lock();
+        state.outcome.is_none() && state.batches.is_empty() && !state.is_abandoned
     }
 }
 
