@@ -452,7 +452,7 @@ export const ErrorCode = {
   NOT_A_REPLICA: "NOT_A_REPLICA",
   /** A stored record or another node's message cannot be decoded. */
   MALFORMED_MESSAGE: "MALFORMED_MESSAGE",
-  /** A statement that writes was passed to `query`. */
+  /** A statement that writes was passed to `query` or `watch`. */
   FORBIDDEN_WRITE_IN_QUERY: "FORBIDDEN_WRITE_IN_QUERY",
   /** BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call. */
   FORBIDDEN_TRANSACTION_CONTROL: "FORBIDDEN_TRANSACTION_CONTROL",

@@ -376,7 +376,7 @@ class ErrorCode:
     MALFORMED_MESSAGE: Final = "MALFORMED_MESSAGE"
     """A stored record or another node's message cannot be decoded."""
     FORBIDDEN_WRITE_IN_QUERY: Final = "FORBIDDEN_WRITE_IN_QUERY"
-    """A statement that writes was passed to ``query``."""
+    """A statement that writes was passed to ``query`` or ``watch``."""
     FORBIDDEN_TRANSACTION_CONTROL: Final = "FORBIDDEN_TRANSACTION_CONTROL"
     """BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call."""
     FORBIDDEN_CALLBACK: Final = "FORBIDDEN_CALLBACK"

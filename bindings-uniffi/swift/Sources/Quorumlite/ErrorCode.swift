@@ -361,7 +361,7 @@ public enum ErrorCode {
     public static let `notAReplica` = "NOT_A_REPLICA"
     /// A stored record or another node's message cannot be decoded.
     public static let `malformedMessage` = "MALFORMED_MESSAGE"
-    /// A statement that writes was passed to `query`.
+    /// A statement that writes was passed to `query` or `watch`.
     public static let `forbiddenWriteInQuery` = "FORBIDDEN_WRITE_IN_QUERY"
     /// BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call.
     public static let `forbiddenTransactionControl` = "FORBIDDEN_TRANSACTION_CONTROL"

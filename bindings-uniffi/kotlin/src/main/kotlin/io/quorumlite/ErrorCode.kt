@@ -464,7 +464,7 @@ public object ErrorCode {
     public const val NOT_A_REPLICA: String = "NOT_A_REPLICA"
     /** A stored record or another node's message cannot be decoded. */
     public const val MALFORMED_MESSAGE: String = "MALFORMED_MESSAGE"
-    /** A statement that writes was passed to `query`. */
+    /** A statement that writes was passed to `query` or `watch`. */
     public const val FORBIDDEN_WRITE_IN_QUERY: String = "FORBIDDEN_WRITE_IN_QUERY"
     /** BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call. */
     public const val FORBIDDEN_TRANSACTION_CONTROL: String = "FORBIDDEN_TRANSACTION_CONTROL"
