@@ -37,7 +37,7 @@ mod tests;
 
 pub use apply::command::Command;
 pub use apply::entry::{Entry, EntryKind};
-pub use apply::import::{check_imported, content};
+pub use apply::import::content;
 pub use apply::load_step::{CHUNK as LOAD_CHUNK, LoadAction, LoadStep};
 pub use apply::locked::{Chunk, Locked};
 pub use apply::step::{Observed, Step, StepKind, digest, digest_error};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::{StreamExt, TryFutureExt, TryStreamExt, future, stream};
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
@@ -16,7 +16,7 @@ use quorumlite_base::host::files::File;
 use quorumlite_cluster::ClusterCore;
 use quorumlite_cluster::backup_file::gzip::with_decompressed;
 use quorumlite_cluster::random::random_u64;
-use quorumlite_sqlite::{LOAD_CHUNK, LoadAction, LoadStep, check_imported, content};
+use quorumlite_sqlite::{LOAD_CHUNK, LoadAction, LoadStep, content};
 
 use super::make::BackupSummary;
 use super::scratch::StagingDir;
@@ -52,72 +52,49 @@ pub(crate) fn load_file(
         let _on_drop = cancel.on_drop();
         let name = random_u64()?;
         let folder = core.replica.identity.staging_dir()?.join(format!("{name:016x}"));
-        let prepared =
-            run_blocking(node, &cancel, move |cancel| Prepared::make(folder, path, cancel));
-        let prepared = Arc::new(prepared.await?);
-        let bytes = prepared.bytes;
-        cancel.unless(core.loader.check_free_space(DISK_COPIES * bytes)).await?;
+        let (task_cancel, read_guard) = (cancel.clone(), node.reads().token());
+        let prepared = blocking::run(move || {
+            let prepared = Prepared::make(folder, &path, &task_cancel);
+            drop(read_guard);
+            prepared
+        });
+        let prepared = prepared.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
+        cancel.unless(core.loader.check_free_space(DISK_COPIES * prepared.bytes)).await?;
         let mut load =
             Load { core: core.clone(), runtime: node.runtime().clone(), name, completed: false };
-        let copy = prepared.clone();
-        let check = run_blocking(node, &cancel, move |cancel| {
-            check_imported(&copy.source, &copy.path, cancel)
-        });
-        let send = cancel.unless(load.send(&prepared, || node.deadline(options.timeout)));
-        // Sending continues after a failed check, so that no chunk arrives after the load is abandoned.
-        let (checked, sent) = future::join(check, send).await;
-        let end = checked.and(sent)?;
-        // Free the copy's disk space and cached pages before the replica writes its own.
-        drop(prepared);
+        let end = cancel.unless(load.send(&prepared, || node.deadline(options.timeout))).await?;
 
         // Closing must not cancel the last step: it may already be in the log.
         let _in_flight = node.writes().token();
-        let time = Duration::from_secs(60 + bytes / MIN_DISK_RATE);
+        let time = Duration::from_secs(60 + prepared.bytes / MIN_DISK_RATE);
         let deadline = node.deadline(options.timeout).max(env::now() + time);
         let index = load.step(end, deadline).await?;
         // On an error the load is abandoned, which has no effect if it did complete.
         load.completed = true;
         node.advance_to(index);
         core.replica.wait_applied(index, deadline).await?;
-        Ok(BackupSummary { index, bytes })
+        Ok(BackupSummary { index, bytes: prepared.bytes })
     })
-}
-
-/// Runs `work` on the blocking pool. Closing the node waits for it.
-async fn run_blocking<T: Send + 'static>(
-    node: &LocalNode,
-    cancel: &Cancel,
-    work: impl FnOnce(&Cancel) -> Result<T> + Send + 'static,
-) -> Result<T> {
-    let (cancel, read_guard) = (cancel.clone(), node.reads().token());
-    let result = blocking::run(move || {
-        let _read_guard = read_guard;
-        work(&cancel)
-    });
-    result.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
 }
 
 /// The content to replicate, in a folder that is deleted on drop.
 struct Prepared {
-    /// The caller's file, for error messages.
-    source: PathBuf,
-    path: PathBuf,
     file: Arc<File>,
     bytes: u64,
     _folder: StagingDir,
 }
 
 impl Prepared {
-    fn make(folder: PathBuf, source: PathBuf, cancel: &Cancel) -> Result<Prepared> {
+    fn make(folder: PathBuf, from: &Path, cancel: &Cancel) -> Result<Prepared> {
         let folder = StagingDir::make(folder)?;
         let main = folder.path().join("content");
-        with_decompressed(&source, folder.path(), cancel, |from| {
+        with_decompressed(from, folder.path(), cancel, |from| {
             content(folder.path(), from, &main, cancel)
         })?;
         let failed = |e| backup_failed("read", &main, e);
         let file = File::open(&main).map_err(failed)?;
         let bytes = file.len().map_err(failed)?;
-        Ok(Prepared { source, path: main, file: Arc::new(file), bytes, _folder: folder })
+        Ok(Prepared { file: Arc::new(file), bytes, _folder: folder })
     }
 
     /// Reads and compresses the next chunk of the file.

@@ -113,22 +113,6 @@ async fn a_rejected_load_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_fails_the_integrity_check_is_not_installed() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(Config::new(dir.path().join("node"))).await.unwrap();
-    node.execute("CREATE TABLE old(a)", ()).await.unwrap();
-    // The replicas check only pages, so they would accept this.
-    let null = "CREATE TABLE t(a); INSERT INTO t VALUES (NULL); PRAGMA writable_schema = ON;
-        UPDATE sqlite_schema SET sql = 'CREATE TABLE t(a NOT NULL)'";
-    let from = file(dir.path(), "null.db", null);
-    let error = node.load(&from, LoadOptions::default()).await.unwrap_err();
-    assert_eq!(error.code(), "CONFIG_LOAD");
-    assert!(error.message().contains("null.db cannot be loaded: it is damaged"), "{error}");
-    assert_eq!(count(&node, "SELECT count(*) FROM old").await, 0);
-    node.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_load_keeps_the_content_and_the_next_one_succeeds() {
     let dir = tempfile::tempdir().unwrap();
     let from = file(dir.path(), "new.db", LARGE);

@@ -47,12 +47,11 @@ impl Database {
     /// must not contain a database.
     ///
     /// # Errors
-    /// As [`content`] and [`check_imported`], or a disk error.
+    /// As [`content`], or a disk error.
     pub fn adopt(dir: &Path, file: &Path) -> Result<()> {
         let files = Files::prepare(dir)?;
         let cancel = Cancel::new();
         content(dir, file, &files.main, &cancel)?;
-        check_imported(file, &files.main, &cancel)?;
         on_copy(&files.main, &cancel, prepare_to_check, |conn| {
             internal::run(conn, "BEGIN")?;
             Applied::create(conn)?;
@@ -66,7 +65,7 @@ impl Database {
 }
 
 /// Rewrites `file` as a replica into `main`, which is empty or missing. Validates the schema in a
-/// new folder in `dir`. `main` must pass [`check_imported`] before it is installed.
+/// new folder in `dir`.
 ///
 /// # Errors
 /// `Config` (`CONFIG_LOAD`) if the file is unreadable or corrupt; the error of a schema statement
@@ -93,19 +92,10 @@ pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<
         on_copy(main, cancel, prepare_to_check, |conn| {
             set_journal_mode(conn, "delete")?;
             reindex(conn).map_err(refused)?;
-            check_largest_rowid(conn, file)
+            check(conn, file)
         })
     })
     .map_err(error::internal)?
-}
-
-/// Runs SQLite's integrity check on `main`, which [`content`] made from `file`. It only reads.
-///
-/// # Errors
-/// `Config` (`CONFIG_LOAD`) if the check finds a problem; cancellation; disk errors.
-pub fn check_imported(file: &Path, main: &Path, cancel: &Cancel) -> Result<()> {
-    with_deep_stack(|| on_copy(main, cancel, prepare_to_check, |conn| check_integrity(conn, file)))
-        .map_err(error::internal)?
 }
 
 /// The schema's objects in creation order.
@@ -274,7 +264,7 @@ fn reindex(conn: &Connection) -> Result<()> {
     each.filter(|one| !lacks_function(one)).collect()
 }
 
-fn check_integrity(conn: &Connection, file: &Path) -> Result<()> {
+fn check(conn: &Connection, file: &Path) -> Result<()> {
     let query = |sql| internal::with(conn, sql, |s| s.query_row([], |row| row.get::<_, String>(0)));
     let problem = match query("PRAGMA integrity_check(1)") {
         // The other indexes were just rebuilt.
@@ -284,10 +274,6 @@ fn check_integrity(conn: &Connection, file: &Path) -> Result<()> {
     if problem != "ok" {
         return Err(unusable(file, format!("it is damaged: {problem}")));
     }
-    Ok(())
-}
-
-fn check_largest_rowid(conn: &Connection, file: &Path) -> Result<()> {
     for (table, rowid) in tables_with_rowids(conn)? {
         let last = format!("SELECT 1 FROM {} WHERE {rowid} = {}", quote(&table), i64::MAX);
         if internal::with(conn, &last, |s| s.exists([]))? {
