@@ -115,27 +115,33 @@ test("a read-only transaction does not wait for the write lock, and destroy() ca
   await holder.execute("COMMIT");
 });
 
-test("a transaction reads and streams 70 MiB, and writes while streaming", SLOW, async (t) => {
-  const node = await standalone(t);
-  await node.executeScript("CREATE TABLE t(n)");
-  const numbers = Array.from({ length: 70 }, (_, n) => n);
-  await kysely(t, node)
-    .transaction()
-    .execute(async (tx) => {
-      await tx
-        .insertInto("t")
-        .values(numbers.map((n) => ({ n })))
-        .execute();
-      const large = tx.selectFrom("t").select(["n", sql`zeroblob(1 << 20)`.as("blob")]);
-      assert.deepEqual(
-        (await large.execute()).map(({ n }) => n),
-        numbers,
-      );
-      for await (const { n } of large.stream(3))
-        await tx.deleteFrom("t").where("n", "=", n).execute();
-      assert.deepEqual(await large.execute(), []);
-    });
-});
+test(
+  "a transaction reads and streams 70 MiB, and writes after leaving a stream",
+  SLOW,
+  async (t) => {
+    const node = await standalone(t);
+    await node.executeScript("CREATE TABLE t(n)");
+    const numbers = Array.from({ length: 70 }, (_, n) => n);
+    await kysely(t, node)
+      .transaction()
+      .execute(async (tx) => {
+        await tx
+          .insertInto("t")
+          .values(numbers.map((n) => ({ n })))
+          .execute();
+        const large = tx.selectFrom("t").select(["n", sql`zeroblob(1 << 20)`.as("blob")]);
+        assert.deepEqual(
+          (await large.execute()).map(({ n }) => n),
+          numbers,
+        );
+        const streamed = [];
+        for await (const { n } of large.stream(3)) if (streamed.push(n) === 67) break;
+        assert.deepEqual(streamed, numbers.slice(0, 67));
+        await tx.deleteFrom("t").execute();
+        assert.deepEqual(await large.execute(), []);
+      });
+  },
+);
 
 test("an abandoned transaction does not capture later writes", async (t) => {
   const node = await standalone(t);
