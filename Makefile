@@ -159,8 +159,9 @@ rust-slow-test: rust-build cargo-nextest
 upgrade-fixtures: rust-build cargo-nextest
 	$(NEXTEST) --run-ignored only -E 'test(fixtures::write)'
 
+# No optional features, and no pre-update hook.
 check-minimal:
-	cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
+	LIBSQLITE3_FLAGS= cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
 
 # A user's project has neither our lock file nor our [patch] section.
 check-unlocked:

@@ -25,7 +25,7 @@ bench-build: $(BENCH_SHIM)
 
 # Compares with SQLite and hiqlite, and with the programs that RQLITED and DQLITE_DEMO name. See BENCH_FLAGS=--help.
 bench: bench-build
-	$(if $(HIQLITE),cargo build --release $(BENCH_CARGO) benchmarks/hiqlite/Cargo.toml)
+	$(if $(HIQLITE),LIBSQLITE3_FLAGS= cargo build --release $(BENCH_CARGO) benchmarks/hiqlite/Cargo.toml)
 	$(BENCH_ENV) $(BENCH) --dir $(TARGET)/benchmarks --json $(BENCH_RESULTS) \
 		$(if $(HIQLITE),--hiqlite $(TARGET)/release/hiqlite-subject) $(BENCH_FLAGS)
 	$(PYTHON) benchmarks/report.py targets $(BENCH_RESULTS)
@@ -39,6 +39,10 @@ bench-growth: bench-build
 bench-report:
 	$(PYTHON) benchmarks/report.py write docs benchmarks/results.json $(sort $(wildcard benchmarks/results-*.json))
 	$(PYTHON) benchmarks/report.py growth benchmarks/growth.json docs
+
+# Measures feeds, webhooks and live queries. Compares with the programs that RQLITED and PREVIOUS name.
+bench-changes: bench-build
+	$(BENCH_ENV) $(BENCH) changes --dir $(TARGET)/benchmarks $(if $(PREVIOUS),--previous $(PREVIOUS)) $(BENCH_FLAGS)
 
 bench-apply: cargo-nextest
 	cargo nextest run $(CARGO_FLAGS) --release --profile long --no-capture -p quorumlite-sqlite apply_cost

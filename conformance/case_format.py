@@ -31,7 +31,9 @@ VERBS = (
     "transaction",
     "watch",
     "watch_next",
+    "feed",
 )
+FEED_ACTIONS = {"create", "drop", "list", "open", "next", "idle", "ack", "ack_statement"}
 RUNNERS = {"sqlite3", "python", "rust", "node", "kotlin", "swift"}
 
 
@@ -51,7 +53,7 @@ class Outcome:
 
 @dataclass(frozen=True)
 class Call:
-    """One statement with its parameters."""
+    """One statement with its parameters, or the action of a step without SQL."""
 
     sql: str
     params: Params = None
@@ -69,7 +71,9 @@ class Step:
     block: Block = field(default_factory=list)
     """A transaction's actions: SQL strings, and nested lists for savepoints."""
     idle: bool = False
-    """Whether the step expects that nothing arrives."""
+    """Whether the live query must yield nothing."""
+    options: dict[str, Any] = field(default_factory=dict)
+    """The keyword arguments of `create_feed`."""
 
     def __str__(self) -> str:
         return f"{self.verb}: " + "; ".join(call.sql for call in self.calls)
@@ -226,6 +230,7 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
     verb = verbs[0]
     results = {"columns", "rows"}
     block: Block = []
+    options: dict[str, Any] = {}
     if verb == "execute_batch":
         _only(raw, {verb, "results", "error"}, "step")
         calls = []
@@ -251,6 +256,15 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
         _only(raw, results | {verb, "error"} if raw[verb] else {verb}, "step")
         calls = [Call(str(raw[verb]))]
         outcomes = [_outcome(raw, prefix)]
+    elif verb == "feed":
+        if raw[verb] not in FEED_ACTIONS:
+            raise FormatError(f"unknown feed action {raw[verb]!r}")
+        if raw[verb] == "create":
+            tables = _block(raw["tables"], prefix) if "tables" in raw else None
+            options = {"tables": tables, "snapshot": raw.get("snapshot", False)}
+        _only(raw, {verb, "rows", "error", *options}, "step")
+        calls = [Call(raw[verb])]
+        outcomes = [_outcome(raw, prefix)]
     else:
         if verb == "execute":
             results |= {"rows_affected", "last_insert_rowid"}
@@ -268,4 +282,4 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
         if outcomes != [Outcome()] * len(outcomes):
             raise FormatError("a step expects an error or a result, not both")
     idle = raw.get("watch_next") is False
-    return Step(verb, calls, outcomes, error, raw.get("in_transaction"), block, idle)
+    return Step(verb, calls, outcomes, error, raw.get("in_transaction"), block, idle, options)

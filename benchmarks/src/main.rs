@@ -3,6 +3,7 @@
 //! Every database runs in a process of its own ([`child`]); the nodes of a cluster talk over
 //! loopback. `--help` lists the options.
 
+mod changes;
 mod child;
 mod dqlite;
 mod grouped;
@@ -57,7 +58,8 @@ quorumlite-benchmarks [options]
                    must be on a disk)
   --json FILE      where the results go (results.json)
   rqlite and dqlite take part where RQLITED and DQLITE_DEMO name their programs.
-quorumlite-benchmarks growth --help";
+quorumlite-benchmarks growth --help
+quorumlite-benchmarks changes --help";
 
 const PARTS: [&str; 11] = [
     "writes",
@@ -85,6 +87,11 @@ fn main() -> ExitCode {
             Ok(())
         }
         Some("growth") => growth::run(words.skip(1)),
+        Some("changes") if std::env::args().any(|word| word == "--help") => {
+            println!("{}", changes::HELP);
+            Ok(())
+        }
+        Some("changes") => changes::run(words.skip(1)),
         Some("subject") => subject(words.skip(1)),
         _ => compare(words),
     };
@@ -184,12 +191,15 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
 
 /// Runs one database: the child.
 fn subject(words: impl Iterator<Item = String>) -> Result<()> {
-    let known =
-        ["kind", "dir", "nodes", "sync", "ports", "fresh", "expect", "only", "learners", "program"];
+    let known = [
+        "kind", "dir", "nodes", "sync", "ports", "fresh", "expect", "only", "learners", "program",
+        "webhook",
+    ];
     let arguments = Arguments::parse(words, &known)?;
     let dir = arguments.get("dir", PathBuf::from("."))?;
     let ports: Vec<u16> = arguments.list("ports")?;
     let program = arguments.get("program", PathBuf::new())?;
+    let webhook = arguments.text("webhook");
     let fresh = arguments.has("fresh");
     let expect: i64 = arguments.get("expect", 0)?;
     let nodes = arguments.get("nodes", 1_usize)?;
@@ -204,11 +214,11 @@ fn subject(words: impl Iterator<Item = String>) -> Result<()> {
             }
             Some("grouped") => serve(Grouped::open(&dir)?, expect).await,
             Some("quorumlite") => {
-                serve(Members::open(dir, &ports, voters, here, fresh).await?, expect).await
+                serve(Members::open(dir, &ports, voters, here, fresh, webhook).await?, expect).await
             }
             Some("rqlite") => {
                 let way = arguments.text("sync").unwrap_or_default();
-                serve(Rqlite::open(&program, &dir, &ports, way).await?, expect).await
+                serve(Rqlite::open(&program, &dir, &ports, way, webhook).await?, expect).await
             }
             Some("dqlite") => serve(Dqlite::open(&program, &dir, &ports).await?, expect).await,
             other => Err(format!("--kind: {other:?} is none").into()),

@@ -15,6 +15,8 @@ use quorumlite::{
 };
 use tokio::sync::Mutex;
 
+use crate::changes::consumers::{CREDENTIAL, create_webhook};
+
 /// The deadline of a call; nothing here should come near it.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The polling interval while a node catches up.
@@ -39,6 +41,7 @@ impl Members {
         voters: usize,
         here: Range<usize>,
         fresh: bool,
+        webhook: Option<&str>,
     ) -> Result<Members> {
         let addresses: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let members =
@@ -47,6 +50,9 @@ impl Members {
             let node = Node::open(members.config(number)).await?;
             if fresh && (number == 0 || ports.is_empty()) {
                 node.execute(CREATE, ()).await?;
+                if let Some(url) = webhook {
+                    create_webhook(&node, url).await?;
+                }
             }
             members.nodes.lock().await.insert(number, node);
         }
@@ -54,7 +60,10 @@ impl Members {
     }
 
     fn config(&self, number: usize) -> Config {
-        let mut config = Config::new(self.dir.join(format!("n{number}"))).timeout(TIMEOUT);
+        let credentials = BTreeMap::from([(CREDENTIAL.0.to_owned(), CREDENTIAL.1.to_owned())]);
+        let mut config = Config::new(self.dir.join(format!("n{number}")))
+            .timeout(TIMEOUT)
+            .credentials(credentials);
         if let Some(address) = self.addresses.get(number) {
             config = config
                 .node_id(format!("n{number}"))

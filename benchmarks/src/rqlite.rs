@@ -37,8 +37,14 @@ pub struct Rqlite {
 
 impl Rqlite {
     /// Starts them and waits until each is ready. Two ports for each node; the `way` of writes is
-    /// `gathered`, `queued`, or nothing.
-    pub async fn open(program: &Path, dir: &Path, ports: &[u16], way: &str) -> Result<Rqlite> {
+    /// `gathered`, `queued`, or nothing. Changes go to the URL `webhook`.
+    pub async fn open(
+        program: &Path,
+        dir: &Path,
+        ports: &[u16],
+        way: &str,
+        webhook: Option<&str>,
+    ) -> Result<Rqlite> {
         let (mut servers, mut addresses) = (Servers::default(), Vec::new());
         for (number, pair) in ports.chunks_exact(2).enumerate() {
             let address = format!("127.0.0.1:{}", pair[0]);
@@ -47,6 +53,9 @@ impl Rqlite {
             command.args(["-raft-addr", &format!("127.0.0.1:{}", pair[1])]);
             if number > 0 {
                 command.args(["-join", &format!("127.0.0.1:{}", ports[1])]);
+            }
+            if let Some(url) = webhook {
+                command.args(["-cdc-config", url]);
             }
             servers.start(command.arg(dir.join(format!("n{number}"))))?;
             let ready = async || match Http::new(&address).request("GET", "/readyz", "").await? {
@@ -146,9 +155,11 @@ impl Http {
             body.len()
         );
         stream.get_mut().write_all(head.as_bytes()).await?;
-        let answer = read_answer(&mut stream).await?;
+        let (status_line, answer) = read_message(&mut stream).await?;
+        let status = status_line.split(' ').nth(1).and_then(|code| code.parse().ok());
+        let status = status.ok_or_else(|| Error::from("not an HTTP response"))?;
         self.stream = Some(stream);
-        Ok(answer)
+        Ok((status, answer))
     }
 
     async fn post(&mut self, path: &str, statements: &[Value]) -> Result<Value> {
@@ -178,11 +189,9 @@ impl Http {
     }
 }
 
-/// Reads one HTTP/1.1 response, chunked or not (RFC 9112, sections 6 and 7.1).
-async fn read_answer(stream: &mut BufReader<TcpStream>) -> Result<(u16, Vec<u8>)> {
-    let status_line = read_line(stream).await?;
-    let status = status_line.split(' ').nth(1).and_then(|s| s.parse().ok());
-    let status = status.ok_or_else(|| Error::from("not an answer of HTTP"))?;
+/// Reads the start line and body of an HTTP/1.1 message (RFC 9112, sections 6 and 7.1).
+pub async fn read_message(stream: &mut BufReader<TcpStream>) -> Result<(String, Vec<u8>)> {
+    let start_line = read_line(stream).await?;
     let (mut length, mut chunked) = (0, false);
     loop {
         let line = read_line(stream).await?.to_ascii_lowercase();
@@ -197,7 +206,7 @@ async fn read_answer(stream: &mut BufReader<TcpStream>) -> Result<(u16, Vec<u8>)
     if !chunked {
         body.resize(length, 0);
         stream.read_exact(&mut body).await?;
-        return Ok((status, body));
+        return Ok((start_line, body));
     }
     loop {
         let size = usize::from_str_radix(read_line(stream).await?.trim(), 16)?;
@@ -206,7 +215,7 @@ async fn read_answer(stream: &mut BufReader<TcpStream>) -> Result<(u16, Vec<u8>)
         stream.read_exact(&mut body[start..]).await?;
         read_line(stream).await?;
         if size == 0 {
-            return Ok((status, body));
+            return Ok((start_line, body));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Additional Quorumlite workloads for [`crate::growth`].
+//! Additional Quorumlite workloads for [`crate::growth`] and [`crate::changes`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,6 +7,8 @@ use std::time::Duration;
 use load::{INSERT, ROW_BYTES, Random, Result, closed_loop, row};
 use quorumlite::{Node, Params, Role, Statement, params};
 use serde_json::{Value, json};
+
+use crate::changes::consumers;
 
 const CREATE_KEYED: [&str; 3] = [
     "CREATE TABLE k(id INTEGER PRIMARY KEY, a INTEGER, b INTEGER, v BLOB)",
@@ -86,6 +88,10 @@ pub async fn handle_command(nodes: &[Node], command: &Value) -> Result<Value> {
             let voters = members.iter().filter(|member| member.role == Role::Voter).count();
             Ok(json!({"voters": voters, "learners": members.len() - voters}))
         }
+        "consume" => consumers::consume(first).await,
+        "drain" => consumers::drain(first).await,
+        "watch" => consumers::watch(first, number("count", 0)).await,
+        "watch-latency" => consumers::watch_latency(&nodes[number("writer", 0)], &nodes[1]).await,
         other => Err(format!("{other:?}: no such command").into()),
     }
 }

@@ -108,6 +108,8 @@ pub struct Programs {
     hiqlite: Option<PathBuf>,
     rqlite: Option<PathBuf>,
     dqlite: Option<PathBuf>,
+    /// Another build of this program, which hosts the databases instead.
+    subject: Option<PathBuf>,
 }
 
 impl Programs {
@@ -115,7 +117,12 @@ impl Programs {
     pub fn named(hiqlite: Option<&str>) -> Programs {
         let named = |variable| std::env::var_os(variable).filter(|v| !v.is_empty()).map(Into::into);
         let hiqlite = hiqlite.map(Into::into);
-        Programs { hiqlite, rqlite: named("RQLITED"), dqlite: named("DQLITE_DEMO") }
+        Programs { hiqlite, rqlite: named("RQLITED"), dqlite: named("DQLITE_DEMO"), subject: None }
+    }
+
+    /// Runs Quorumlite in `program`, another build of these benchmarks.
+    pub fn with_subject(program: &str) -> Programs {
+        Programs { subject: Some(program.into()), ..Programs::default() }
     }
 
     /// The one that a kind of system needs, if it needs one.
@@ -140,6 +147,8 @@ impl Programs {
 pub struct Location {
     /// Its data.
     pub dir: PathBuf,
+    /// The URL that receives its changes.
+    pub webhook: Option<String>,
     ports: Vec<u16>,
 }
 
@@ -158,7 +167,7 @@ impl Location {
             listeners?.iter().map(|l| l.local_addr().map(|a| a.port())).collect();
         let dir = root.join(format!("{}-{name}", system.name));
         std::fs::create_dir_all(&dir)?;
-        Ok(Location { dir, ports: ports? })
+        Ok(Location { dir, webhook: None, ports: ports? })
     }
 }
 
@@ -185,7 +194,8 @@ impl System {
         let mut command = match (self.kind, programs.of(self.kind)?) {
             (Kind::Hiqlite, Some(program)) => Command::new(program),
             (kind, program) => {
-                let mut command = Command::new(std::env::current_exe()?);
+                let subject = programs.subject.clone().map_or_else(std::env::current_exe, Ok)?;
+                let mut command = Command::new(subject);
                 command.args(["subject", "--kind", &format!("{kind:?}").to_lowercase()]);
                 if let Some(program) = program {
                     command.arg("--program").arg(program);
@@ -201,6 +211,9 @@ impl System {
         if !location.ports.is_empty() {
             let ports: Vec<_> = location.ports.iter().map(u16::to_string).collect();
             command.args(["--ports", &ports.join(",")]);
+        }
+        if let Some(url) = &location.webhook {
+            command.args(["--webhook", url]);
         }
         match expect {
             Some(rows) => command.args(["--expect", &rows.to_string()]),

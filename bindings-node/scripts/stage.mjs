@@ -25,7 +25,7 @@ export function stageRust(stage) {
   // Cargo reads the manifest of core/sim/disk, although only tests depend on it.
   const unneeded = /^(core|cli).tests$|^core.sim.(?!disk)/;
   const filter = (path) => !unneeded.test(relative(ROOT, path));
-  for (const name of ["cli", "core", "patches"]) {
+  for (const name of [".cargo", "cli", "core", "patches"]) {
     cpSync(join(ROOT, name), join(stage, name), { recursive: true, dereference: true, filter });
   }
 }

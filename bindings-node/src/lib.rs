@@ -10,6 +10,7 @@ mod connection;
 mod convert;
 mod directory;
 mod events;
+mod feed;
 mod generated;
 mod lock;
 mod logging;

@@ -19,6 +19,7 @@ const VERBS = [
   "transaction",
   "watch",
   "watch_next",
+  "feed",
 ];
 // How long a step waits for a value that it expects, and for one that it does not.
 const EXPECTED = { timeoutMs: 30_000 };
@@ -86,6 +87,7 @@ function step(raw, prefix) {
       query: [...results, "params"],
       watch: [...results, "params"],
       watch_next: results,
+      feed: raw.feed === "create" ? ["tables", "snapshot"] : ["rows"],
       session: [...results, "params", "in_transaction"],
       script: ["rows_affected"],
     };
@@ -105,7 +107,14 @@ function step(raw, prefix) {
   const text = calls.map((c) => c.sql).join("; ");
   const block = blockOf(raw.transaction ?? [], prefix);
   const { error, in_transaction: inTransaction } = raw;
-  return { verb, action: raw[verb], calls, outcomes, error, inTransaction, text, block };
+  const feed = verb === "feed" ? feedOf(raw, prefix) : undefined;
+  return { verb, action: raw[verb], feed, calls, outcomes, error, inTransaction, text, block };
+}
+
+function feedOf({ feed, tables, snapshot }, prefix) {
+  if (!Object.hasOwn(FEED_ACTIONS, feed)) throw new Error(`not a feed action: ${feed}`);
+  const options = { tables: tables?.map((name) => name.replaceAll("{p}", prefix)), snapshot };
+  return { name: `${prefix}feed`, options };
 }
 
 /** A transaction's steps: SQL strings, with nested arrays for savepoints. */
@@ -197,6 +206,8 @@ function difference(expected, columns, rows, affected, rowid) {
 /** The handles that the steps of one case share. */
 export class CaseState {
   watch;
+  feed;
+  position;
 
   constructor(node) {
     this.session = node.session();
@@ -205,6 +216,7 @@ export class CaseState {
   async close() {
     await this.session.close();
     await this.watch?.close();
+    await this.feed?.close();
   }
 }
 
@@ -214,6 +226,38 @@ async function receive(subscription, isExpected) {
   assert.equal(received !== null, isExpected, `received ${show(received)}`);
   return received;
 }
+
+function changeRow({ op, table, oldRowid, newRowid, before, after }) {
+  const values = (row) =>
+    Object.keys(row ?? {})
+      .sort()
+      .map((column) => row[column]);
+  return [op, table, oldRowid, newRowid, ...values(before), ...values(after)];
+}
+
+/** The actions of the verb `feed`. Each returns its rows, if it has any. */
+const FEED_ACTIONS = {
+  create: ({ node, name, options }) => node.createFeed(name, options),
+  drop: ({ node, name }) => node.dropFeed(name),
+  async list({ node, name }) {
+    return (await node.feeds()).filter((f) => f.name === name).map((f) => [BigInt(f.lag)]);
+  },
+  async open({ node, state, name }) {
+    await state.feed?.close();
+    state.feed = await node.feed(name);
+  },
+  async next({ state }) {
+    const chunks = [];
+    while (!chunks.at(-1)?.last) chunks.push(await receive(state.feed, true));
+    state.position = chunks.at(-1).position;
+    return chunks.flatMap((chunk) => chunk.changes.map(changeRow));
+  },
+  idle: ({ state }) => receive(state.feed, false),
+  ack: ({ state }) => state.feed.ack(state.position),
+  async ack_statement({ node, state }) {
+    await node.execute(state.feed.ackStatement(state.position));
+  },
+};
 
 /** Runs one step on a node or on a handle of the case. Returns the mismatch, or undefined. */
 export async function runStep(node, state, step, consistency) {
@@ -260,6 +304,9 @@ async function runCall(node, state, step, consistency) {
       results = [{ rows: await receive(state.watch, true) }];
     } else if (verb === "watch_next") {
       results = [{ rows: (await receive(state.watch, action)) ?? { arrays: [] } }];
+    } else if (verb === "feed") {
+      const arrays = (await FEED_ACTIONS[action]({ node, state, ...step.feed })) ?? [];
+      results = [{ rows: { arrays } }];
     } else if (verb === "script") {
       const { rowsAffected } = await node.executeScript(sql);
       results = [{ rowsAffected, rows: { columns: [], arrays: [] } }];

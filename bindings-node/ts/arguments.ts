@@ -223,6 +223,11 @@ export function path(v: unknown, name: string): string {
   return text(given, name);
 }
 
+/** A URL, as text. */
+export function url(v: unknown, name: string): string {
+  return v instanceof URL ? v.href : text(v, name);
+}
+
 function addresses(v: unknown, name: string): string[] {
   if (!Array.isArray(v)) {
     throw new TypeError(
@@ -232,7 +237,8 @@ function addresses(v: unknown, name: string): string[] {
   return Array.from(v, (a: unknown) => text(a, `each address in ${name}`));
 }
 
-function bytes(v: unknown, name: string): number {
+/** A size in bytes. */
+export function bytes(v: unknown, name: string): number {
   if (typeof v !== "number") {
     throw new TypeError(`${name} must be a number of bytes, not ${describe(v)}`);
   }
@@ -253,16 +259,21 @@ export function count(v: unknown, name: string): number {
   return v;
 }
 
-/** An index in the log. */
-export function logIndex(v: unknown, name: string): number {
-  if (typeof v !== "number") {
-    throw new TypeError(`${name} must be an index in the log, not ${describe(v)}`);
-  }
-  if (!Number.isSafeInteger(v) || v < 0) {
-    throw new RangeError(`${name} must be an index in the log, a whole number, not ${v}`);
-  }
-  return v;
+/** Creates a check for a non-negative safe integer. Its errors call the value `what`. */
+export function wholeNumber(what: string) {
+  return (v: unknown, name: string): number => {
+    if (typeof v !== "number") {
+      throw new TypeError(`${name} must be ${what}, not ${describe(v)}`);
+    }
+    if (!Number.isSafeInteger(v) || v < 0) {
+      throw new RangeError(`${name} must be ${what}, a whole number, not ${v}`);
+    }
+    return v;
+  };
 }
+
+/** An index in the log. */
+export const logIndex = wholeNumber("an index in the log");
 
 /** An options object with only the keys in `allowed`. Undefined and null count as empty. */
 export function options<K extends string>(
@@ -331,7 +342,7 @@ const CHECKS: Record<(typeof OPTIONS)[Group][number][2], (v: unknown, name: stri
   text,
   time: date,
   u32: count,
-  url: (v, name) => (v instanceof URL ? v.href : text(v, name)),
+  url,
   Backups: (v, name) => checkGroup("Backups", options(v, name, namesOf("Backups"))),
   Restore: (v, name) => checkGroup("Restore", options(v, name, namesOf("Restore"))),
 };

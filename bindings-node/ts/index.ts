@@ -1,7 +1,9 @@
 /** The public API of `quorumlite`. */
 
+export type { Change, Commit, FeedOptions, Webhook } from "./changes.js";
 export { check, recoverLostQuorum } from "./directory.js";
 export { EventStream } from "./events.js";
+export type { Feed } from "./feed.js";
 export { Lock, type LockHolder, type LockOptions } from "./lock.js";
 export { startLogging } from "./logging.js";
 export type { MigrateOptions, Migration, MigrationReport } from "./migration.js";

@@ -3,6 +3,7 @@
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
+import type { Change, Commit } from "./changes.js";
 import type { Failure } from "./errors.js";
 import type { LockHolder } from "./lock.js";
 import type { MigrationReport } from "./migration.js";
@@ -12,6 +13,7 @@ import type {
   BackupSummary,
   ContentHash,
   Event,
+  FeedInfo,
   LogRecord,
   Member,
   Recovery,
@@ -194,6 +196,26 @@ export interface NativeWatch {
   close(): void;
 }
 
+export interface NativeChange extends Omit<Change, "before" | "after"> {
+  /** Absent if the previous change of the commit has the same columns. */
+  columns?: string[];
+  before: Value[] | null;
+  after: Value[] | null;
+}
+
+export interface NativeCommit extends Omit<Commit, "time" | "changes"> {
+  /** Milliseconds since 1970. */
+  time: number;
+  changes: NativeChange[];
+}
+
+export interface NativeFeed {
+  next(timeout: Seconds): Pending<NativeCommit | null>;
+  ack(position: number, cancel: Cancel): Pending<null>;
+  ackStatement(position: number): Outcome<string>;
+  close(): Pending<null>;
+}
+
 export interface Cancellation {
   cancel(): void;
 }
@@ -361,6 +383,11 @@ interface Native {
     params: NativeParams,
     cancel: Cancel,
   ): Pending<NativeWatch>;
+  createFeed(node: NativeNode, name: string, options: object, cancel: Cancel): Pending<null>;
+  dropFeed(node: NativeNode, name: string, cancel: Cancel): Pending<null>;
+  resumeFeed(node: NativeNode, name: string, cancel: Cancel): Pending<null>;
+  feeds(node: NativeNode, cancel: Cancel): Pending<FeedInfo[]>;
+  openFeed(node: NativeNode, name: string, cancel: Cancel): Pending<NativeFeed>;
   takeLock(
     node: NativeNode,
     name: string,

@@ -4,8 +4,10 @@ import { type InspectOptions, inspect } from "node:util";
 import * as check from "./arguments.js";
 import { maybeInline } from "./inline.js";
 import { backup, upload } from "./backup.js";
+import type { FeedOptions } from "./changes.js";
 import { registerNames } from "./errors.js";
 import { type EventStream, toEvents } from "./events.js";
+import { type Feed, createFeed, openFeed } from "./feed.js";
 import * as locks from "./lock.js";
 import type { Lock, LockHolder, LockOptions } from "./lock.js";
 import { type MigrateOptions, type Migration, type MigrationReport, migrate } from "./migration.js";
@@ -27,6 +29,7 @@ import type {
   CallOptions,
   ContentHash,
   ExecuteResult,
+  FeedInfo,
   Member,
   MemberOptions,
   OpenOptions,
@@ -413,6 +416,54 @@ export class Node {
    */
   events(): EventStream {
     return toEvents(unwrap(this.#native.events()));
+  }
+
+  /**
+   * Creates a feed, which records each later change until it is acknowledged. Does nothing if the
+   * feed exists with the same definition, so every instance may call it at start.
+   *
+   * @throws {QuorumliteError} `CONFIG_FEED` for an invalid name, table, size limit or webhook;
+   * `CONFIG_FEED_EXISTS` if the feed has another definition.
+   */
+  async createFeed(name: string, options?: FeedOptions): Promise<void> {
+    return createFeed(this.#native, check.text(name, "name"), options);
+  }
+
+  /**
+   * Deletes a feed and its records.
+   *
+   * @throws {QuorumliteError} `CONFIG_FEED_UNKNOWN`.
+   */
+  async dropFeed(name: string, options?: SignalOptions): Promise<void> {
+    const signal = signalOption(options, "dropFeed");
+    await call(signal, (cancel) => native.dropFeed(this.#native, check.text(name, "name"), cancel));
+  }
+
+  /**
+   * Lets a cluster that was restored from a backup send a feed's webhook.
+   *
+   * @throws {QuorumliteError} `CONFIG_FEED_UNKNOWN`.
+   */
+  async resumeFeed(name: string, options?: SignalOptions): Promise<void> {
+    const signal = signalOption(options, "resumeFeed");
+    await call(signal, (cancel) =>
+      native.resumeFeed(this.#native, check.text(name, "name"), cancel),
+    );
+  }
+
+  /** Lists the feeds and their lag, by name. */
+  async feeds(options?: SignalOptions): Promise<FeedInfo[]> {
+    return call(signalOption(options, "feeds"), (cancel) => native.feeds(this.#native, cancel));
+  }
+
+  /**
+   * Opens a consumer that starts after the feed's last acknowledgement. If another consumer is
+   * active, this call does not wait: it returns a standby.
+   *
+   * @throws {QuorumliteError} `CONFIG_FEED_UNKNOWN`; `CONFIG_FEED` if the feed has a webhook.
+   */
+  async feed<R = Row>(name: string, options?: SubscriptionOptions): Promise<Feed<R>> {
+    return openFeed<R>(this.#native, check.text(name, "name"), signalOption(options, "feed"));
   }
 
   /**

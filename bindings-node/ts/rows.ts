@@ -4,7 +4,8 @@ import { setImmediate as turn } from "node:timers/promises";
 import type { NativeResult, NativeRows, NativeTransactionResult } from "./native.js";
 import type { ExecuteResult, Row, Rows, TransactionResult, Value } from "./types.js";
 
-function toObject(columns: readonly string[], values: readonly Value[]): Row {
+/** Converts one row to an object with a property for each column. */
+export function toObject(columns: readonly string[], values: readonly Value[]): Row {
   const row: Row = {};
   for (let i = 0; i < columns.length; i++) {
     const column = columns[i] as string;

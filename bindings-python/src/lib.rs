@@ -11,6 +11,7 @@ mod directory;
 mod driver;
 mod errors;
 mod events;
+mod feed;
 mod gc;
 mod generated;
 mod inbox;
@@ -52,6 +53,8 @@ mod _quorumlite {
     };
     #[pymodule_export]
     use crate::events::NativeEvents;
+    #[pymodule_export]
+    use crate::feed::{NativeFeed, create_feed, drop_feed, list_feeds, open_feed, resume_feed};
     #[pymodule_export]
     use crate::locks::{NativeLock, lock_holder, next_lock_holder, take_lock};
     #[pymodule_export]

@@ -59,7 +59,13 @@ pub(crate) fn map(name: &str, v: Any<'_, '_>) -> PyResult<BTreeMap<String, Strin
         let value = required_text(&format!("{name}[{key:?}]"), &value)?;
         Ok((key, value))
     };
-    v.cast::<PyDict>()?.copy()?.iter().map(pair).collect()
+    if !v.hasattr("keys")? {
+        let found = v.get_type().name()?;
+        return Err(PyTypeError::new_err(format!("{name} must be a mapping, not {found}")));
+    }
+    let copy = PyDict::new(v.py());
+    copy.call_method1("update", (v,))?;
+    copy.iter().map(pair).collect()
 }
 
 pub(crate) fn index(name: &str, v: Any<'_, '_>) -> PyResult<u64> {

@@ -63,11 +63,14 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, quor
 class Handles(ExitStack):
     """The objects that stay open between the steps of a case."""
 
-    def __init__(self, node: quorumlite.Node) -> None:
+    def __init__(self, node: quorumlite.Node, prefix: str) -> None:
         super().__init__()
         self.node = node
         self.session = self.enter_context(node.session())
         self.watch: quorumlite.Watch | None = None
+        self.feed: quorumlite.Feed | None = None
+        self.feed_name = f"{prefix}feed"
+        self.position = 0
 
     def run_watch(self, step: case_format.Step) -> str | None:
         """Runs a step of the live query. Returns the mismatch, or None."""
@@ -80,6 +83,42 @@ class Handles(ExitStack):
         if (rows is None) != step.idle:
             return f"received {rows}"
         return None if rows is None else check_rows(step.outcomes[0], rows)
+
+    def run_feed(self, step: case_format.Step) -> str | None:
+        """Runs a step of the feed. Returns the mismatch, or None."""
+        rows: list[tuple[object, ...]] = []
+        match step.calls[0].sql:
+            case "create":
+                self.node.create_feed(self.feed_name, **step.options)
+            case "drop":
+                self.node.drop_feed(self.feed_name)
+            case "list":
+                rows = [(info.lag,) for info in self.node.feeds() if info.name == self.feed_name]
+            case "open":
+                if self.feed is not None:
+                    self.feed.close()
+                self.feed = self.enter_context(self.node.feed(self.feed_name))
+            case "next":
+                last = False
+                while not last:
+                    if (commit := self.feed.next(TIMEOUT)) is None:
+                        return "no commit arrived"
+                    rows += map(change_row, commit.changes)
+                    self.position, last = commit.position, commit.last
+            case "idle":
+                if commit := self.feed.next(IDLE):
+                    return f"received {commit}"
+            case "ack":
+                self.feed.ack(self.position)
+            case "ack_statement":
+                self.node.execute(self.feed.ack_statement(self.position))
+        return case_format.difference(step.outcomes[0], [], rows, 0, 0)
+
+
+def change_row(change: quorumlite.Change) -> tuple[object, ...]:
+    """A change as the cases write it."""
+    values = [row[name] for row in (change.before, change.after) if row for name in sorted(row)]
+    return (change.op, change.table, change.old_rowid, change.new_rowid, *values)
 
 
 def check_rows(
@@ -120,6 +159,8 @@ def run_call(
             differences = [check_rows(step.outcomes[0], rows)]
         elif step.verb in ("watch", "watch_next"):
             differences = [handles.run_watch(step)]
+        elif step.verb == "feed":
+            differences = [handles.run_feed(step)]
         elif step.verb == "script":
             affected = node.execute_script(call.sql).rows_affected
             expected = step.outcomes[0].rows_affected
@@ -183,7 +224,7 @@ def alone(
 def test_standalone(case: case_format.Case, alone: quorumlite.Node) -> None:
     """A standalone node, on disk and in memory."""
     prefix = f"c{CASES.index(case)}_"
-    with Handles(alone) as handles:
+    with Handles(alone, prefix) as handles:
         for step in case.steps(prefix):
             difference = run_step(alone, handles, step)
             assert difference is None, f"{case.file}: {step}\n{difference}"
@@ -198,7 +239,7 @@ def test_cluster(case: case_format.Case, via: str, cluster: dict[str, quorumlite
     node = cluster[via]
     others = {node_id: other for node_id, other in cluster.items() if node_id != via}
     prefix = f"c{CASES.index(case)}{via}_"
-    handles = Handles(node)
+    handles = Handles(node, prefix)
     try:
         for step in case.steps(prefix):
             difference = run_step(node, handles, step, "linearizable")

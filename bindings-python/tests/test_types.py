@@ -57,6 +57,9 @@ def test_a_users_program(tmp_path: Path) -> None:
                 async with await aio.open(where) as node:
                     async for rows in node.watch("x", [1]):
                         print(rows.columns)
+                    async with node.feed("f") as feed:
+                        async for commit in feed:
+                            await feed.ack(commit.position)
                     return (await (await node.enqueue("x"))).index
             """
         )

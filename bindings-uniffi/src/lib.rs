@@ -5,10 +5,12 @@
 
 mod backup;
 mod cancellation;
+mod commit;
 mod config;
 mod directory;
 mod error;
 mod events;
+mod feed;
 mod generated;
 mod lock;
 mod logging;
@@ -30,9 +32,11 @@ pub use backup::{
     BackupFormat, BackupOptions, BackupStep, BackupSummary, NativeBackup, NativeUpload,
 };
 pub use cancellation::Cancellation;
+pub use commit::{Change, ChangeOp, Commit};
 pub use directory::{check_directory, recover_lost_quorum};
 pub use error::{ErrorInfo, NativeError};
 pub use events::NativeEvents;
+pub use feed::{NativeFeed, Webhook};
 pub use generated::*;
 pub use lock::{LockAttempt, LockHolder, LockState, NativeLock};
 pub use logging::{LogRecord, LogSink, start_logging};

@@ -74,6 +74,21 @@ Examples:
   quorumlite restore s3://bucket/app data/n1
   quorumlite restore s3://bucket/app data/n1 --to-time 2027-03-01T12:00:00Z")]
     Restore(crate::restore::RestoreArgs),
+    /// Print changes as they are committed, one JSON object per line.
+    ///
+    /// Without --feed, this creates a temporary feed and drops it on exit. See docs/feeds.md.
+    #[command(after_help = "\
+Examples:
+  quorumlite changes data/app --table person
+  quorumlite changes data/app --feed audit >> audit.jsonl")]
+    Changes(crate::changes::ChangesArgs),
+    /// List the change feeds, or create, drop or resume one.
+    #[command(after_help = "\
+Examples:
+  quorumlite feeds data/app
+  quorumlite feeds data/app create audit --table person --snapshot
+  quorumlite feeds data/app drop audit")]
+    Feeds(crate::feeds::FeedsArgs),
     /// Show the node's status.
     #[command(after_help = "Example:\n  quorumlite status --json data/app")]
     Status(NodeArgs),

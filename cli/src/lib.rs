@@ -5,11 +5,13 @@
 
 mod args;
 mod bench;
+mod changes;
 mod check;
 mod connect;
 mod data;
 mod duration;
 mod failure;
+mod feeds;
 mod generated;
 mod manual;
 mod membership;
@@ -73,6 +75,8 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Dump(dump) => data::dump(dump, json),
         Command::Load(load) => data::load(load, json),
         Command::Restore(restore) => restore::restore(restore, json),
+        Command::Changes(changes) => changes::changes(changes),
+        Command::Feeds(feeds) => feeds::feeds(feeds, json),
         Command::Status(status) => overview::status(status, json),
         Command::Members(members) => overview::members(members, json),
         Command::Check { dir } => check::check(&dir, json),

@@ -22,6 +22,9 @@ pub struct NodeOptions {
     /// QUORUMLITE_SECRET.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     secret_file: Option<PathBuf>,
+    /// A file with the secret of the webhook credential NAME. May be repeated.
+    #[arg(long, value_name = "NAME=FILE", hide_short_help = true)]
+    credential_file: Vec<String>,
     /// The certificate authority (PEM), to use certificates instead of a secret.
     #[arg(long, value_name = "FILE", requires_all = ["cert", "key"], hide_short_help = true)]
     ca: Option<PathBuf>,
@@ -49,12 +52,14 @@ impl NodeOptions {
     /// Builds the library's configuration.
     ///
     /// # Errors
-    /// `Config` if the secret file is unreadable. Other options are checked when the node opens.
+    /// `Config` if a secret file is unreadable. Other options are checked when the node opens.
     pub fn config(&self, dir: &Path) -> Result<Config> {
         let mut config = self.flags.add_to(Config::new(dir));
         if let Some(secret) = self.secret()? {
             config = config.secret(secret);
         }
+        let credentials = self.credential_file.iter().map(|argument| read_credential(argument));
+        config = config.credentials(credentials.collect::<Result<_>>()?);
         if let (Some(ca), Some(cert), Some(key)) = (&self.ca, &self.cert, &self.key) {
             config = config.certificates(ca, cert, key);
         }
@@ -79,6 +84,7 @@ impl NodeOptions {
     pub fn are_for_opening(&self) -> bool {
         self.flags != Flags::default()
             || self.secret_file.is_some()
+            || !self.credential_file.is_empty()
             || self.ca.is_some()
             || self.role.is_some()
             || self.stores.are_given()
@@ -90,10 +96,22 @@ impl NodeOptions {
             let wanted = self.flags.listen.is_some() && self.ca.is_none();
             return Ok(std::env::var(SECRET).ok().filter(|_| wanted));
         };
-        let secret = std::fs::read_to_string(file).map_err(|e| {
-            let message = format!("--secret-file {} cannot be read: {e}", file.display());
-            Error::config("CONFIG_SECRET", message)
-        })?;
-        Ok(Some(secret.trim_end_matches(['\r', '\n']).to_string()))
+        read_secret("--secret-file", file).map(Some)
     }
+}
+
+fn read_credential(argument: &str) -> Result<(String, String)> {
+    // Do not quote an argument that is the secret itself by mistake.
+    let (name, file) = argument
+        .split_once('=')
+        .filter(|(_, file)| !file.starts_with("whsec_"))
+        .ok_or_else(|| Error::config("CONFIG_SECRET", "--credential-file takes NAME=FILE"))?;
+    Ok((name.to_owned(), read_secret("--credential-file", Path::new(file))?))
+}
+
+fn read_secret(flag: &str, file: &Path) -> Result<String> {
+    let secret = std::fs::read_to_string(file).map_err(|e| {
+        Error::config("CONFIG_SECRET", format!("{flag} {} cannot be read: {e}", file.display()))
+    })?;
+    Ok(secret.trim_end_matches(['\r', '\n']).to_string())
 }

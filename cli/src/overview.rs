@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::args::NodeArgs;
 use crate::connect::NodeConnection;
 use crate::failure::{Failure, refuse_damage};
+use crate::feeds::write_feed;
 use crate::generated;
 use crate::output::Output;
 use crate::run::require_database;
@@ -63,6 +64,10 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
         [&status.not_serving, &status.divergence, &status.clock_warning, &status.backup_error];
     for warning in warnings.into_iter().flatten().chain(halted) {
         line("warning", warning)?;
+    }
+    for feed in &status.feeds {
+        write!(out, "feed     ")?;
+        write_feed(feed, out)?;
     }
     if status.members.len() > 1 {
         write_members(&status.members, false, out)?;

@@ -26,6 +26,7 @@ OUTPUT_FILES = {
     "Member": "base/src/status.rs",
     "Halted": "base/src/status.rs",
     "SnapshotProgress": "base/src/status.rs",
+    "FeedInfo": "base/src/status.rs",
     "ContentHash": "base/src/status.rs",
     "Event": "base/src/events.rs",
     "CheckReport": "cluster/src/check.rs",

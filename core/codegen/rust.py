@@ -9,7 +9,7 @@ import zlib
 from definitions import CONFIG, ENUMS, INPUTS, LABELS, OPTIONS, OUTPUTS, ROOT, Field, Type, snake
 from style import Style, wrap
 
-STATUS = ["Status", "Member", "Halted", "SnapshotProgress"]
+STATUS = ["Status", "Member", "Halted", "SnapshotProgress", "FeedInfo"]
 # Rust types by kind. A kind that is missing keeps the name that it has in the core.
 UNIFFI = {"text": "String", "path": "String", "duration": "f64", "time": "f64"}
 UNIFFI |= {"map": "std::collections::HashMap<String, String>"}
@@ -150,7 +150,7 @@ def python():
 
 def cli():
     # cli/src/node_options.rs declares these, because the tool treats them specially.
-    special = {"secret", "ca", "cert", "key", "role", "consistency", "timeout"}
+    special = {"secret", "ca", "cert", "key", "role", "consistency", "timeout", "credentials"}
     flags = [f for f in OPTIONS if f.name not in special and f.kind != "struct"]
     style = Style(lambda name: name, "null", config="")
     names = {"path": "FILE", "u32": "COUNT", "duration": "SECONDS", "bytes": "BYTES"}
@@ -208,7 +208,7 @@ def url():
     yield "/// The name and kind of each option that a URL may set."
     yield "pub(super) const URL_OPTIONS: &[(&str, &str)] = &["
     # To SQLite drivers, `timeout` means the busy timeout.
-    for f in (f for f in OPTIONS if f.kind != "struct" and f.name != "timeout"):
+    for f in (f for f in OPTIONS if f.kind not in ("struct", "map") and f.name != "timeout"):
         yield f'("{f.name}", "{"list" if f.repeated else f.kind}"),'
     yield "];"
 

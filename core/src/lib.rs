@@ -53,6 +53,7 @@
 mod backup;
 mod bulk;
 pub mod driver;
+mod feed;
 pub mod host;
 #[doc(hidden)]
 pub mod ipc;
@@ -74,6 +75,7 @@ pub use backup::{
     Backup, BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions,
     Upload,
 };
+pub use feed::Feed;
 pub use local::{ReadOptions, WriteOptions};
 pub use lock::{Lock, LockHolder, LockOptions};
 pub use migration::{
@@ -81,6 +83,7 @@ pub use migration::{
 };
 pub use node::{AdminCommand, Node};
 pub use quorumlite_base::cancel::Cancel;
+pub use quorumlite_base::changes::{Change, ChangeOp, Commit, FeedOptions, Webhook, WebhookFormat};
 pub use quorumlite_base::consistency::Consistency;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
@@ -89,7 +92,9 @@ pub use quorumlite_base::error::{Error, ErrorKind, Result};
 pub use quorumlite_base::events::{Event, EventKind, EventStream};
 pub use quorumlite_base::role::Role;
 pub use quorumlite_base::statement::{ExecuteResult, Params, Row, Rows, Statement};
-pub use quorumlite_base::status::{ContentHash, Halted, Member, SnapshotProgress, Status};
+pub use quorumlite_base::status::{
+    ContentHash, FeedInfo, Halted, Member, SnapshotProgress, Status,
+};
 pub use quorumlite_base::value::Value;
 pub use quorumlite_base::voter_policy::VoterPolicy;
 pub use quorumlite_base::{named_params, params};

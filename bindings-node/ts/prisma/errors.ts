@@ -30,7 +30,7 @@ function meaning(error: QuorumliteError): object {
   }
   if (code === "CONFIG_TRANSACTION_OVER" || code === "BUSY_WRITE_LOCK_LOST")
     return { kind: "TransactionAlreadyClosed", cause: message };
-  if (kind === "Conflict") return { kind: "TransactionWriteConflict" };
+  if (kind === "Conflict" && error.retryable) return { kind: "TransactionWriteConflict" };
   if (kind === "Closed") return { kind: "ConnectionClosed" };
   if (kind === "Timeout" || code === "SQLITE_BUSY") return { kind: "SocketTimeout" };
   if (kind === "Unavailable" && error.retryable) return { kind: "DatabaseNotReachable" };
@@ -47,5 +47,6 @@ export function rethrow(error: unknown): never {
   const original = { originalCode: error.code, originalMessage: error.message };
   const thrown = adapterError(error.message, { ...original, ...meaning(error) });
   // Prisma hands the error of a COMMIT on as it is, and programs look at the code to try again.
-  throw error.kind === "Conflict" ? Object.assign(thrown, { code: "P2034" }) : thrown;
+  const mayRetry = error.kind === "Conflict" && error.retryable;
+  throw mayRetry ? Object.assign(thrown, { code: "P2034" }) : thrown;
 }

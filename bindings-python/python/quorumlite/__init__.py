@@ -22,6 +22,7 @@ from collections.abc import Sequence as _Sequence
 from typing import TYPE_CHECKING as _TYPE_CHECKING
 from typing import Any as _Any
 
+from ._changes import Change, Commit, Webhook
 from ._directory import check, recover_lost_quorum
 from ._error_code import ErrorCode
 from ._errors import (
@@ -49,6 +50,7 @@ from ._generated import (
     Consistency,
     ContentHash,
     Event,
+    FeedInfo,
     Finding,
     Halted,
     Member,
@@ -63,6 +65,7 @@ from ._migrations import Migration, MigrationReport
 from ._node import open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
 from ._results import ColumnInfo, LockHolder, ScriptSummary, StatementInfo
+from ._sync.feed import Feed
 from ._sync.lock import Lock
 from ._sync.node import Node
 from ._sync.queue import QueuedWrite
@@ -86,9 +89,11 @@ __all__ = [
     "BackupSummary",
     "Backups",
     "BusyError",
+    "Change",
     "CheckReport",
     "ClosedError",
     "ColumnInfo",
+    "Commit",
     "ConfigError",
     "ConflictError",
     "Consistency",
@@ -100,6 +105,8 @@ __all__ = [
     "ErrorCode",
     "Event",
     "EventStream",
+    "Feed",
+    "FeedInfo",
     "Finding",
     "ForbiddenError",
     "Halted",
@@ -138,6 +145,7 @@ __all__ = [
     "UnavailableError",
     "Value",
     "Watch",
+    "Webhook",
     "__version__",
     "aio",
     "check",

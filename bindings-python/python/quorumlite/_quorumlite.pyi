@@ -9,6 +9,7 @@ __all__ = [
     "NativeAttempts",
     "NativeBackup",
     "NativeEvents",
+    "NativeFeed",
     "NativeLock",
     "NativeMigrator",
     "NativeNode",
@@ -34,16 +35,21 @@ __all__ = [
     "_start_logging",
     "check",
     "complete_statement",
+    "create_feed",
+    "drop_feed",
     "first_keyword",
     "limit",
+    "list_feeds",
     "lock_holder",
     "migrator",
     "next_lock_holder",
     "open",
+    "open_feed",
     "open_watch",
     "parse_url",
     "plain_size",
     "recover_lost_quorum",
+    "resume_feed",
     "run_tool",
     "split_at_parameters",
     "split_script",
@@ -179,6 +185,31 @@ class NativeWatch:
     def close(self) -> None: ...
 
 def open_watch(node: NativeNode, sql: object, params: object) -> Operation[NativeWatch]: ...
+
+@final
+class NativeFeed:
+    @property
+    def closed(self) -> bool: ...
+    @property
+    def forked(self) -> bool: ...
+    def ready(self, timeout: object) -> Operation[bool]: ...
+    def take(self) -> tuple[Any, ...] | None: ...
+    def ack(self, position: int) -> Operation[None]: ...
+    def ack_statement(self, position: int) -> str: ...
+    def close(self) -> Operation[None]: ...
+
+def create_feed(
+    node: NativeNode,
+    name: object,
+    tables: object,
+    snapshot: object,
+    max_bytes: object,
+    webhook: object,
+) -> Operation[None]: ...
+def drop_feed(node: NativeNode, name: object) -> Operation[None]: ...
+def resume_feed(node: NativeNode, name: object) -> Operation[None]: ...
+def list_feeds(node: NativeNode) -> Operation[list[_Fields]]: ...
+def open_feed(node: NativeNode, name: object) -> Operation[NativeFeed]: ...
 
 @final
 class NativeLock:

@@ -13,6 +13,7 @@ import os
 from typing import TYPE_CHECKING, Any
 
 from . import _exit, _quorumlite
+from ._async.feed import AsyncFeed
 from ._async.lock import AsyncLock
 from ._async.node import AsyncNode
 from ._async.queue import AsyncQueuedWrite
@@ -58,6 +59,7 @@ else:
 
 __all__ = [
     "AsyncEventStream",
+    "AsyncFeed",
     "AsyncLock",
     "AsyncNode",
     "AsyncQueuedWrite",

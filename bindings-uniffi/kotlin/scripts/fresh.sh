@@ -59,5 +59,5 @@ path='target/classes:target/dependency/*'
 
 prints "1 ann" -- typed run
 cluster java -cp "$path" ClusterKt
-prints "2 1 false" "1 ann" "2 ann" "2 people" "70 [{id=1, name=ann}, {id=2, name=ann}]" -- java -cp "$path" FragmentsKt
+prints "2 1 false" "1 ann" "2 ann" "2 people" "INSERT tea" "70 [{id=1, name=ann}, {id=2, name=ann}]" -- java -cp "$path" FragmentsKt
 prints "70 left" "ann 70" SQLITE_CONSTRAINT_PRIMARYKEY -- typed run-java

@@ -57,8 +57,8 @@ SWIFT
     echo 'print(left)'
 } >Sources/app/main.swift
 build
-prints "3 1 false" {1..3}" ann" "3 people" SQLITE_CONSTRAINT_PRIMARYKEY 70 -- run "$app"
-prints "4 1 false" {1..4}" ann" "4 people" SQLITE_CONSTRAINT_PRIMARYKEY 40 -- run "$app"
+prints "3 1 false" {1..3}" ann" "3 people" "insert tea" SQLITE_CONSTRAINT_PRIMARYKEY 70 -- run "$app"
+prints "4 1 false" {1..4}" ann" "4 people" "insert tea" SQLITE_CONSTRAINT_PRIMARYKEY 40 -- run "$app"
 
 # Which SwiftPM refuses to a package that gives the linker a flag.
 if [ $# -gt 1 ] && run swiftc --version 2>&1 | grep -qE 'Swift version (6\.([2-9]|[1-9][0-9])|[7-9]|[1-9][0-9])'; then

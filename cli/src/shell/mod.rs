@@ -22,6 +22,7 @@ use quorumlite::ipc::ClientSession;
 use quorumlite::{Consistency, Error, ErrorKind, SessionOptions, complete_statements};
 
 use self::editor::{Editor, Next};
+pub use self::format::json_value;
 use self::format::{Printer, Style};
 use self::input::{Input, MAX_INPUT_BYTES};
 use self::interrupts::Interrupts;

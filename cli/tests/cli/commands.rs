@@ -156,10 +156,11 @@ fn every_command_has_help() {
         );
         count += 1;
     }
-    assert_eq!(count, 15);
+    assert_eq!(count, 17);
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
-    assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 1);
+    // The program itself and the three actions of `feeds` also have pages.
+    assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 4);
     assert!(outcome(&run(quorumlite("man"), "")).1.contains("Exit status"));
     let (status, _, err) = outcome(&run(quorumlite("status --json"), ""));
     let error: Value = serde_json::from_str(&err).expect("JSON");

@@ -4,6 +4,7 @@
 
 mod attached;
 mod commands;
+mod feeds;
 mod restore;
 mod serve;
 mod shell;

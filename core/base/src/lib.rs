@@ -21,6 +21,7 @@ compile_error!(
 pub mod address;
 pub mod boxed;
 pub mod cancel;
+pub mod changes;
 mod clock;
 pub mod consistency;
 pub mod env;

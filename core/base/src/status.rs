@@ -98,6 +98,35 @@ pub struct Status {
     /// The number of writers queued on this node for the write lock. A writer that waits only for
     /// other nodes is queued on the leader.
     pub write_lock_waiters: u64,
+    /// The change feeds, by name, as far as this node has applied the log.
+    pub feeds: Vec<FeedInfo>,
+}
+
+/// The definition and progress of a change feed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FeedInfo {
+    /// The feed's name.
+    pub name: String,
+    /// The tables that the feed records. It is empty if the feed records all tables.
+    pub tables: Vec<String>,
+    /// The position of the newest record.
+    pub position: u64,
+    /// The highest acknowledged position.
+    pub acknowledged: u64,
+    /// The number of unacknowledged records.
+    pub lag: u64,
+    /// The size of the unacknowledged records, in bytes.
+    pub lag_bytes: u64,
+    /// The size limit for unacknowledged records, in bytes.
+    pub max_bytes: u64,
+    /// Whether the feed exceeded its size limit and stopped recording.
+    pub lost: bool,
+    /// The URL to which the cluster sends the changes, or `None` if the application consumes them.
+    pub webhook_url: Option<String>,
+    /// Whether the webhook is paused after a restore. See `Node::resume_feed`.
+    pub paused: bool,
+    /// Why this node's last attempt to send the webhook failed, if it did.
+    pub error: Option<String>,
 }
 
 /// A command that ended the process or stopped the node at every attempt. The node applies neither

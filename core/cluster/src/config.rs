@@ -3,6 +3,7 @@
 //! Each method in the "Options" block is an option in every language and in the command line tool.
 //! Run `make generate` after changing one (see `docs/contributing.md`).
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,6 +21,7 @@ use quorumlite_transport::local_network::is_local_network;
 use quorumlite_transport::srv::is_service;
 
 use crate::archive::{Backups, Restore};
+use crate::webhook::{self, WebhookOptions};
 
 /// The options for opening a node. Every default is safe.
 #[derive(Debug, Clone)]
@@ -59,6 +61,7 @@ pub struct Config {
     pub consistency: Consistency,
     pub(crate) max_log_bytes: u64,
     pub(crate) check_interval: Option<Duration>,
+    pub(crate) webhooks: WebhookOptions,
     pub(crate) transaction_entries: Option<usize>,
     pub(crate) runaway_after: Option<Duration>,
     #[doc(hidden)]
@@ -237,6 +240,31 @@ impl Config {
         self.restore = Some(restore.anchored());
         self
     }
+
+    /// The secrets that sign webhooks, by name. A secret is `whsec_` followed by a key in base64.
+    /// Feeds store only the name, so give every voter the same credentials.
+    pub fn credentials(mut self, secrets: BTreeMap<String, String>) -> Self {
+        self.webhooks.credentials = secrets;
+        self
+    }
+
+    /// The PEM file of the certificate authorities to trust for webhooks, instead of the system's.
+    pub fn webhook_ca(mut self, file: impl Into<PathBuf>) -> Self {
+        self.webhooks.ca = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// The PEM file of the client certificate chain for webhooks. Use it with `webhook_key`.
+    pub fn webhook_cert(mut self, file: impl Into<PathBuf>) -> Self {
+        self.webhooks.cert = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// The PEM file of the private key of `webhook_cert`.
+    pub fn webhook_key(mut self, file: impl Into<PathBuf>) -> Self {
+        self.webhooks.key = Some(host::absolute(file.into()));
+        self
+    }
 }
 
 impl Config {
@@ -269,6 +297,7 @@ impl Config {
             consistency: Consistency::Session,
             max_log_bytes: 32 * 1024 * 1024,
             check_interval: None,
+            webhooks: WebhookOptions::default(),
             transaction_entries: None,
             runaway_after: None,
             pretended_feature_versions: None,
@@ -434,6 +463,7 @@ impl Config {
                  role, and let the others join it",
             ));
         }
+        webhook::validate_options(&self.webhooks)?;
         self.backups.iter().try_for_each(|backups| backups.validate(&self.dir))?;
         self.restore.iter().try_for_each(Restore::validate)?;
         let is_first = self.join.is_empty() && self.peers.is_empty() && self.role == Role::Voter;

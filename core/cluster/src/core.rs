@@ -43,6 +43,7 @@ use crate::routing::lease_arbiter::LeaseArbiter;
 use crate::routing::reads::Reads;
 use crate::routing::request_id::RequestIds;
 use crate::routing::writes::Writes;
+use crate::webhook::Webhooks;
 
 /// Starts, owns and stops the components of one open data directory.
 ///
@@ -171,6 +172,7 @@ impl ClusterCore {
         let recovery = ApplyRecovery::new(&replica, &peers, &router, &observer);
         let check = ReplicaCheck::new(&replica, &observer);
         let backups = BackupService::new(&replica, events);
+        let webhooks = Webhooks::new(&replica, &writes, &config.webhooks);
         let reporter = Reporter::new(
             &replica,
             &peers,
@@ -178,6 +180,7 @@ impl ClusterCore {
             &check,
             &backups,
             &arbiter,
+            &webhooks,
             counters.clone(),
         );
         let bootstrap = Arc::new(Bootstrap {
@@ -251,6 +254,7 @@ impl ClusterCore {
                     observer::start(&core.observer);
                     status::start(&core.reporter);
                     shipper::start(&core.backups, archive);
+                    webhooks.start(&core.client_tasks, &core.stop_clients);
                 });
                 Ok(core)
             }

@@ -22,6 +22,8 @@ mod core;
 mod directory;
 mod discovery;
 mod dispatch;
+#[cfg(any(feature = "object-store", feature = "webhooks"))]
+mod http;
 mod identity;
 mod maintenance;
 mod membership;
@@ -32,6 +34,7 @@ pub mod recover;
 mod registry;
 mod replica;
 mod routing;
+pub mod webhook;
 
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
 pub use registry::{Registry, Slot};

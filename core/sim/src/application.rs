@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// How long a node that may have been removed is left without a leader.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The feature versions of the old and the new build. They give commands different times.
-const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [6..=6, 6..=7];
+const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [7..=7, 7..=8];
 
 pub fn main(machine: usize) {
     identity::enter(machine);

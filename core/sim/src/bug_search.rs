@@ -74,6 +74,7 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         RejoinedNodeCampaigns => loses_disk && plan.initial_peers == 1,
         LatePrepare => can_fail_over && plan.faults_during_bootstrap && injects(Fault::Duplicates),
         RemovedLeaderReadsAlone | RemovedLeaderKeepsLeading => plan.removes_leader,
+        LoseChange | RepeatChange | KeepRolledBackChange => runs(Workload::Feed),
         _ => true,
     }
 }

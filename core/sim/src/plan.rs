@@ -121,12 +121,13 @@ pub enum Workload {
     Counter,
     Schema,
     Search,
+    Feed,
 }
 
 impl Workload {
     pub const ALL: &[Workload] = {
         use Workload::*;
-        &[Registers, Set, ListAppend, Bank, Queue, Names, Counter, Schema, Search]
+        &[Registers, Set, ListAppend, Bank, Queue, Names, Counter, Schema, Search, Feed]
     };
 }
 

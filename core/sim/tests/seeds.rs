@@ -35,6 +35,7 @@ mod slow {
             "replaced-leaders",
             "large-transactions",
             "busy-retries",
+            "feed-commits",
         ] {
             assert!(report.contains(reached), "no seed has come to {reached}: {report}");
         }

@@ -103,6 +103,10 @@ fn parts() -> Vec<String> {
         // Handshakes with peers happen before the database is opened.
         format!("memory bounded {}", allocator::is_bounded()),
     ];
+    // The compile option does not imply this: another dependency of the program may have set it.
+    if cfg!(preupdate_hook) {
+        parts.push("feeds".to_owned());
+    }
     let patterns = regexp::sizes();
     if patterns != PATTERNS {
         parts.push(format!("patterns {patterns:?}"));
@@ -159,6 +163,8 @@ mod tests {
             "pointers 64",
             "limits ",
             "ENABLE_FTS5",
+            "ENABLE_PREUPDATE_HOOK",
+            "feeds",
             "uuid7 s ",
         ] {
             assert!(parts.iter().any(|p| p.starts_with(expected)), "{expected}: {parts:?}");

@@ -8,7 +8,7 @@
 use quorumlite_base::error::{Error, Result};
 
 /// The newest feature version that this build can apply.
-const NEWEST_FEATURE_VERSION: u32 = 6;
+const NEWEST_FEATURE_VERSION: u32 = 7;
 /// The oldest feature version that this build can apply. Raising it forces older members to upgrade
 /// through an intermediate release.
 const OLDEST_FEATURE_VERSION: u32 = 5;
@@ -16,6 +16,8 @@ const OLDEST_FEATURE_VERSION: u32 = 5;
 pub const FIRST_FEATURE_VERSION: u32 = 5;
 /// Adds the write lock: the data version, and the commands of lock holders.
 pub const WRITE_LOCK_FEATURE_VERSION: u32 = 6;
+/// Adds change feeds.
+pub const FEEDS_FEATURE_VERSION: u32 = 7;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

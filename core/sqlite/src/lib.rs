@@ -2,7 +2,7 @@
 //! of readers answers queries. This is the only crate that uses rusqlite.
 //!
 //! Each module imports only those before it: `sql`, `runtime`, `vfs`, `functions`, `policy`,
-//! `state`, `exec`, `speculative`, `read`, `watchdog`, `storage`, `apply`.
+//! `state`, `exec`, `feeds`, `speculative`, `read`, `watchdog`, `storage`, `apply`.
 //!
 //! A *local failure* (disk, memory, corruption) may differ between nodes, so it stops the node
 //! instead of becoming a result. A *cold* connection has empty caches, as after a restart.
@@ -21,6 +21,7 @@ mod apply;
 mod build;
 mod exec;
 mod feature_versions;
+pub mod feeds;
 mod functions;
 mod policy;
 mod read;
@@ -55,7 +56,9 @@ pub use exec::packed::Repeats;
 pub use exec::precheck::precheck_statements;
 pub use exec::recorded_calls::RecordedCalls;
 pub use exec::with_callbacks::CallbackEffect;
-pub use feature_versions::{FIRST_FEATURE_VERSION, FeatureVersions, WRITE_LOCK_FEATURE_VERSION};
+pub use feature_versions::{
+    FEEDS_FEATURE_VERSION, FIRST_FEATURE_VERSION, FeatureVersions, WRITE_LOCK_FEATURE_VERSION,
+};
 pub use policy::catalog::journal_mode;
 pub use read::admission::ReadKind;
 pub use read::permits::Permit;

@@ -5,16 +5,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::changes::FeedOptions;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::{absolute, system};
-use quorumlite_base::status::{Member, Status};
+use quorumlite_base::status::{FeedInfo, Member, Status};
 use quorumlite_cluster::backup_file::{Target, ThrottledFile};
 
 use super::connection::{Connection, disconnected, unexpected};
+use super::feed::ClientFeed;
+use super::feed_wire::FeedDefinition;
 use super::server;
 use super::session::ClientSession;
 use super::status::intern;
@@ -105,6 +108,34 @@ impl Client {
     pub async fn admin(&self, command: AdminCommand) -> Result<()> {
         let AdminCommand { name, node_id, index, force } = command;
         self.call(RequestBody::Admin(Admin { name, node_id, index, force })).await.map(drop)
+    }
+
+    /// As [`Node::feeds`].
+    pub async fn feeds(&self) -> Result<Vec<FeedInfo>> {
+        let Some(ReplyBody::Feeds(all)) = self.call(RequestBody::Feeds(())).await? else {
+            return Err(unexpected());
+        };
+        Ok(all.feeds.into_iter().map(Into::into).collect())
+    }
+
+    /// As [`Node::create_feed`].
+    pub async fn create_feed(&self, name: &str, options: FeedOptions) -> Result<()> {
+        self.call(RequestBody::CreateFeed(FeedDefinition::new(name, options))).await.map(drop)
+    }
+
+    /// As [`Node::drop_feed`].
+    pub async fn drop_feed(&self, name: &str) -> Result<()> {
+        self.call(RequestBody::DropFeed(name.to_owned())).await.map(drop)
+    }
+
+    /// As [`Node::resume_feed`].
+    pub async fn resume_feed(&self, name: &str) -> Result<()> {
+        self.call(RequestBody::ResumeFeed(name.to_owned())).await.map(drop)
+    }
+
+    /// A connection on which to [open](ClientFeed::open) a feed.
+    pub async fn feed(&self) -> Result<ClientFeed> {
+        Ok(ClientFeed { connection: self.connection().await? })
     }
 
     /// As [`Node::backup`]. This process resolves `path` and writes with its own permissions.

@@ -9,6 +9,8 @@
 
 mod client;
 mod connection;
+mod feed;
+mod feed_wire;
 mod generated;
 mod listener;
 mod server;
@@ -19,6 +21,7 @@ mod tests;
 mod wire;
 
 pub use client::Client;
+pub use feed::ClientFeed;
 pub(crate) use listener::open;
 pub use quorumlite_cluster::backup_file::AutoDecompress;
 pub use session::{ClientSession, StatementResult};

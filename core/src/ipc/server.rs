@@ -1,5 +1,5 @@
-//! The node's end of one client connection. Closing it ends the client's transaction, read or
-//! backup.
+//! The node's end of one client connection. Closing it ends the client's transaction, read,
+//! backup or feed consumer.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,12 +20,14 @@ use quorumlite_base::status::VERSION;
 use quorumlite_cluster::consensus::codec::{encode, rows_to_proto, statement_from_proto};
 use tokio::io::AsyncReadExt;
 
+use super::feed_wire::{Commits, Feeds, WireCommit};
 use super::generated::Members;
 use super::wire::{
     Admin, Changes, FileToLoad, Frames, HELLO, Io, MAX_REQUEST_BYTES, Progress, Reply, ReplyBody,
     Request, RequestBody, SessionStart, Summary, frames,
 };
 use crate::backup::{Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload};
+use crate::feed::Feed;
 use crate::local::{ReadOptions, WriteOptions};
 use crate::node::{AdminCommand, Node};
 use crate::row_stream::RowStream;
@@ -70,8 +72,14 @@ pub(super) fn serve<'a>(node: Node, io: &'a mut dyn Io) -> Boxed<'a, ()> {
         if !reply(&mut frames, 0, welcome).await || hello != *HELLO {
             return;
         }
-        let mut server =
-            ClientState { node, session: None, consistency: None, operation: Operation::Nothing };
+        let mut server = ClientState {
+            node,
+            session: None,
+            consistency: None,
+            operation: Operation::Nothing,
+            feed: None,
+            temporary_feed: None,
+        };
         let mut next = request(&mut frames).await;
         while let Some(Request { id, timeout_us, body }) = next {
             let answer = tokio::select! {
@@ -83,9 +91,12 @@ pub(super) fn serve<'a>(node: Node, io: &'a mut dyn Io) -> Boxed<'a, ()> {
                 }
             };
             if !reply(&mut frames, id, answer).await {
-                return;
+                break;
             }
             next = request(&mut frames).await;
+        }
+        if let Err(error) = server.close_feed().await {
+            tracing::warn!(feed = server.temporary_feed, %error, "cannot drop a temporary feed");
         }
     })
 }
@@ -118,6 +129,8 @@ struct ClientState {
     /// The session's consistency level.
     consistency: Option<Consistency>,
     operation: Operation,
+    feed: Option<Feed>,
+    temporary_feed: Option<String>,
 }
 
 /// The operation that the next request may continue. Any other request ends it.
@@ -129,6 +142,19 @@ enum Operation {
 }
 
 impl ClientState {
+    async fn close_feed(&mut self) -> Result<()> {
+        if let Some(feed) = self.feed.take() {
+            feed.close().await;
+        }
+        let Some(name) = &self.temporary_feed else { return Ok(()) };
+        let dropped = self.node.drop_feed(name).await;
+        match dropped {
+            Err(error) if error.code() != "CONFIG_FEED_UNKNOWN" => return Err(error),
+            _ => self.temporary_feed = None,
+        }
+        Ok(())
+    }
+
     async fn answer(
         &mut self,
         body: Option<RequestBody>,
@@ -195,6 +221,37 @@ impl ClientState {
                 node.admin(AdminCommand { name, node_id, index, force }, timeout).await?;
                 None
             }
+            RequestBody::Feeds(()) => {
+                let feeds = node.feeds().await?.into_iter().map(Into::into).collect();
+                Some(ReplyBody::Feeds(Feeds { feeds }))
+            }
+            RequestBody::CreateFeed(feed) => {
+                node.create_feed(&feed.name, feed.options()?).await.map(|()| None)?
+            }
+            RequestBody::CreateTemporaryFeed(feed) => {
+                // Set first, because a cancelled request may still create the feed.
+                self.temporary_feed = Some(feed.name.clone());
+                node.create_feed(&feed.name, feed.options()?).await.map(|()| None)?
+            }
+            RequestBody::DropFeed(name) => node.drop_feed(&name).await.map(|()| None)?,
+            RequestBody::ResumeFeed(name) => node.resume_feed(&name).await.map(|()| None)?,
+            RequestBody::OpenFeed(name) => {
+                self.feed = Some(node.feed(&name).await?);
+                None
+            }
+            RequestBody::MoreCommits(()) => {
+                let feed = self.feed.as_ref().ok_or_else(out_of_order)?;
+                let first = feed.next(timeout).await?;
+                // An error within a batch is permanent, so the next request reports it.
+                let commits = std::iter::successors(first, |_| feed.pop().ok().flatten());
+                Some(ReplyBody::Commits(Commits {
+                    commits: commits.map(WireCommit::new).collect(),
+                }))
+            }
+            RequestBody::Acknowledge(position) => {
+                self.feed.as_ref().ok_or_else(out_of_order)?.ack(position).await.map(|()| None)?
+            }
+            RequestBody::CloseFeed(()) => self.close_feed().await.map(|()| None)?,
             RequestBody::Backup(start) => {
                 let options = BackupOptions {
                     format: start.format.parse()?,
@@ -281,5 +338,5 @@ fn version_mismatch() -> Error {
 }
 
 fn out_of_order() -> Error {
-    Error::config("CONFIG_ATTACH", "no session, cursor or backup is open for this request")
+    Error::config("CONFIG_ATTACH", "no session, cursor, backup or feed is open for this request")
 }

@@ -185,7 +185,7 @@ async fn malformed_input_closes_only_its_connection() {
     // Each kind of request, empty and out of order.
     let mut stream = connect(dir.path()).await;
     let mut all = HELLO.to_vec();
-    (3..30).for_each(|tag| all.extend([0, 0, 0, 3, (tag << 3) | 0x82, tag >> 4, 0]));
+    (3..32).for_each(|tag| all.extend([0, 0, 0, 3, (tag << 3) | 0x82, tag >> 4, 0]));
     let _ = stream.write_all(&all).await.and(stream.shutdown().await);
     // A pipe cannot be closed in one direction.
     #[cfg(unix)]

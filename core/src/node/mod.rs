@@ -2,6 +2,7 @@
 //! them.
 
 mod backups;
+mod feeds;
 mod locks;
 mod members;
 mod reads;

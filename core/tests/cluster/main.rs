@@ -3,6 +3,7 @@
 mod clocks;
 mod divergence;
 mod exactly_once;
+mod feeds;
 mod halted_commands;
 mod linearizability;
 mod locks;

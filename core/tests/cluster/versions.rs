@@ -86,6 +86,7 @@ async fn a_node_of_another_build_may_not_join() {
     let here = first.status().expect("a status").feature_version;
     for (feature_version, fingerprint, advice) in [
         (here, "another", "the same version"),
+        (here, "no hook", "the cargo feature `feeds`"),
         (0, "", "upgrade \"n2\""),
         (u32::MAX, "newer", "upgrade \"n1\""),
     ] {

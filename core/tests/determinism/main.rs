@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use adverse::Kind;
 use child::Process;
 use generator::{Command, Generator, Random};
-use quorumlite::{Config, Consistency, ErrorKind, Node, Role};
+use quorumlite::{Config, Consistency, ErrorKind, FeedOptions, Node, Role};
 use support::{TEST_TIMEOUT, eventually, free_address, member};
 
 /// Callers that write at the same time, so that entries hold several commands.
@@ -259,6 +259,13 @@ async fn fuzz(default_seconds: u64) {
     let sent = |fuzzer: &Fuzzer| fuzzer.statements.load(Ordering::Relaxed);
     let done = |fuzzer: &Fuzzer| begin.elapsed() >= time || sent(fuzzer) >= limit;
     loop {
+        // Three rounds in four have a feed, whose records are part of the content hash.
+        if comparisons % 4 == 1 {
+            let options = FeedOptions { snapshot: true, ..Default::default() };
+            fuzzer.nodes[0].create_feed("all", options).await.expect("a feed");
+        } else if comparisons % 4 == 0 && comparisons > 0 {
+            fuzzer.nodes[0].drop_feed("all").await.expect("the feed exists");
+        }
         // In a quiet round the node that is started again is the only one to compile anything.
         let quiet = match Kind::only() {
             None | Some(Kind::Plain) => rng.below(5) < 2,

@@ -8,3 +8,5 @@ mod security;
 mod slow_links;
 #[path = "../support/mod.rs"]
 mod support;
+#[cfg(feature = "webhooks")]
+mod webhooks;

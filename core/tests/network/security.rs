@@ -3,16 +3,12 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorumlite::{Config, Consistency, Error, ErrorKind, Node, Role, params};
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    PKCS_ED25519,
-};
-use tempfile::TempDir;
 
+use crate::support::authority::Authority;
 use crate::support::{
     Cluster, SECRET, equal_content, eventually, free_address, integer, member, query,
 };
@@ -252,57 +248,6 @@ async fn plain_tcp_beyond_loopback_requires_opt_in() {
     let second = Node::open(second).await.unwrap();
     assert_progress(&[first.clone(), second.clone()]).await;
     close(&[second, first]).await;
-}
-
-struct Authority {
-    dir: TempDir,
-    issuer: Issuer<'static, KeyPair>,
-}
-
-impl Authority {
-    fn new(name: &str) -> Authority {
-        let dir = tempfile::tempdir().unwrap();
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
-        let cert = params.self_signed(&key).unwrap();
-        fs::write(dir.path().join("ca.pem"), pem("CERTIFICATE", cert.der())).unwrap();
-        Authority { dir, issuer: Issuer::new(params, key) }
-    }
-
-    fn ca(&self) -> PathBuf {
-        self.dir.path().join("ca.pem")
-    }
-
-    /// Certificate and key of a node at 127.0.0.1.
-    fn sign(&self, name: &str) -> [PathBuf; 2] {
-        let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
-        let cert = params.signed_by(&key, &self.issuer).unwrap();
-        let files = ["pem", "key"].map(|ext| self.dir.path().join(format!("{name}.{ext}")));
-        fs::write(&files[0], pem("CERTIFICATE", cert.der())).unwrap();
-        fs::write(&files[1], pem("PRIVATE KEY", &key.serialize_der())).unwrap();
-        files
-    }
-}
-
-fn pem(label: &str, der: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::new();
-    for three in der.chunks(3) {
-        let bits = three.iter().fold(0_u32, |bits, byte| (bits << 8) | u32::from(*byte))
-            << (8 * (3 - three.len()));
-        for i in 0..4 {
-            let symbol = ALPHABET[(bits >> (18 - 6 * i)) as usize & 63] as char;
-            text.push(if i <= three.len() { symbol } else { '=' });
-        }
-    }
-    let lines: Vec<&str> =
-        text.as_bytes().chunks(64).map(|line| std::str::from_utf8(line).unwrap()).collect();
-    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
 }
 
 #[tokio::test(flavor = "multi_thread")]

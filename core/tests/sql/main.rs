@@ -1,6 +1,7 @@
 //! SQL tests: statements, scripts, sessions, transactions and reads.
 
 mod conformance;
+mod feeds;
 mod large_transactions;
 mod reads;
 mod scripts;

@@ -2,6 +2,7 @@
 
 #![allow(dead_code, missing_docs)]
 
+pub mod authority;
 pub mod churn;
 #[cfg(unix)]
 #[cfg(target_os = "linux")]

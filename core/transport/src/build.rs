@@ -104,7 +104,8 @@ fn advice(a: (&str, &Build), b: (&str, &Build)) -> Option<String> {
     }
     (a.1.fingerprint != b.1.fingerprint).then(|| {
         "install the same version of quorumlite, for the same kind of platform, on both; compile a Rust \
-         program with CFLAGS=-ffp-contract=off, and let it open its node before it uses SQLite otherwise"
+         program with CFLAGS=-ffp-contract=off, enable the cargo feature `feeds` on both or neither (all \
+         prebuilt packages have it), and open the node before any other use of SQLite"
             .to_owned()
     })
 }

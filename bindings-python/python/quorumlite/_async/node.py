@@ -26,6 +26,7 @@ from .._types import (
 )
 from .backup import load_backup, write_backup
 from .cluster import AsyncClusterMethods
+from .feed import AsyncFeedMethods
 from .lock import AsyncLock
 from .queue import AsyncQueuedWrite
 from .session import AsyncSession
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
-class AsyncNode(AsyncClusterMethods):
+class AsyncNode(AsyncClusterMethods, AsyncFeedMethods):
     """A cluster member or standalone database in this process, created by ``open``.
 
     Any number of threads and tasks may share a node. Calls release the GIL while they wait.

@@ -25,6 +25,7 @@ from .._types import (
 )
 from .backup import load_backup, write_backup
 from .cluster import ClusterMethods
+from .feed import FeedMethods
 from .lock import Lock
 from .queue import QueuedWrite
 from .session import Session
@@ -37,7 +38,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
-class Node(ClusterMethods):
+class Node(ClusterMethods, FeedMethods):
     """A cluster member or standalone database in this process, created by ``open``.
 
     Any number of threads and tasks may share a node. Calls release the GIL while they wait.

@@ -98,6 +98,22 @@ enum Action {
     }
 }
 
+/// The arguments of a `feed` step.
+struct FeedStep {
+    let action: String
+    let name: String
+    let tables: [String]?
+    let snapshot: Bool
+
+    fileprivate init(_ table: Table, _ prefix: String) throws {
+        action = try table.get("feed")
+        name = prefix + "feed"
+        let names: [String]? = try table.find("tables")
+        tables = names?.map { $0.replacingOccurrences(of: "{p}", with: prefix) }
+        snapshot = try table.find("snapshot") ?? false
+    }
+}
+
 /// One call and its expected outcome.
 struct Step {
     let verb: String
@@ -110,13 +126,14 @@ struct Step {
     var actions: [Action] = []
     /// Whether a `watch_next` step expects a result.
     var expectsResult = true
+    var feed: FeedStep?
 
     var text: String { "\(verb): \(calls.map(\.sql).joined(separator: "; "))" }
 
     init(_ raw: Any, _ prefix: String) throws {
         let verbs = [
             "execute", "execute_batch", "query", "session", "script", "transaction",
-            "watch", "watch_next",
+            "watch", "watch_next", "feed",
         ]
         let given = (raw as? [String: Any]).map { t in verbs.filter { t[$0] != nil } } ?? []
         guard given.count == 1 else { throw FormatError("a step has one verb, not \(given)") }
@@ -153,12 +170,14 @@ struct Step {
                 case "execute": results + counts + ["params"]
                 case "session": results + ["params", "in_transaction"]
                 case "script": ["rows_affected"]
+                case "feed": ["rows", "tables", "snapshot"]
                 default: results + ["params"]
                 }
             table = try Table(raw, [verb, "error"] + allowed, "step")
             calls = [try Step.call(table.get(verb), table.find("params"), prefix)]
             outcomes = [try Outcome(table, prefix)]
         }
+        if verb == "feed" { feed = try FeedStep(table, prefix) }
         inTransaction = try table.find("in_transaction")
         error = try table.find("error").map { (raw: Any) in
             let error = try Table(raw, ["kind", "code"], "error")

@@ -8,6 +8,8 @@ final class Handles {
     private let node: Node
     private var results = ResultQueue()
     private var watcher: Task<Void, Never>?
+    private var consumer: Feed?
+    private var position: UInt64 = 0
 
     init(_ node: Node) throws {
         self.node = node
@@ -33,6 +35,54 @@ final class Handles {
         XCTAssertEqual(rows != nil, step.expectsResult, step.text)
         return rows ?? Rows(columns: [], values: [])
     }
+
+    /// Runs a `feed` step.
+    func feed(_ step: FeedStep) async throws -> Rows {
+        var rows: [[Value]] = []
+        switch step.action {
+        case "create":
+            try await node.createFeed(step.name, tables: step.tables, snapshot: step.snapshot)
+        case "drop":
+            try await node.dropFeed(step.name)
+        case "list":
+            for info in try await node.feeds() where info.name == step.name {
+                rows.append([.integer(Int64(info.lag))])
+            }
+        case "open":
+            await consumer?.close()
+            consumer = try await node.feed(step.name)
+        case "next":
+            while true {
+                let next = try await consumer?.next(timeout: 30)
+                let commit = try XCTUnwrap(next)
+                position = commit.position
+                rows += commit.changes.map(changeRow)
+                if commit.last { break }
+            }
+        case "idle":
+            let commit = try await XCTUnwrap(consumer).next(timeout: 0.05)
+            XCTAssertNil(commit)
+        case "ack":
+            try await XCTUnwrap(consumer).ack(position)
+        case "ack_statement":
+            try await node.execute(XCTUnwrap(consumer).ackStatement(position))
+        default:
+            throw FormatError("unknown feed action \(step.action)")
+        }
+        return Rows(columns: [], values: rows)
+    }
+}
+
+private func changeRow(_ change: Change) -> [Value] {
+    var row: [Value] = [.text(change.op.rawValue), .text(change.table)]
+    for rowid in [change.oldRowid, change.newRowid] {
+        row.append(rowid.map(Value.integer) ?? Value.null)
+    }
+    for case let image? in [change.before, change.after] {
+        let sorted = zip(image.columns, image.values).sorted { $0.0 < $1.0 }
+        row += sorted.map { $0.1 }
+    }
+    return row
 }
 
 /// Buffers a live query's results, so that a step can stop waiting without cancelling the query.

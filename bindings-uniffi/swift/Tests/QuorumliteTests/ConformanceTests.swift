@@ -122,6 +122,8 @@ final class ConformanceTests: NodeTestCase {
                 results = [(rows, nil, nil)]
             case "watch", "watch_next":
                 results = [(try await handles.watch(step), nil, nil)]
+            case "feed":
+                results = [(try await handles.feed(XCTUnwrap(step.feed)), nil, nil)]
             default:
                 results = try await node.executeBatch(step.calls).map {
                     ($0.rows, $0.rowsAffected, $0.lastInsertRowid)

@@ -15,7 +15,7 @@ use quorumlite::Value;
 use self::grid::Grid;
 use self::lines::Lines;
 use self::plan::{PLAN, Plan};
-pub use self::value::identifier;
+pub use self::value::{identifier, json as json_value};
 use crate::mode::Mode;
 
 /// An output mode and its settings.

@@ -90,6 +90,12 @@ bugs! {
     LeaseNeverExpires,
     /// Apply omits the first chunk of a large transaction.
     SkipFirstChunk,
+    /// A feed omits some commits.
+    LoseChange,
+    /// A feed records some commits twice.
+    RepeatChange,
+    /// A feed keeps changes that were rolled back.
+    KeepRolledBackChange,
     /// Each node applies with its own clock.
     OwnClock,
     /// Each node applies with its own random numbers.

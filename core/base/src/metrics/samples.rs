@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{Buckets, Counters};
-use crate::status::Status;
+use crate::status::{FeedInfo, Status};
 
 /// Whether the node serves.
 pub(super) const SERVING: &str = "quorumlite_serving";
@@ -142,6 +142,7 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         value: Value::Gauge(status.write_lock_held_us.unwrap_or(0) as f64 / 1e6),
     });
     peers(status, &mut all);
+    feeds(status, &mut all);
     all.push(Sample {
         name: "quorumlite_info",
         help: "Always 1; the labels describe the build.",
@@ -155,6 +156,19 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         value: Value::Gauge(1.0),
     });
     all
+}
+
+fn feeds(status: &Status, all: &mut Vec<Sample>) {
+    let mut add = |name, help, value: fn(&FeedInfo) -> u64| {
+        for feed in &status.feeds {
+            let labels = vec![("node", status.node_id.clone()), ("feed", feed.name.clone())];
+            all.push(Sample { name, help, labels, value: Value::Gauge(value(feed) as f64) });
+        }
+    };
+    add("quorumlite_feed_lag_records", "Unacknowledged records.", |f| f.lag);
+    add("quorumlite_feed_lag_bytes", "Size of the unacknowledged records.", |f| f.lag_bytes);
+    add("quorumlite_feed_max_bytes", "The feed's size limit.", |f| f.max_bytes);
+    add("quorumlite_feed_lost", "1 if the feed exceeded its size limit.", |f| f.lost.into());
 }
 
 fn peers(status: &Status, all: &mut Vec<Sample>) {

@@ -395,6 +395,11 @@ impl LeaderWatch {
         watch
     }
 
+    /// Waits for a new role, vote or membership, ignoring heartbeats. False if Raft has stopped.
+    pub(crate) async fn state_changed(&mut self) -> bool {
+        self.metrics.changed().await.is_ok()
+    }
+
     /// Waits for the next change, at most until `deadline`. False: the deadline has passed or Raft
     /// has stopped.
     pub(crate) async fn changed(&mut self, deadline: Instant) -> bool {

@@ -9,7 +9,7 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::ErrorKind;
 use quorumlite_base::metrics::{Counters, Exporter, Totals, samples, text};
 use quorumlite_base::role::Role;
-use quorumlite_base::status::{Member, Status, VERSION};
+use quorumlite_base::status::{FeedInfo, Member, Status, VERSION};
 use quorumlite_base::sync::Mutex;
 use quorumlite_transport::Local;
 use tracing::Instrument;
@@ -21,6 +21,7 @@ use crate::consensus::Consensus;
 use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::lease_arbiter::LeaseArbiter;
+use crate::webhook::Webhooks;
 
 /// The interval of updates to the application's metrics recorder.
 const RECORD_INTERVAL: Duration = Duration::from_secs(2);
@@ -33,12 +34,14 @@ pub struct Reporter {
     replica_check: Arc<ReplicaCheck>,
     backups: Arc<BackupService>,
     arbiter: Arc<LeaseArbiter>,
+    webhooks: Arc<Webhooks>,
     replica: Arc<Replica>,
     counters: Arc<Counters>,
     recorded: Mutex<Exporter>,
 }
 
 impl Reporter {
+    #[allow(clippy::too_many_arguments, reason = "one for each source of the status")]
     pub(crate) fn new(
         replica: &Arc<Replica>,
         peers: &Arc<Peers>,
@@ -46,6 +49,7 @@ impl Reporter {
         replica_check: &Arc<ReplicaCheck>,
         backups: &Arc<BackupService>,
         arbiter: &Arc<LeaseArbiter>,
+        webhooks: &Arc<Webhooks>,
         counters: Arc<Counters>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -56,6 +60,7 @@ impl Reporter {
             backups: backups.clone(),
             replica: replica.clone(),
             arbiter: arbiter.clone(),
+            webhooks: webhooks.clone(),
             counters,
             recorded: Mutex::default(),
         })
@@ -111,7 +116,27 @@ impl Reporter {
             write_lock_held_us: holder.as_ref().map(|h| env::since(h.since).as_micros() as u64),
             write_lock_holder: holder.map(|holder| holder.node_id),
             write_lock_waiters: self.arbiter.waiters() as u64,
+            feeds: self.feeds(),
         }
+    }
+
+    /// The feeds as of the applied index.
+    pub fn feeds(&self) -> Vec<FeedInfo> {
+        let states = self.consensus.database().watch_feeds().borrow().clone();
+        let infos = states.into_iter().map(|feed| FeedInfo {
+            paused: feed.is_paused(&self.replica.identity.cluster_hex()),
+            error: self.webhooks.error(&feed.name),
+            name: feed.name,
+            tables: feed.tables,
+            position: feed.position,
+            acknowledged: feed.acknowledged,
+            lag: if feed.lost { 0 } else { feed.position - feed.acknowledged },
+            lag_bytes: feed.bytes,
+            max_bytes: feed.max_bytes,
+            lost: feed.lost,
+            webhook_url: feed.webhook.map(|webhook| webhook.url),
+        });
+        infos.collect()
     }
 
     /// All members, with their last ping responses.

@@ -8,6 +8,7 @@ pub mod bank_total;
 pub mod bounds;
 mod committed;
 pub mod exactly_once;
+pub mod feed_replay;
 pub mod fresh_reads;
 pub mod linearizable;
 mod log_matching;

@@ -6,6 +6,7 @@ mod bank;
 mod client;
 mod connection;
 pub mod counter;
+mod feed;
 mod list_append;
 mod names;
 mod queue;
@@ -22,6 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::invariants::exactly_once::Ledger;
+use crate::invariants::feed_replay::Deliveries;
 use crate::invariants::fresh_reads::Increments;
 use crate::invariants::session_index::Indexes;
 use crate::lock::Locked;
@@ -41,6 +43,7 @@ struct Histories {
     documents: Ledger,
     increments: Increments,
     indexes: Indexes,
+    feed: Deliveries,
 }
 
 fn histories() -> MutexGuard<'static, Histories> {
@@ -60,6 +63,7 @@ impl Workload {
             Workload::Counter => &[],
             Workload::Schema => schema::SCHEMA,
             Workload::Search => search::SCHEMA,
+            Workload::Feed => feed::SCHEMA,
         }
     }
 
@@ -74,6 +78,7 @@ impl Workload {
             Workload::Counter => counter::step(client).await,
             Workload::Schema => schema::step(client).await,
             Workload::Search => search::step(client).await,
+            Workload::Feed => feed::step(client).await,
         }
     }
 
@@ -88,6 +93,7 @@ impl Workload {
             Workload::Counter => Some(()),
             Workload::Schema => schema::verify(client).await,
             Workload::Search => search::verify(client).await,
+            Workload::Feed => feed::verify(client).await,
         }
     }
 }

@@ -14,6 +14,8 @@ use crate::apply::step::Step;
 use crate::exec::execute::reset_connection_state;
 use crate::exec::plain_dml::is_plain_dml;
 use crate::exec::{compile, directives, execute, foreign_keys, leases};
+use crate::feeds::capture::Capture;
+use crate::feeds::store::Origin;
 use crate::policy::analyze;
 use crate::runtime::budget::Budget;
 use crate::runtime::command_context::CommandContext;
@@ -99,6 +101,7 @@ impl Verdict {
 /// A command that is about to run in the open transaction of `conn`.
 pub(crate) struct CommandRun<'a> {
     pub conn: &'a Connection,
+    pub capture: &'a Capture,
     pub index: u64,
     /// The command's zero-based position in its entry.
     pub slot: usize,
@@ -198,7 +201,7 @@ impl CommandRun<'_> {
     fn run(&self, cold: bool) -> Result<(CommandResult, bool)> {
         let _budget = Budget::begin(if cold { self.budget } else { self.budget / 2 }, cold);
         directives::begin();
-        let result = self.run_statements();
+        let result = self.capture.command(self.conn, cold, || self.run_statements());
         directives::end(self.conn, self.foreign_keys)?;
         let result = result?;
         Ok((result, Budget::was_near_limit()))
@@ -228,6 +231,10 @@ impl CommandRun<'_> {
         Ok(results)
     }
 
+    pub(crate) fn origin(&self) -> Origin {
+        Origin { index: self.index, timestamp_us: self.timestamp_us }
+    }
+
     /// Call this before each statement.
     pub(crate) fn before_statement(&self, position: usize) -> Result<()> {
         if self.command.is_chunked() {
@@ -249,6 +256,7 @@ impl CommandRun<'_> {
         let all_blank = command.statements.iter().all(sql::is_blank);
         let mut last: Option<(&str, bool)> = None;
         let mut held = None;
+        let is_alone = command.statements.len() == 1;
         for (i, statement) in command.statements.iter().enumerate() {
             let repeated = last.filter(|(sql, _)| *sql == statement.sql);
             if repeated.is_none() || self.repairs.is_some() {
@@ -272,7 +280,8 @@ impl CommandRun<'_> {
             }
             .and_then(|()| {
                 leases::run_claim(conn, statement, index, timestamp_us).unwrap_or_else(|| {
-                    execute::run_reusing(conn, statement, result_left, &mut held)
+                    let run = || execute::run_reusing(conn, statement, result_left, &mut held);
+                    self.capture.statement(conn, statement, self.origin(), is_alone, run)
                 })
             });
             match outcome {

@@ -15,8 +15,11 @@ use crate::apply::repair::Repairs;
 use crate::apply::step::{Step, StepKind};
 use crate::apply::writer::{Writer, connection};
 use crate::exec::directives::{Directive, directive};
+use crate::exec::feed_pragmas::{FeedPragma, is_acknowledgement};
 use crate::exec::plain_dml::is_plain_dml;
 use crate::exec::{compile, leases};
+use crate::feature_versions::FEEDS_FEATURE_VERSION;
+use crate::feeds::store::Origin;
 use crate::policy::analyze;
 use crate::policy::modules::creates_virtual_table;
 use crate::runtime::error::is_corruption;
@@ -84,8 +87,10 @@ impl Writer {
             return Ok(Outcome::Done(result));
         }
         let conn = connection(&self.conn)?;
+        self.capture.is_enabled = applied.feature_version() >= FEEDS_FEATURE_VERSION;
         let running = CommandRun {
             conn,
+            capture: &self.capture,
             index,
             slot,
             timestamp_us,
@@ -155,6 +160,13 @@ impl Writer {
                 key.store(conn, key_limits, (index, timestamp_us), result)?;
             }
             if result.is_ok() {
+                self.capture.store(conn, Origin { index, timestamp_us })?;
+                if let [only] = &command.statements[..]
+                    && let Some(FeedPragma::Create { .. }) = FeedPragma::parse(only)
+                {
+                    // The first feed creates internal tables, which a rollback may remove again.
+                    (self.stale_settings, self.stale_statistics) = (true, true);
+                }
                 self.advance_data_version((index, slot), command, applied)?;
             }
         }
@@ -238,6 +250,7 @@ impl Writer {
         let is_simple = |s: &Statement| {
             s.sql.is_empty()
                 || is_dml(&s.sql)
+                || is_acknowledgement(s)
                 || matches!(
                     directive(s),
                     Some(Directive::LastInsertRowid(_) | Directive::ForeignKeys(_))

@@ -11,6 +11,7 @@ use quorumlite_base::host::memory_folder::MemoryFolder;
 
 use crate::apply::open;
 use crate::apply::writer::Writer;
+use crate::feeds::store::states;
 use crate::policy::{analyze, schema};
 use crate::read::gate::Eviction;
 use crate::speculative::write_history::WriteHistory;
@@ -165,8 +166,10 @@ impl Writer {
         self.virtual_tables = schema::has_virtual_tables(&conn)?;
         self.references = schema::has_references(&conn)?;
         self.stale_statistics = analyze::read_statistics(&conn)?;
+        shared.publish_feeds(states(&conn)?);
         (self.conn, self.applied, self.dedup) = (Some(conn), applied, dedup);
         self.switches = Switches::default();
+        self.capture.reconnected();
         self.publish_settings()?;
         *shared.written.lock() = WriteHistory::after(self.applied.index());
         shared.publish_applied(&self.applied);

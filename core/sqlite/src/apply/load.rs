@@ -21,6 +21,8 @@ use crate::apply::load_step::{
 };
 use crate::apply::writer::{Writer, connection, voided};
 use crate::exec::connection::prepare_to_check;
+use crate::feeds::operations::record_load;
+use crate::feeds::store::Origin;
 use crate::runtime::internal;
 use crate::runtime::internal::{INTERNAL_PREFIX, node_error};
 use crate::state::meta;
@@ -226,6 +228,7 @@ fn copy_internal_tables(
         s.execute([IN_PROGRESS])
     })?;
     meta::put(new, LOADED, load.cast_signed())?;
+    record_load(old, new, Origin { index: applied.index(), timestamp_us: applied.timestamp_us })?;
     applied.store(&Applied::default(), false, new)?;
     internal::run(new, "COMMIT")?;
     set_journal_mode(new, "wal")

@@ -5,11 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorumlite_base::error::Result;
+use quorumlite_base::host::memory_folder::MemoryFolder;
 use rusqlite::Connection;
 
 use crate::apply::writer::Writer;
 use crate::exec::connection;
 use crate::feature_versions::FeatureVersions;
+use crate::feeds::capture::Capture;
+use crate::feeds::store::{has_feeds, states};
 use crate::policy::analyze;
 use crate::policy::schema::{has_references, has_virtual_tables, uses_changes};
 use crate::runtime::{budget, internal};
@@ -20,6 +23,7 @@ use crate::state::settings::Switches;
 use crate::storage::checkpointer::Checkpointer;
 use crate::storage::database::{Database, Shared};
 use crate::storage::integrity::IntegrityCache;
+use crate::vfs::disk;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::file_names::FileNames;
 use crate::vfs::paths::Files;
@@ -45,16 +49,21 @@ impl Database {
         let references = has_references(&conn)?;
         let uses_changes = uses_changes(&conn)?;
         let stale_statistics = analyze::read_statistics(&conn)?;
+        // Temporary files in memory would save nothing, and have a quota.
+        let is_on_disk = !MemoryFolder::is_memory_path(&files.main);
+        let capture = Capture::new(is_on_disk.then(disk::name).transpose()?);
         let checkpointer = Checkpointer::open(&files.main)?;
         files.sync_dir()?;
         let names = Arc::new(FileNames::of(&files.main, &files.wal)?);
         let mark = CrashMarker::open(dir, applied.index());
         let shared = Arc::new(Shared::new(files, names, checkpointer, &applied, &mark, &lock));
         shared.readers.require_files(shared.names.clone());
+        shared.publish_feeds(states(&conn)?);
         let mut writer = Writer {
             shared: shared.clone(),
             conn: Some(conn),
             dedup,
+            capture,
             applied,
             stale_statistics,
             new_statistics: false,
@@ -91,6 +100,8 @@ pub(crate) fn open_writer(
         internal::run(&conn, "COMMIT")?;
     }
     let applied = Applied::load(&conn)?;
+    // This fails if there are feeds that this build cannot record.
+    has_feeds(&conn)?;
     let dedup = DedupTable::load(&conn, limits)?;
     Ok((conn, applied, dedup))
 }

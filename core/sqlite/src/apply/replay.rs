@@ -17,7 +17,9 @@ use crate::exec::directives::directive;
 use crate::exec::execute::{
     RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction, run_repeated,
 };
+use crate::exec::feed_pragmas::is_acknowledgement;
 use crate::exec::stale_caches::StaleCaches;
+use crate::feeds::capture::Mark;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;
 use crate::runtime::internal::transaction_lost;
@@ -28,6 +30,8 @@ use crate::state::record::CommandResult;
 #[derive(Default)]
 struct Replay {
     stale_caches: StaleCaches,
+    /// One for each open savepoint.
+    marks: Vec<Mark>,
     /// The number of the current statement, for messages.
     number: usize,
 }
@@ -64,7 +68,8 @@ impl CommandRun<'_> {
         steps: &[Step],
         replay: &mut Replay,
     ) -> Result<CommandResult> {
-        let (CommandRun { conn, index, .. }, Replay { stale_caches, number }) = (self, replay);
+        let CommandRun { conn, index, capture, .. } = self;
+        let Replay { stale_caches, marks, number } = replay;
         let nothing = ExecuteResult { index: *index, ..ExecuteResult::default() };
         let mut results = Vec::with_capacity(statements.len());
         for (i, (statement, step)) in statements.iter().zip(steps).enumerate() {
@@ -79,17 +84,20 @@ impl CommandRun<'_> {
                 StepKind::Savepoint => {
                     internal::run(conn, SAVEPOINT)?;
                     stale_caches.savepoint();
+                    marks.push(capture.mark());
                     continue;
                 }
                 StepKind::Release => {
                     internal::run(conn, RELEASE_SAVEPOINT)?;
                     stale_caches.release();
+                    marks.pop();
                     continue;
                 }
                 StepKind::RollBack => {
                     compile::roll_back_to(conn, ROLLBACK_TO_SAVEPOINT)?;
                     internal::run(conn, RELEASE_SAVEPOINT)?;
                     stale_caches.roll_back();
+                    capture.roll_back(conn, &marks.pop().unwrap_or_default())?;
                     continue;
                 }
             }
@@ -104,18 +112,20 @@ impl CommandRun<'_> {
             }
             // A statement that failed during speculative execution had no effect there.
             let fails = step.seen.error.is_some();
+            let mark = fails.then(|| capture.mark());
             if fails {
                 internal::run(conn, "SAVEPOINT quorumlite_statement")?;
             }
             let context = CommandContext { timestamp_us: step.timestamp_us, seed: step.seed };
             let context = command_context::enter(context);
-            let now = split_failure(match &step.answers {
+            let run = || match &step.answers {
                 Some(answers) => answers.replay(conn, statement, self.virtual_tables),
                 None if !step.repeats.is_empty() => {
                     run_repeated(conn, statement, &step.repeats, self.virtual_tables)
                 }
                 None => run_in_transaction(conn, statement, self.virtual_tables),
-            })?;
+            };
+            let now = split_failure(capture.statement(conn, statement, self.origin(), false, run))?;
             drop(context);
             if conn.is_autocommit() {
                 return match now {
@@ -125,7 +135,7 @@ impl CommandRun<'_> {
             }
             if let Err(error) = &now
                 && !fails
-                && error.code() == "SQL_TOO_LONG"
+                && (error.code() == "SQL_TOO_LONG" || is_acknowledgement(statement))
             {
                 // Trying again would not help.
                 return Ok(Err(error.clone()));
@@ -138,9 +148,10 @@ impl CommandRun<'_> {
                 result.rows_affected = now.rows_affected;
                 result.last_insert_rowid = now.last_insert_rowid;
             }
-            if fails {
+            if let Some(mark) = mark {
                 compile::roll_back_to(conn, "ROLLBACK TO quorumlite_statement")?;
                 internal::run(conn, "RELEASE quorumlite_statement")?;
+                capture.roll_back(conn, &mark)?;
             }
             stale_caches.ran(statement, fails);
         }

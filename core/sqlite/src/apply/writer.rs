@@ -12,6 +12,7 @@ use crate::apply::entry::{Entry, EntryKind};
 use crate::apply::locked;
 use crate::feature_versions;
 use crate::feature_versions::FeatureVersions;
+use crate::feeds::capture::Capture;
 use crate::policy::analyze;
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
@@ -35,6 +36,7 @@ pub struct Writer {
     /// None only when reopening after an install failed.
     pub(crate) conn: Option<Connection>,
     pub(crate) dedup: DedupTable,
+    pub(crate) capture: Capture,
     pub applied: Applied,
     /// Cached statistics or full-text options may differ from the file, so the next command reloads
     /// the schema.
@@ -364,6 +366,7 @@ impl Writer {
             self.voids.extend(self.shared.watchdog.begin(connection(&self.conn)?, first..=last));
         }
         internal::run(connection(&self.conn)?, "BEGIN IMMEDIATE")?;
+        self.capture.begin_transaction();
         if std::mem::take(&mut self.stale_settings) {
             self.load_settings()?;
         }
@@ -470,6 +473,7 @@ impl Writer {
         let conn = connection(&self.conn)?;
         let carried = self.dedup.store(conn, &applied)?;
         applied.store(&self.applied, carried, conn)?;
+        let feeds = self.capture.feeds(conn)?;
         // Check this first: an entry committed meanwhile may void this one.
         if !is_committed() {
             return Ok(Attempt::Uncommitted);
@@ -480,6 +484,7 @@ impl Writer {
         self.shared.publish_committing(&applied);
         internal::run(conn, "COMMIT")?;
         self.dedup.committed();
+        self.capture.committed();
         if std::mem::take(&mut self.new_statistics) {
             self.shared.readers.statistics_changed();
         }
@@ -495,6 +500,7 @@ impl Writer {
         if let Some(simulator) = simulator() {
             simulator.after_commit();
         }
+        self.shared.publish_feeds(feeds);
         self.shared.publish_applied(&self.applied);
         Ok(Attempt::Committed(results))
     }

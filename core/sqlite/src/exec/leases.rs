@@ -9,6 +9,7 @@ use quorumlite_base::value::Value;
 use rusqlite::{Connection, OptionalExtension};
 
 use crate::exec::cursor::StatementOutcome;
+use crate::exec::feed_pragmas::is_acknowledgement;
 use crate::runtime::error::Failure;
 use crate::runtime::internal;
 use crate::sql::identifier;
@@ -132,7 +133,7 @@ impl Lease {
         })
     }
 
-    fn load(conn: &Connection, name: &str) -> Result<Option<Lease>> {
+    pub(crate) fn load(conn: &Connection, name: &str) -> Result<Option<Lease>> {
         let text: Option<String> =
             internal::with(conn, FIND, |s| s.query_row([key(name)], |row| row.get(0)).optional())?;
         let damaged = || meta::not_a_replica("the row of a lock cannot be read");
@@ -159,9 +160,11 @@ pub fn guard(name: &str, token: u64) -> String {
     format!("{GUARD}'{token} {}'", name.replace('\'', "''"))
 }
 
-/// Whether `statements` is one statement of a [`Claim`], and so writes no user data.
+/// Whether `statements` is one statement of a [`Claim`] or one acknowledgement of a feed, and so
+/// writes no user data.
 pub fn is_claim(statements: &[Statement]) -> bool {
-    matches!(statements, [only] if [TAKE, RENEW, RELEASE].contains(&&*only.sql))
+    matches!(statements, [only] if [TAKE, RENEW, RELEASE].contains(&&*only.sql)
+        || is_acknowledgement(only))
 }
 
 /// Whether `statement` is a lock pseudo-pragma.

@@ -6,17 +6,30 @@
 use bytes::{Buf, BufMut, Bytes};
 use quorumlite_base::statement::Params;
 use quorumlite_base::value::Value;
+use rusqlite::types::ValueRef;
 
 use crate::state::hashing::{BLOB, INTEGER, NULL, REAL, TEXT};
 
 /// Appends `value`, which must be shorter than 4 GiB.
 pub(crate) fn pack(value: &Value, out: &mut Vec<u8>) {
+    let value = match value {
+        Value::Null => ValueRef::Null,
+        Value::Integer(integer) => ValueRef::Integer(*integer),
+        Value::Real(real) => ValueRef::Real(*real),
+        Value::Text(text) => ValueRef::Text(text.as_bytes()),
+        Value::Blob(blob) => ValueRef::Blob(blob),
+    };
+    pack_ref(value, out);
+}
+
+/// As [`pack`]. Text must be valid UTF-8.
+pub(crate) fn pack_ref(value: ValueRef<'_>, out: &mut Vec<u8>) {
     let (tag, content): (u8, &[u8]) = match value {
-        Value::Null => (NULL, &[]),
-        Value::Integer(integer) => (INTEGER, &integer.to_le_bytes()),
-        Value::Real(real) => (REAL, &real.to_le_bytes()),
-        Value::Text(text) => (TEXT, text.as_bytes()),
-        Value::Blob(blob) => (BLOB, blob),
+        ValueRef::Null => (NULL, &[]),
+        ValueRef::Integer(integer) => (INTEGER, &integer.to_le_bytes()),
+        ValueRef::Real(real) => (REAL, &real.to_le_bytes()),
+        ValueRef::Text(text) => (TEXT, text),
+        ValueRef::Blob(blob) => (BLOB, blob),
     };
     out.push(tag);
     if matches!(tag, TEXT | BLOB) {

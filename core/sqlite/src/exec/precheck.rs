@@ -6,6 +6,7 @@
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
 
+use crate::exec::feed_pragmas::{FeedPragma, check_build};
 use crate::exec::{directives, foreign_keys, leases};
 use crate::policy::{local_time, pragmas, refusals};
 use crate::sql::{after_blanks, first_keyword, is_dml, is_one_of, only_statement, trim};
@@ -39,6 +40,9 @@ fn refusal(statement: &Statement) -> Option<Error> {
     }
     if leases::is_lock_statement(statement) || sql == foreign_keys::ASSERT_FOREIGN_KEYS {
         return None;
+    }
+    if FeedPragma::parse(statement).is_some() {
+        return check_build().err();
     }
     if let Some(request) = settings::request(statement) {
         return request.err();

@@ -13,12 +13,16 @@ use crate::exec::directives::{Directive, directive};
 use crate::exec::execute::{
     RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction,
 };
+use crate::exec::feed_pragmas::FeedPragma;
 use crate::exec::packed::Repeats;
 use crate::exec::program::Program;
 use crate::exec::recorded_calls::RecordedCalls;
 use crate::exec::stale_caches::StaleCaches;
 use crate::exec::with_callbacks::CallbackEffect;
 use crate::exec::{compile, connection, execute, foreign_keys};
+use crate::feeds::hook::Hook;
+use crate::feeds::operations::acknowledge;
+use crate::feeds::store::has_feeds;
 use crate::policy::authorizer::UserStatement;
 use crate::policy::request::Role;
 use crate::policy::table_access::TableRecorder;
@@ -108,6 +112,8 @@ struct Compiled {
 
 pub(crate) struct SpeculativeExecutor {
     conn: Connection,
+    /// Records nothing, but makes statements cost as many steps as during apply.
+    hook: Hook,
     /// The VFS for temporary files.
     vfs: &'static CStr,
     should_stop: Box<dyn Fn() -> bool + Send>,
@@ -143,6 +149,7 @@ impl SpeculativeExecutor {
         let conn = connection::open_speculative(path, prepare, should_stop.clone())?;
         Ok(SpeculativeExecutor {
             conn,
+            hook: Hook::default(),
             vfs: vfs_of(path)?,
             should_stop: Box::new(should_stop),
             compiled_texts: Default::default(),
@@ -174,6 +181,9 @@ impl SpeculativeExecutor {
             }
             _ => {
                 self.refresh_schema(statistics)?;
+                if self.hook.set(&self.conn, has_feeds(&self.conn)?) {
+                    self.compiled_texts.clear();
+                }
                 self.budget = settings::write_steps(&self.conn)?;
                 let count =
                     |s: &mut CachedStatement<'_>| s.query_row([], |row| row.get::<_, u32>(0));
@@ -269,6 +279,16 @@ impl SpeculativeExecutor {
         if let Some(directive) = directive(statement).filter(|d| d.keeps_programs(&self.conn)) {
             directive.apply(&self.conn).map_err(Failure::Node)?;
             return Ok(SpeculativeOutcome::not_run(Ok(StatementOutcome::default()), false));
+        }
+        if let Some(FeedPragma::Acknowledge(acknowledgement)) = FeedPragma::parse(statement) {
+            let done = match options.only_reads {
+                true => Err(refusals::write_in_query()),
+                false => acknowledge(&self.conn, acknowledgement, true).map_err(Failure::Node)?,
+            };
+            return Ok(SpeculativeOutcome::not_run(
+                done.map(|()| StatementOutcome::default()),
+                true,
+            ));
         }
         let (sql, callbacks) = (&statement.sql, &options.callbacks);
         self.is_plain &= is_dml(sql);

@@ -28,7 +28,8 @@ mod tag {
 ///
 /// The hash covers `sqlite_schema` without root pages, `user_version`, `application_id`, the
 /// encoding, and all rows with their visible rowids, including SQLite's tables and shadow tables.
-/// It excludes our internal tables, virtual generated columns and the page layout.
+/// It also covers change feeds, but not our other internal tables, virtual generated columns or the
+/// page layout.
 ///
 /// # Errors
 /// SQLite's errors; `SQLITE_INTERRUPT` if the connection's deadline passed.
@@ -66,8 +67,20 @@ fn hash_all(conn: &Connection, begun: impl FnOnce()) -> rusqlite::Result<(String
             hash_rows(&transaction, &select, &mut hash)?;
         }
     }
+    hash_feeds(&transaction, &mut hash)?;
     transaction.rollback()?;
     Ok((hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect(), index))
+}
+
+/// Adds nothing if there is no feed.
+fn hash_feeds(conn: &Connection, hash: &mut Sha256) -> rusqlite::Result<()> {
+    let feeds = "SELECT * FROM _quorumlite_feeds ORDER BY slot";
+    let has_table = "SELECT 1 FROM sqlite_schema WHERE name = '_quorumlite_feeds'";
+    if conn.prepare(has_table)?.exists([])? && conn.prepare(feeds)?.exists([])? {
+        hash_rows(conn, feeds, hash)?;
+        hash_rows(conn, "SELECT * FROM _quorumlite_changes ORDER BY id", hash)?;
+    }
+    Ok(())
 }
 
 fn applied_index(conn: &Connection) -> rusqlite::Result<u64> {

@@ -12,8 +12,10 @@ use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::host::{disk, files, system};
 use quorumlite_base::status::Halted;
 use quorumlite_base::sync::Mutex;
+use tokio::sync::watch;
 
 use crate::exec::preflight::Preflight;
+use crate::feeds::FeedState;
 use crate::read::readers;
 use crate::read::readers::Readers;
 use crate::runtime::limits::MIN_FREE_BYTES;
@@ -54,6 +56,7 @@ pub(crate) struct Shared {
     /// The highest applied or committed version; 0 before the first log entry.
     feature_version: Arc<AtomicU32>,
     applied: Mutex<Applied>,
+    feeds: watch::Sender<Vec<FeedState>>,
     durable: Mutex<Option<Position>>,
     /// Held during a write transaction, or to exclude one.
     pub write_lock: Mutex<()>,
@@ -135,6 +138,11 @@ impl Database {
     /// The applied state, published after each commit.
     pub fn applied(&self) -> Applied {
         self.shared.applied.lock().clone()
+    }
+
+    /// All feeds, by name. A change is published before the applied index that includes it.
+    pub fn watch_feeds(&self) -> watch::Receiver<Vec<FeedState>> {
+        self.shared.feeds.subscribe()
     }
 
     /// The applied [`Applied::data_version`].
@@ -362,6 +370,7 @@ impl Shared {
                 applied.position.map_or(0, |_| applied.feature_version()).into(),
             ),
             applied: Mutex::new(applied.clone()),
+            feeds: watch::Sender::default(),
             durable: Mutex::new(None),
             write_lock: Mutex::new(()),
             checkpointer: Mutex::new(checkpointer),
@@ -419,6 +428,10 @@ impl Shared {
 
     pub(crate) fn publish_committing(&self, applied: &Applied) {
         self.committing_index.store(applied.index(), Ordering::SeqCst);
+    }
+
+    pub(crate) fn publish_feeds(&self, feeds: Vec<FeedState>) {
+        self.feeds.send_if_modified(|known| std::mem::replace(known, feeds) != *known);
     }
 
     pub(crate) fn publish_applied(&self, applied: &Applied) {

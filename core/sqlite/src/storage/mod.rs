@@ -9,6 +9,7 @@ pub(crate) mod content_hash;
 pub(crate) mod copy;
 pub(crate) mod database;
 pub(crate) mod dump;
+pub(crate) mod feeds;
 pub(crate) mod image;
 pub(crate) mod image_file;
 pub(crate) mod integrity;

@@ -30,6 +30,7 @@ mod state_connection_caches;
 mod state_copy;
 mod state_external_content;
 mod state_feature_versions;
+mod state_feeds;
 mod state_foreign_keys;
 mod state_image;
 mod state_keys;

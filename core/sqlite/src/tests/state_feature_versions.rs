@@ -36,7 +36,10 @@ fn the_feature_version_is_durable_and_monotonic() {
     assert_eq!(conn.query_row(format, [], |row| row.get::<_, i64>(0)).unwrap(), 2);
     let mut r = r.reopen();
     assert_eq!(r.writer.applied().raised, raised);
-    let e = r.writer.support(FeatureVersions::default()).unwrap_err();
+    let e = r
+        .writer
+        .support(feature_versions(FIRST_FEATURE_VERSION, FIRST_FEATURE_VERSION + 1))
+        .unwrap_err();
     assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
     let e = r
         .writer

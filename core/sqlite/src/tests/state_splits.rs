@@ -7,10 +7,12 @@ use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 
+use super::state_feeds::{create, enable_feeds, single};
 use super::state_support::*;
 use crate::apply::command::Command;
 use crate::apply::entry::{Entry, EntryKind};
 use crate::apply::step::{Observed, Step, StepKind, digest_error};
+use crate::feeds;
 use crate::state::dedup::Limits;
 use crate::state::keys::{Key, KeyLimits};
 use crate::state::record::CommandResult;
@@ -103,6 +105,23 @@ pub(super) fn statement(virtual_tables: bool) -> impl Strategy<Value = Statement
     })
 }
 
+/// Feed pragmas, and statements that feeds treat specially. The feed `small` is often lost.
+fn feed_statement() -> impl Strategy<Value = Statement> {
+    let others = prop::sample::select(vec![
+        create("small", &["t", "log"], 2000),
+        create("extra", &["extra"], 1 << 20),
+        feeds::drop("small"),
+        feeds::drop("all"),
+        "DELETE FROM log".into(),
+        "ALTER TABLE log ADD COLUMN added REAL DEFAULT 3".into(),
+        "ALTER TABLE extra RENAME TO moved".into(),
+        "ALTER TABLE moved RENAME TO extra".into(),
+    ]);
+    let acknowledge = (prop::sample::select(vec!["all", "small"]), 1..8u64)
+        .prop_map(|(name, position)| feeds::acknowledge(name, position, None));
+    prop_oneof![2 => others, 1 => acknowledge]
+}
+
 prop_compose! {
     fn a_command(virtual_tables: bool)(
         client in 0..7u128,
@@ -110,8 +129,10 @@ prop_compose! {
         acked_below in 0..14u64,
         seed in any::<u64>(),
         statements in prop_oneof![
-            prop::collection::vec(statement(virtual_tables), 1),
-            prop::collection::vec(statement(virtual_tables), 1..4),
+            3 => prop::collection::vec(statement(virtual_tables), 1),
+            3 => prop::collection::vec(statement(virtual_tables), 1..4),
+            1 => prop::collection::vec(feed_statement(), 1),
+            1 => (feed_statement(), statement(virtual_tables)).prop_map(|(a, b)| vec![a, b]),
         ],
         steps in prop_oneof![
             2 => Just(Vec::new()),
@@ -167,7 +188,13 @@ fn a_kind(virtual_tables: bool) -> impl Strategy<Value = EntryKind> {
 fn a_log(virtual_tables: bool) -> impl Strategy<Value = Vec<Entry>> {
     let schema = SCHEMA.iter().copied();
     let schema: Vec<_> = schema.filter(|sql| virtual_tables || !uses_virtual_tables(sql)).collect();
-    prop::collection::vec(a_kind(virtual_tables), 1..30).prop_map(move |kinds| {
+    let kinds = prop::collection::vec(a_kind(virtual_tables), 1..30);
+    (kinds, prop::option::of(0..4usize)).prop_map(move |(mut kinds, feeds_from)| {
+        if let Some(from) = feeds_from.map(|from| from.min(kinds.len())) {
+            kinds.insert(from, enable_feeds(0).kind);
+            kinds.insert(from + 1, single(101, create("all", &[], 1 << 20)).kind);
+            kinds.insert(from + 2, single(102, create("small", &["t", "log"], 2000)).kind);
+        }
         let first = entry(1, vec![command(100, 1, 0, &schema)]);
         let rest =
             kinds.into_iter().zip(2..).map(|(kind, index)| Entry { position: at(index), kind });
@@ -256,6 +283,9 @@ fn restore_from_image(from: &Replica) -> Replica {
 fn assert_same_state(a: &Replica, b: &Replica) {
     // Compare tables first, for a more useful failure message.
     assert_eq!(a.tables(), b.tables());
+    assert_eq!(a.db.feeds().unwrap(), b.db.feeds().unwrap());
+    let records = |r: &Replica| r.db.feed_records("all", 0, usize::MAX).ok();
+    assert_eq!(records(a), records(b));
     assert_eq!(a.state(), b.state());
 }
 

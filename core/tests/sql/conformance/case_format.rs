@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 
-use quorumlite::{ExecuteResult, Params, Rows, Statement, Value};
+use quorumlite::{ExecuteResult, FeedOptions, Params, Rows, Statement, Value};
 use serde::Deserialize;
 
 #[derive(Deserialize)]
@@ -40,6 +40,9 @@ struct RawStep {
     transaction: Option<Vec<Action>>,
     watch: Option<String>,
     watch_next: Option<bool>,
+    feed: Option<FeedAction>,
+    tables: Option<Vec<String>>,
+    snapshot: Option<bool>,
     in_transaction: Option<bool>,
     params: Option<RawParams>,
     columns: Option<Vec<String>>,
@@ -48,6 +51,27 @@ struct RawStep {
     last_insert_rowid: Option<i64>,
     results: Option<Vec<RawOutcome>>,
     error: Option<ExpectedError>,
+}
+
+/// The value of the verb `feed`.
+#[derive(Deserialize, Debug, Clone, Copy, PartialEq)]
+#[serde(rename_all = "snake_case")]
+pub enum FeedAction {
+    Create,
+    Drop,
+    List,
+    Open,
+    Next,
+    Idle,
+    Ack,
+    AckStatement,
+}
+
+/// An action on the feed `name`. Only `Create` uses the options.
+pub struct FeedCall {
+    pub action: FeedAction,
+    pub name: String,
+    pub options: FeedOptions,
 }
 
 /// One action of a transaction callback.
@@ -120,6 +144,7 @@ pub enum Call {
     Watch(Statement),
     /// Whether a result must arrive.
     WatchNext(bool),
+    Feed(FeedCall),
 }
 
 /// One call and its expected outcome.
@@ -199,6 +224,7 @@ impl Step {
             Call::Transaction(actions) => format!("transaction: {actions:?}"),
             Call::Watch(s) => format!("watch: {}", s.sql),
             Call::WatchNext(arrives) => format!("watch_next: {arrives}"),
+            Call::Feed(call) => format!("feed: {:?}", call.action),
             Call::Batch(list) => {
                 let sql: Vec<_> = list.iter().map(|s| s.sql.as_str()).collect();
                 format!("execute_batch: {}", sql.join("; "))
@@ -315,12 +341,24 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
     Ok(Step { call, outcomes, error: raw.error.clone(), in_transaction: None })
 }
 
-/// The call, if the step uses a live query.
+/// The call, if the step uses a live query or a feed.
 fn subscription_call(raw: &RawStep, prefix: &str) -> Result<Option<Call>, String> {
-    Ok(Some(match (&raw.watch, raw.watch_next) {
-        (None, None) => return Ok(None),
-        (Some(sql), None) => Call::Watch(statement(sql, &raw.params, prefix)?),
-        (None, Some(arrives)) if raw.params.is_none() => Call::WatchNext(arrives),
+    if (raw.tables.is_some() || raw.snapshot.is_some()) && raw.feed != Some(FeedAction::Create) {
+        return Err("only the creation of a feed takes tables and snapshot".into());
+    }
+    Ok(Some(match (&raw.watch, raw.watch_next, raw.feed) {
+        (None, None, None) => return Ok(None),
+        (Some(sql), None, None) => Call::Watch(statement(sql, &raw.params, prefix)?),
+        (None, Some(arrives), None) if raw.params.is_none() => Call::WatchNext(arrives),
+        (None, None, Some(action)) if raw.params.is_none() => {
+            let tables = raw.tables.as_ref();
+            let options = FeedOptions {
+                tables: tables.map(|all| all.iter().map(|t| t.replace("{p}", prefix)).collect()),
+                snapshot: raw.snapshot.unwrap_or(false),
+                ..FeedOptions::default()
+            };
+            Call::Feed(FeedCall { action, name: format!("{prefix}feed"), options })
+        }
         _ => return Err("a step has one verb and the keys that belong to it".into()),
     }))
 }

@@ -70,6 +70,7 @@ async fn run_step(
             .map(|rows| step.outcomes[0].rows_difference(&rows)),
         Call::Watch(statement) => subscriptions.watch(node, statement, &step.outcomes[0]).await,
         Call::WatchNext(arrives) => subscriptions.watch_next(*arrives, &step.outcomes[0]).await,
+        Call::Feed(call) => subscriptions.feed(node, call, &step.outcomes[0]).await,
     };
     if let Some(expected) = step.in_transaction
         && expected != session.in_transaction()
@@ -134,6 +135,7 @@ async fn run(case: &Case, nodes: &[Node], via: usize, p: &str) -> Result<(), Str
             }
         }
     }
+    subscriptions.close_consumer().await;
     Ok(())
 }
 

@@ -1,10 +1,11 @@
-//! The steps that use a live query. Each returns the mismatch, if there is one.
+//! The steps that use a live query or a feed. Each returns the mismatch, if there is one.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorumlite::{Node, Result, Statement, Watch};
+use quorumlite::{Change, Feed, Node, Result, Rows, Statement, Value, Watch};
 
-use super::case_format::Outcome;
+use super::case_format::{FeedAction, FeedCall, Outcome};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const IDLE: Duration = Duration::from_millis(50);
@@ -13,6 +14,8 @@ const IDLE: Duration = Duration::from_millis(50);
 #[derive(Default)]
 pub struct Subscriptions {
     watch: Option<Watch>,
+    consumer: Option<Feed>,
+    position: u64,
 }
 
 impl Subscriptions {
@@ -34,4 +37,70 @@ impl Subscriptions {
             other => Some(format!("received {other:?}")),
         })
     }
+
+    pub async fn feed(
+        &mut self,
+        node: &Node,
+        call: &FeedCall,
+        expected: &Outcome,
+    ) -> Result<Option<String>> {
+        let mut rows: Vec<Vec<Value>> = Vec::new();
+        match call.action {
+            FeedAction::Create => node.create_feed(&call.name, call.options.clone()).await?,
+            FeedAction::Drop => node.drop_feed(&call.name).await?,
+            FeedAction::List => {
+                let listed = node.feeds().await?.into_iter().filter(|info| info.name == call.name);
+                rows.extend(listed.map(|info| vec![Value::Integer(info.lag as i64)]));
+            }
+            FeedAction::Open => {
+                self.close_consumer().await;
+                self.consumer = Some(node.feed(&call.name).await?);
+            }
+            FeedAction::Next => loop {
+                let Some(commit) = self.consumer().next(Some(TIMEOUT)).await? else {
+                    return Ok(Some("no commit arrived".into()));
+                };
+                rows.extend(commit.changes.iter().map(change_row));
+                self.position = commit.position;
+                if commit.last {
+                    break;
+                }
+            },
+            FeedAction::Idle => {
+                if let Some(commit) = self.consumer().next(Some(IDLE)).await? {
+                    return Ok(Some(format!("received {commit:?}")));
+                }
+            }
+            FeedAction::Ack => self.consumer().ack(self.position).await?,
+            FeedAction::AckStatement => {
+                node.execute(self.consumer().ack_statement(self.position)?.sql, ()).await?;
+            }
+        }
+        Ok(expected.rows_difference(&Rows::new(Vec::<String>::new(), rows)))
+    }
+
+    pub async fn close_consumer(&mut self) {
+        if let Some(consumer) = self.consumer.take() {
+            consumer.close().await;
+        }
+    }
+
+    fn consumer(&self) -> &Feed {
+        self.consumer.as_ref().expect("an earlier step opens the feed")
+    }
+}
+
+/// A change as the cases write it.
+fn change_row(change: &Change) -> Vec<Value> {
+    let mut row = vec![
+        Value::from(change.op.as_str()),
+        Value::from(&*change.table),
+        Value::from(change.old_rowid),
+        Value::from(change.new_rowid),
+    ];
+    for values in change.before.iter().chain(&change.after) {
+        let by_name: BTreeMap<&String, &Value> = change.columns.iter().zip(values).collect();
+        row.extend(by_name.into_values().cloned());
+    }
+    row
 }

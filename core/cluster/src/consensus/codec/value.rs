@@ -9,7 +9,7 @@ use quorumlite_base::value::Value;
 use super::message::malformed;
 use crate::proto;
 
-pub(crate) fn value_to_proto(value: &Value) -> proto::Value {
+pub fn value_to_proto(value: &Value) -> proto::Value {
     use proto::value::Kind;
     let kind = match value {
         Value::Null => None,
@@ -21,7 +21,7 @@ pub(crate) fn value_to_proto(value: &Value) -> proto::Value {
     proto::Value { kind }
 }
 
-pub(crate) fn value_from_proto(value: proto::Value) -> Value {
+pub fn value_from_proto(value: proto::Value) -> Value {
     use proto::value::Kind;
     match value.kind {
         None => Value::Null,

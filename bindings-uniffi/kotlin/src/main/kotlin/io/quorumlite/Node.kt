@@ -436,6 +436,64 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     public fun events(): Flow<Event> = eventFlow { open().events() }
 
     /**
+     * Creates the feed [name], which records each later change until it is acknowledged. Does nothing if the
+     * feed exists with the same definition, so every instance may call it at start.
+     *
+     * @param tables the tables to report; by default all, including future ones.
+     * @param snapshot starts the feed with the existing schema and rows.
+     * @param maxBytes the limit on unacknowledged changes; 1 GiB by default. A feed that exceeds it is lost.
+     * @param webhook where the cluster sends the changes. Without it, consume them with [feed].
+     * @throws QuorumliteException.Config if the definition is invalid (`CONFIG_FEED`) or differs from the
+     *   existing one (`CONFIG_FEED_EXISTS`).
+     */
+    public suspend fun createFeed(
+        name: String,
+        tables: List<String>? = null,
+        snapshot: Boolean = false,
+        maxBytes: Long? = null,
+        webhook: Webhook? = null,
+    ) {
+        val checked = text(name, "name")
+        val tableNames = tables?.map { text(it, "each name in tables") }
+        val limit = maxBytes?.let { bytes(it, "maxBytes") }
+        val endpoint = webhook?.toNative()
+        val native = open()
+        detachable { native.createFeed(checked, tableNames, snapshot, limit, endpoint) }
+    }
+
+    /** Deletes a feed and its records. Fails with `CONFIG_FEED_UNKNOWN` if it does not exist. */
+    public suspend fun dropFeed(name: String) {
+        val checked = text(name, "name")
+        val native = open()
+        detachable { native.dropFeed(checked) }
+    }
+
+    /** Lets a cluster that was restored from a backup send the webhook of the feed [name]. */
+    public suspend fun resumeFeed(name: String) {
+        val checked = text(name, "name")
+        val native = open()
+        detachable { native.resumeFeed(checked) }
+    }
+
+    /** Lists the feeds with their positions and lag. */
+    public suspend fun feeds(): List<FeedInfo> {
+        val native = open()
+        return detachable { native.feeds().map { it.toPublic() } }
+    }
+
+    /**
+     * Opens a consumer of the feed [name], which starts after the last acknowledgement. If another consumer is
+     * active, this returns a standby.
+     *
+     * @throws QuorumliteException.Config if the feed does not exist or has a webhook.
+     */
+    public suspend fun feed(name: String): Feed {
+        val checked = text(name, "name")
+        val native = open()
+        return Feed(name, openHandle { native.feed(checked, it) })
+    }
+
+    /**
      * Acquires the cluster-wide lock [name], waiting while it is held. The lock is not reentrant. A coroutine
      * that is cancelled while waiting holds nothing.
      *

@@ -179,7 +179,7 @@ internal fun rows(from: io.quorumlite.ffi.Rows): Rows {
     return Rows(columns, from.rows.map { row -> Row(columns, row.map(::toKotlinValue)) }, from.declaredTypes)
 }
 
-private fun toKotlinValue(v: Value): Any? =
+internal fun toKotlinValue(v: Value): Any? =
     when (v) {
         is Value.Null -> null
         is Value.Integer -> v.value

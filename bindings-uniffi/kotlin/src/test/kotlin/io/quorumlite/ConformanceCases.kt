@@ -10,7 +10,7 @@ import org.tomlj.TomlTable
 
 private val RUNNERS = setOf("sqlite3", "python", "rust", "node", "kotlin", "swift")
 private val KINDS = setOf("Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config")
-private val VERBS = setOf("execute", "execute_batch", "query", "session", "script", "transaction", "watch", "watch_next")
+private val VERBS = setOf("execute", "execute_batch", "query", "session", "script", "transaction", "watch", "watch_next", "feed")
 private val ROWS = setOf("columns", "rows")
 private val COUNTS = setOf("rows_affected", "last_insert_rowid")
 
@@ -42,6 +42,9 @@ internal class Expected(
     val isEmpty: Boolean get() = listOfNotNull(columns, rows, rowsAffected, lastInsertRowid).isEmpty()
 }
 
+/** The arguments of a `feed` step. */
+internal class FeedStep(val action: String, val name: String, val tables: List<String>?, val snapshot: Boolean)
+
 internal class Step(
     val verb: String,
     val calls: List<Call>,
@@ -52,6 +55,7 @@ internal class Step(
     val block: List<Any> = emptyList(),
     /** Whether a `watch_next` step expects a result. */
     val expectsResult: Boolean = true,
+    val feed: FeedStep? = null,
 ) {
     constructor(verb: String, setup: Call) : this(verb, listOf(setup), listOf(Expected()), null)
 
@@ -133,6 +137,7 @@ private fun step(raw: TomlTable, prefix: String): Step {
                 "execute" -> ROWS + COUNTS + "params"
                 "session" -> ROWS + "params" + "in_transaction"
                 "script" -> setOf("rows_affected")
+                "feed" -> setOf("rows", "tables", "snapshot")
                 else -> ROWS + "params"
             }
         raw.only(allowed + setOf(verb, "error"), "step")
@@ -149,7 +154,9 @@ private fun step(raw: TomlTable, prefix: String): Step {
         require(error.first in KINDS && Regex("[A-Z][A-Z0-9_]*").matches(error.second)) { "no error" }
     }
     val expectsResult = raw.getBoolean("watch_next") != false
-    return Step(verb, calls, expected, error, raw.getBoolean("in_transaction"), block, expectsResult)
+    val tables = raw.getArray("tables")?.items()?.map { (it as String).replace("{p}", prefix) }
+    val feed = raw.getString("feed")?.let { FeedStep(it, "${prefix}feed", tables, raw.getBoolean("snapshot") == true) }
+    return Step(verb, calls, expected, error, raw.getBoolean("in_transaction"), block, expectsResult, feed)
 }
 
 private fun block(raw: TomlArray, prefix: String): List<Any> =

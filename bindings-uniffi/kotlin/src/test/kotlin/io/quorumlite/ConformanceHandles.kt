@@ -15,6 +15,8 @@ private val IDLE = 50.milliseconds
 internal class Handles(private val node: Node) : AutoCloseable {
     val session = node.session()
     private var results: ReceiveChannel<Rows>? = null
+    private var consumer: Feed? = null
+    private var position = 0L
 
     /** Runs a `watch` or `watch_next` step. */
     suspend fun watch(step: Step): Rows {
@@ -28,8 +30,41 @@ internal class Handles(private val node: Node) : AutoCloseable {
         return Rows(emptyList(), emptyList())
     }
 
+    /** Runs a `feed` step. */
+    suspend fun feed(step: FeedStep): Rows {
+        val rows = ArrayList<List<Any?>>()
+        when (step.action) {
+            "create" -> node.createFeed(step.name, step.tables, step.snapshot)
+            "drop" -> node.dropFeed(step.name)
+            "list" -> node.feeds().filter { it.name == step.name }.forEach { rows.add(listOf(it.lag)) }
+            "open" -> {
+                consumer?.shutdown()
+                consumer = node.feed(step.name)
+            }
+            "next" -> {
+                do {
+                    val commit = checkNotNull(consumer?.next())
+                    position = commit.position
+                    rows.addAll(commit.changes.map(::changeRow))
+                } while (!commit.last)
+            }
+            "idle" -> assertNull(checkNotNull(consumer).next(IDLE))
+            "ack" -> checkNotNull(consumer).ack(position)
+            "ack_statement" -> node.execute(checkNotNull(consumer).ackStatement(position))
+            else -> error("unknown feed action ${step.action}")
+        }
+        return Rows(emptyList(), rows.map { Row(emptyList(), it) })
+    }
+
     override fun close() {
         results?.cancel()
+        consumer?.close()
         session.close()
     }
+}
+
+private fun changeRow(change: Change): List<Any?> {
+    val row = mutableListOf<Any?>(change.op.name.lowercase(), change.table, change.oldRowid, change.newRowid)
+    for (image in listOfNotNull(change.before, change.after)) row.addAll(image.toMap().toSortedMap().values)
+    return row
 }

@@ -134,6 +134,7 @@ private suspend fun callDifference(node: Node, handles: Handles, step: Step, lev
                     listOf(ExecuteResult(0, 0, 0, rows))
                 }
                 "watch", "watch_next" -> listOf(ExecuteResult(0, 0, 0, handles.watch(step)))
+                "feed" -> listOf(ExecuteResult(0, 0, 0, handles.feed(checkNotNull(step.feed))))
                 else -> listOf(single(node, step.verb, step.calls.single(), level))
             }
         } catch (e: QuorumliteException) {

@@ -3,6 +3,7 @@ package io.quorumlite.future
 import io.quorumlite.BackupSummary
 import io.quorumlite.Config
 import io.quorumlite.ExecuteResult
+import io.quorumlite.FeedInfo
 import io.quorumlite.Member
 import io.quorumlite.MigrationReport
 import io.quorumlite.Node
@@ -100,6 +101,24 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
                 }
             }
         }
+
+    /** Creates a feed, unless it exists with the same definition: see [Node.createFeed]. */
+    @JvmOverloads
+    public fun createFeed(name: String, options: FeedOptions = FeedOptions()): CompletableFuture<Void?> =
+        calls.completion { node.createFeed(name, options.tables, options.snapshot, options.maxBytes, options.webhook) }
+
+    /** Deletes a feed and its records. */
+    public fun dropFeed(name: String): CompletableFuture<Void?> = calls.completion { node.dropFeed(name) }
+
+    /** Lets a cluster that was restored from a backup send the webhook of the feed [name]. */
+    public fun resumeFeed(name: String): CompletableFuture<Void?> = calls.completion { node.resumeFeed(name) }
+
+    /** Lists the feeds with their positions and lag. */
+    public fun feeds(): CompletableFuture<List<FeedInfo>> = calls.promise { node.feeds() }
+
+    /** Opens a consumer, which starts after the last acknowledgement: see [Node.feed]. */
+    public fun feed(name: String): CompletableFuture<AsyncFeed> =
+        calls.promise<AsyncFeed>(abandoned = { it.close() }) { AsyncFeed(node.feed(name), calls) }
 
     /** Applies a folder's migration files, named like `0001_people.sql`: see [Node.migrate]. */
     public fun migrate(folder: String): CompletableFuture<MigrationReport> = calls.promise { node.migrate(folder) }

@@ -4,6 +4,7 @@ package io.quorumlite.future
 
 import io.quorumlite.Consistency
 import io.quorumlite.TransactionMode
+import io.quorumlite.Webhook
 import kotlin.time.Duration
 import kotlin.time.toKotlinDuration
 
@@ -41,6 +42,29 @@ public class ReadOptions private constructor(
     /** The deadline; by default the node's. */
     public fun timeout(timeout: java.time.Duration): ReadOptions =
         ReadOptions(consistency, maxStaleness, timeout.toKotlinDuration())
+}
+
+/** Options for [io.quorumlite.Node.createFeed]. Each method returns a modified copy. */
+public class FeedOptions private constructor(
+    internal val tables: List<String>?,
+    internal val snapshot: Boolean,
+    internal val maxBytes: Long?,
+    internal val webhook: Webhook?,
+) {
+    /** The default options. */
+    public constructor() : this(null, false, null, null)
+
+    /** The tables to report; by default all, including future ones. */
+    public fun tables(tables: List<String>): FeedOptions = FeedOptions(tables.toList(), snapshot, maxBytes, webhook)
+
+    /** Starts the feed with the existing schema and rows. */
+    public fun snapshot(snapshot: Boolean): FeedOptions = FeedOptions(tables, snapshot, maxBytes, webhook)
+
+    /** The limit on unacknowledged changes; 1 GiB by default. A feed that exceeds it is lost. */
+    public fun maxBytes(maxBytes: Long): FeedOptions = FeedOptions(tables, snapshot, maxBytes, webhook)
+
+    /** Where the cluster sends the changes. */
+    public fun webhook(webhook: Webhook): FeedOptions = FeedOptions(tables, snapshot, maxBytes, webhook)
 }
 
 /** Options for [io.quorumlite.Node.transaction]. Each method returns a modified copy. */

@@ -226,6 +226,26 @@ class AsyncNodeTest {
     }
 
     @Test
+    void aFeedResumesAtTheCommitWhoseListenerFailed() {
+        node.createFeed("f", new FeedOptions().tables(List.of("t"))).join();
+        node.execute("INSERT INTO t(v) VALUES ('ann')").join();
+        AsyncFeed failed = node.feed("f").join();
+        failure(IndexOutOfBoundsException.class, failed.listen(commit -> commit.getChanges().get(1)));
+        assertTrue(failed.isClosed());
+        failure(IllegalStateException.class, failed.listen(commit -> {}));
+
+        AsyncFeed feed = node.feed("f").join();
+        feed.listen(commit -> {
+            assertEquals("ann", commit.getChanges().get(0).getAfter().getString("v"));
+            feed.ack(commit.getPosition()).join();
+            feed.close();
+        }).join();
+        assertEquals(0, node.feeds().join().get(0).getLag());
+        node.dropFeed("f").join();
+        failure(QuorumliteException.Config.class, node.feed("f"));
+    }
+
+    @Test
     void callbacksMayBlock() {
         int callers = 4 * Runtime.getRuntime().availableProcessors();
         AtomicInteger waiting = new AtomicInteger();

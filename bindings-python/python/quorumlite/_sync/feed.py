@@ -1,0 +1,164 @@
+# @generated from _async/feed.py by scripts/generate_sync.py.
+"""``Feed``, and the methods of a node that manage change feeds."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, final
+
+from .. import _quorumlite
+from .._changes import Commit, Webhook, make_commit
+from .._generated import FeedInfo, make_feed_info
+from .._handle import Handle
+from .._quorumlite import NativeFeed, NativeNode
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+
+@final
+class Feed(Handle[NativeFeed]):
+    """A consumer of a change feed. ``for`` yields its commits without acknowledging them.
+
+    One consumer of a feed is active in the cluster, and the others are standbys. A consumer closes
+    at the end of its ``with`` block, or when it is garbage collected.
+    """
+
+    __slots__ = ()
+    _CREATED_BY = "node.feed(name)"
+
+    def next(self, timeout: float | None = None) -> Commit | None:
+        """Wait for the next commit. A standby waits until it is active.
+
+        Cancelling a task loses no commit. ``KeyboardInterrupt`` can occur just after a commit was
+        received, so open the feed again if the program continues after one.
+
+        Args:
+            timeout: In seconds; unlimited by default.
+
+        Returns:
+            The commit, or ``None`` at the timeout and after ``close``.
+
+        Raises:
+            ConflictError: ``CONFLICT_FEED``: this consumer was inactive for a while. Discard its
+                unacknowledged commits; the next call continues after the last acknowledgement.
+            ConfigError: The feed exceeded its size limit (``CONFIG_FEED_LOST``) or was dropped
+                (``CONFIG_FEED_UNKNOWN``).
+            ClosedError: The node was closed.
+        """
+        while self._native.ready(timeout).wait():
+            if (fields := self._native.take()) is not None:
+                return make_commit(fields)
+        return None
+
+    def ack(self, position: int) -> None:
+        """Durably acknowledge all commits up to ``position``. Repeating this does nothing.
+
+        Raises:
+            ConflictError: This consumer is not the active one (``CONFLICT_FEED``).
+            ConfigError: The feed has not reached ``position`` (``CONFIG_FEED``).
+        """
+        self._native.ack(position).wait()
+
+    def ack_statement(self, position: int) -> str:
+        """Return a SQL statement that acknowledges all commits up to ``position``.
+
+        The other writes of its batch or transaction take effect exactly once: it fails with
+        ``CONFLICT_FEED`` if this consumer is not active or ``position`` is already acknowledged.
+
+        Raises:
+            ConflictError: This consumer is a standby (``CONFLICT_FEED``).
+        """
+        return self._native.ack_statement(position)
+
+    def close(self) -> None:
+        """End the iteration and let a standby take over. The feed keeps recording."""
+        self._native.close().wait()
+
+    @property
+    def closed(self) -> bool:
+        """Whether ``close`` was called."""
+        return self._native.closed
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Commit:
+        if (commit := (self.next())) is None:
+            raise StopIteration
+        return commit
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, exc_type: object, exc: object, traceback: object) -> None:
+        if not self._native.forked:
+            self.close()
+
+
+class FeedMethods(Handle[NativeNode]):
+    """The methods of ``Node`` for change feeds."""
+
+    __slots__ = ()
+
+    def create_feed(
+        self,
+        name: str,
+        *,
+        tables: Sequence[str] | None = None,
+        snapshot: bool = False,
+        max_bytes: int | None = None,
+        webhook: Webhook | None = None,
+    ) -> None:
+        """Create a feed, which keeps each later change until it is acknowledged.
+
+        Repeating a definition does nothing, so every instance may call this. See docs/feeds.md.
+
+        Args:
+            name: Identifies the feed in the cluster.
+            tables: The tables to report. By default all, including future ones.
+            snapshot: Start with the existing schema and rows.
+            max_bytes: The feed is lost if its unacknowledged changes exceed this; 1 GiB by default.
+            webhook: Where the cluster sends the changes. Such a feed has no other consumer.
+
+        Raises:
+            ConfigError: An argument is invalid (``CONFIG_FEED``), or the feed exists with another
+                definition (``CONFIG_FEED_EXISTS``).
+        """
+        if isinstance(tables, str):
+            raise TypeError(f"tables must be a list of names, such as [{tables!r}]")
+        if not isinstance(webhook, Webhook | None):
+            found = type(webhook).__name__
+            raise TypeError(f"webhook must be quorumlite.Webhook(url), not {found}")
+        _quorumlite.create_feed(self._native, name, tables, snapshot, max_bytes, webhook).wait()
+
+    def drop_feed(self, name: str) -> None:
+        """Delete a feed and its unacknowledged changes.
+
+        Raises:
+            ConfigError: There is no such feed (``CONFIG_FEED_UNKNOWN``).
+        """
+        _quorumlite.drop_feed(self._native, name).wait()
+
+    def resume_feed(self, name: str) -> None:
+        """Let a restored cluster send a feed's webhook. Errors are as for ``drop_feed``."""
+        _quorumlite.resume_feed(self._native, name).wait()
+
+    def feeds(self) -> list[FeedInfo]:
+        """List the feeds and their lag, at the node's consistency level."""
+        return [*map(make_feed_info, _quorumlite.list_feeds(self._native).wait())]
+
+    def feed(self, name: str) -> Feed:
+        """Open a consumer: ``with node.feed("search") as feed:``.
+
+        It starts after the last acknowledgement. If another consumer is active, it is a standby.
+
+        Raises:
+            ConfigError: There is no such feed (``CONFIG_FEED_UNKNOWN``), or it has a webhook
+                (``CONFIG_FEED``).
+        """
+
+        def start() -> Feed:
+            return Feed._wrap(_quorumlite.open_feed(self._native, name).wait(), self)
+
+        return start()

@@ -1,0 +1,114 @@
+//! `quorumlite changes`: prints a feed as JSON lines.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use quorumlite::ipc::{Client, ClientFeed};
+use quorumlite::{Change, Commit, Value};
+use serde_json::json;
+
+use crate::connect::NodeConnection;
+use crate::duration::seconds;
+use crate::failure::Failure;
+use crate::feeds::CaptureArgs;
+use crate::node_options::NodeOptions;
+use crate::output::Output;
+use crate::run::{require_database, unless_interrupted};
+use crate::shell::json_value;
+
+#[derive(Debug, Args)]
+pub struct ChangesArgs {
+    /// The data directory.
+    dir: PathBuf,
+    /// Consume this feed instead of a temporary one. Printed changes are acknowledged.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["tables", "snapshot", "max_bytes"])]
+    feed: Option<String>,
+    #[command(flatten)]
+    capture: CaptureArgs,
+    /// Exit after this long without a change.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    idle_timeout: Option<Duration>,
+    #[command(flatten)]
+    node: NodeOptions,
+}
+
+/// Runs `quorumlite changes`.
+pub fn changes(args: ChangesArgs) -> Result<(), Failure> {
+    require_database(&args.dir)?;
+    let connection = NodeConnection::new(&args.dir, &args.node)?;
+    let done = connection.threads.block_on(consume(&connection.client, args));
+    done.and(connection.close())
+}
+
+/// Closes the feed even after Ctrl-C or an error.
+async fn consume(client: &Client, args: ChangesArgs) -> Result<(), Failure> {
+    let mut feed = client.feed().await?;
+    let mut temporary = None;
+    let printed = unless_interrupted(async {
+        let name = match args.feed {
+            Some(name) => name,
+            None => {
+                let name = feed.create_temporary(args.capture.into_options(None)).await?;
+                temporary = Some(name.clone());
+                name
+            }
+        };
+        feed.open(&name).await?;
+        print_changes(&mut feed, args.idle_timeout).await
+    })
+    .await;
+    match (feed.close().await, temporary) {
+        (Err(error), Some(name)) => {
+            let advice =
+                format!("run `quorumlite feeds DIR drop {name}` to remove the temporary feed");
+            Err(error.with_advice(advice).into())
+        }
+        _ => printed,
+    }
+}
+
+async fn print_changes(
+    feed: &mut ClientFeed,
+    idle_timeout: Option<Duration>,
+) -> Result<(), Failure> {
+    loop {
+        let commits = feed.next_batch(idle_timeout).await?;
+        let Some(position) = commits.last().map(|commit| commit.position) else { return Ok(()) };
+        // On another thread, so that Ctrl-C works while the pipe is full.
+        let printed = tokio::task::spawn_blocking(move || {
+            let mut out = Output::standard();
+            commits.iter().try_for_each(|commit| write_commit(commit, &mut out))?;
+            out.flush()
+        });
+        printed.await.map_err(io::Error::other)??;
+        feed.ack(position).await?;
+    }
+}
+
+/// Writes a line for each change. `last` marks the final line of a transaction.
+fn write_commit(commit: &Commit, out: &mut dyn Write) -> io::Result<()> {
+    let Commit { position, index, snapshot, changes, .. } = commit;
+    let time = jiff::Timestamp::try_from(commit.time).map_err(io::Error::other)?;
+    for (i, change) in changes.iter().enumerate() {
+        let last = commit.last && i + 1 == changes.len();
+        let (op, table, sql) = (change.op.as_str(), json!(&*change.table), json!(change.sql));
+        let [before, after] =
+            [&change.before, &change.after].map(|values| row(change, values.as_deref()));
+        let (old, new) = (json!(change.old_rowid), json!(change.new_rowid));
+        write!(out, r#"{{"position":{position},"index":{index},"time":"{time}","last":{last},"#)?;
+        write!(out, r#""snapshot":{snapshot},"op":"{op}","table":{table},"before":{before},"#)?;
+        writeln!(out, r#""after":{after},"old_rowid":{old},"new_rowid":{new},"sql":{sql}}}"#)?;
+    }
+    Ok(())
+}
+
+/// A JSON object with the columns in their declared order, or `null`.
+fn row(change: &Change, values: Option<&[Value]>) -> String {
+    let Some(values) = values else { return "null".to_owned() };
+    let fields = change.columns.iter().zip(values);
+    let fields: Vec<_> =
+        fields.map(|(name, value)| format!("{}:{}", json!(name), json_value(value))).collect();
+    format!("{{{}}}", fields.join(","))
+}

@@ -1,0 +1,119 @@
+//! `quorumlite feeds`: lists, creates, drops and resumes change feeds.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use quorumlite::{FeedInfo, FeedOptions, Webhook, WebhookFormat};
+use serde_json::json;
+
+use crate::connect::NodeConnection;
+use crate::failure::Failure;
+use crate::generated;
+use crate::node_options::NodeOptions;
+use crate::output::Output;
+use crate::run::require_database;
+
+#[derive(Debug, Args)]
+pub struct FeedsArgs {
+    /// The data directory.
+    dir: PathBuf,
+    #[command(subcommand)]
+    action: Option<Action>,
+    #[command(flatten)]
+    node: NodeOptions,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Create a feed, unless it exists with the same definition.
+    Create {
+        /// The feed's name.
+        name: String,
+        #[command(flatten)]
+        capture: CaptureArgs,
+        /// Let the cluster send the changes to this URL.
+        #[arg(long, value_name = "URL")]
+        webhook: Option<String>,
+        /// The name of the credential that signs the requests.
+        #[arg(long, value_name = "NAME", requires = "webhook")]
+        credential: Option<String>,
+        /// The format of the requests: `rqlite` (the default) or `debezium`.
+        #[arg(long, requires = "webhook")]
+        format: Option<WebhookFormat>,
+    },
+    /// Delete a feed and its unacknowledged changes.
+    Drop {
+        /// The feed's name.
+        name: String,
+    },
+    /// Let a cluster that was restored from a backup send a feed's webhook.
+    Resume {
+        /// The feed's name.
+        name: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct CaptureArgs {
+    /// Record only this table. May be repeated.
+    #[arg(long = "table", value_name = "TABLE")]
+    tables: Option<Vec<String>>,
+    /// Start with the existing rows.
+    #[arg(long)]
+    snapshot: bool,
+    /// The limit for unacknowledged changes, beyond which the feed is lost. Default: 1 GiB.
+    #[arg(long, value_name = "BYTES")]
+    max_bytes: Option<u64>,
+}
+
+impl CaptureArgs {
+    pub fn into_options(self, webhook: Option<Webhook>) -> FeedOptions {
+        let CaptureArgs { tables, snapshot, max_bytes } = self;
+        FeedOptions { tables, snapshot, max_bytes, webhook }
+    }
+}
+
+/// Runs the action, if any, and then lists the feeds.
+pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
+    let FeedsArgs { dir, action, node } = args;
+    require_database(&dir)?;
+    let feeds = NodeConnection::new(&dir, &node)?.once(async move |client| {
+        match action {
+            Some(Action::Create { name, capture, webhook, credential, format }) => {
+                let format = format.unwrap_or_default();
+                let webhook = webhook.map(|url| Webhook { url, credential, format });
+                client.create_feed(&name, capture.into_options(webhook)).await?;
+            }
+            Some(Action::Drop { name }) => client.drop_feed(&name).await?,
+            Some(Action::Resume { name }) => client.resume_feed(&name).await?,
+            None => {}
+        }
+        Ok(client.feeds().await?)
+    })?;
+    let mut out = Output::standard();
+    if json {
+        let feeds: Vec<_> = feeds.into_iter().map(generated::FeedInfo::from).collect();
+        writeln!(out, "{}", json!(feeds))?;
+    } else {
+        feeds.iter().try_for_each(|feed| write_feed(feed, &mut out))?;
+    }
+    Ok(out.flush()?)
+}
+
+/// Describes `feed` in one line.
+pub fn write_feed(feed: &FeedInfo, out: &mut dyn Write) -> io::Result<()> {
+    let FeedInfo { name, tables, lag, lag_bytes, max_bytes, .. } = feed;
+    let tables = if tables.is_empty() { "all tables".to_owned() } else { tables.join(", ") };
+    match feed.lost {
+        true => write!(out, "{name} ({tables}): lost")?,
+        false => write!(out, "{name} ({tables}): lag {lag}, {lag_bytes} of {max_bytes} bytes")?,
+    }
+    if let Some(url) = &feed.webhook_url {
+        write!(out, ", to {url}{}", if feed.paused { ", paused" } else { "" })?;
+    }
+    if let Some(error) = &feed.error {
+        write!(out, ", failing: {error}")?;
+    }
+    writeln!(out)
+}

@@ -1,0 +1,78 @@
+//! `quorumlite feeds` and `quorumlite changes`.
+
+use std::path::Path;
+use std::process::{Child, Stdio};
+use std::time::Instant;
+
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use super::commands::{self, on};
+use super::serve::Served;
+use super::{Lines, TEST_TIMEOUT, ask, end, outcome, run};
+
+fn feeds(dir: &Path, action: &str) -> Value {
+    commands::json(on("feeds --json", dir, action))
+}
+
+fn wait_for_feeds(dir: &Path, is_expected: impl Fn(Value) -> bool) {
+    let begun = Instant::now();
+    while !is_expected(feeds(dir, "")) {
+        assert!(begun.elapsed() < TEST_TIMEOUT, "{}", feeds(dir, ""));
+    }
+}
+
+fn changes(dir: &Path, options: &str) -> (Child, Lines) {
+    let mut command = on("changes", dir, options);
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let lines = Lines::of(child.stdout.take().unwrap());
+    (child, lines)
+}
+
+/// Some fields of the next line, as an array.
+fn next(lines: &Lines, fields: &[&str]) -> Value {
+    let change: Value = serde_json::from_str(&lines.next()).unwrap();
+    fields.iter().map(|field| change[*field].clone()).collect()
+}
+
+#[test]
+fn a_named_feed_is_created_consumed_and_dropped() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path();
+    ask(dir, "CREATE TABLE t(a, b); CREATE TABLE other(a)");
+    let created = outcome(&run(on("feeds", dir, "create audit --table t --max-bytes 9000"), ""));
+    assert_eq!(created, (Some(0), "audit (t): lag 0, 0 of 9000 bytes\n".into(), String::new()));
+    ask(dir, "INSERT INTO other VALUES (0); INSERT INTO t VALUES (1, 'x\"'), (2.5, NULL)");
+    assert_eq!(feeds(dir, "")[0]["lag"], 1);
+
+    let (mut child, lines) = changes(dir, "--feed audit");
+    let fields = ["op", "table", "before", "after", "new_rowid", "last"];
+    assert_eq!(next(&lines, &fields), json!(["insert", "t", null, {"a": 1, "b": "x\""}, 1, false]));
+    assert_eq!(next(&lines, &fields), json!(["insert", "t", null, {"a": 2.5, "b": null}, 2, true]));
+    wait_for_feeds(dir, |feeds| feeds[0]["lag"] == 0);
+    assert_eq!(end(&mut child, Signal::SIGINT), Some(130));
+
+    let once = || outcome(&run(on("changes", dir, "--feed audit --idle-timeout 0.1"), ""));
+    assert_eq!(once(), (Some(0), String::new(), String::new()));
+    assert_eq!(feeds(dir, "drop audit"), json!([]));
+    let (status, _, err) = once();
+    assert!(status == Some(2) && err.contains("CONFIG_FEED_UNKNOWN"), "{err}");
+}
+
+#[test]
+fn a_temporary_feed_is_dropped_even_if_the_tool_is_killed() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path();
+    let mut served = Served::start(dir, "--node-id app");
+    served.wait_for("ready");
+    ask(dir, "CREATE TABLE t(a)");
+    for (signal, status) in [(Signal::SIGINT, Some(130)), (Signal::SIGKILL, None)] {
+        let (mut child, lines) = changes(dir, "--snapshot");
+        assert_eq!(next(&lines, &["snapshot", "sql"]), json!([true, "CREATE TABLE t(a)"]));
+        ask(dir, "INSERT INTO t VALUES (1); DELETE FROM t");
+        assert_eq!(next(&lines, &["op", "after"]), json!(["insert", {"a": 1}]));
+        assert_eq!(next(&lines, &["op", "before"]), json!(["delete", {"a": 1}]));
+        assert_eq!(end(&mut child, signal), status);
+        wait_for_feeds(dir, |feeds| feeds == json!([]));
+    }
+}

@@ -1,0 +1,137 @@
+//! The options of a change feed, and the commits that it delivers.
+
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use crate::error::{Error, Result};
+use crate::value::Value;
+
+/// The definition of a feed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FeedOptions {
+    /// The tables to report, which must exist. `None` means all, including future ones.
+    pub tables: Option<Vec<String>>,
+    /// Whether the feed starts with the existing schema and rows.
+    pub snapshot: bool,
+    /// The limit on unacknowledged changes, in bytes; 1 GiB by default. A feed that exceeds it is
+    /// lost.
+    pub max_bytes: Option<u64>,
+    /// Where the cluster sends the changes.
+    pub webhook: Option<Webhook>,
+}
+
+/// An HTTP endpoint that receives the changes of a feed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Webhook {
+    /// An `http` or `https` URL.
+    pub url: String,
+    /// The name of the signing secret in each node's `credentials` option.
+    pub credential: Option<String>,
+    /// The format of the request body.
+    pub format: WebhookFormat,
+}
+
+/// The JSON format of a webhook request.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub enum WebhookFormat {
+    /// The format of rqlite's change data capture.
+    #[default]
+    Rqlite,
+    /// Debezium's change events.
+    Debezium,
+}
+
+impl WebhookFormat {
+    /// The name of the format in every language.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            WebhookFormat::Rqlite => "rqlite",
+            WebhookFormat::Debezium => "debezium",
+        }
+    }
+}
+
+impl FromStr for WebhookFormat {
+    type Err = Error;
+
+    fn from_str(name: &str) -> Result<Self> {
+        match name {
+            "rqlite" => Ok(WebhookFormat::Rqlite),
+            "debezium" => Ok(WebhookFormat::Debezium),
+            other => Err(Error::config(
+                "CONFIG_FEED",
+                format!("unknown webhook format {other:?}; use \"rqlite\" or \"debezium\""),
+            )),
+        }
+    }
+}
+
+/// The changes of one transaction, or a chunk of about 256 KiB of a larger one.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Commit {
+    /// The position in the feed, below 2^53. Positions are consecutive, and a feed that is dropped
+    /// and created again does not reuse them.
+    pub position: u64,
+    /// The log index. Several transactions can share one.
+    pub index: u64,
+    /// The commit time by the leader's clock.
+    pub time: SystemTime,
+    /// False if more chunks of this transaction follow.
+    pub last: bool,
+    /// Whether these are the schema and rows that existed when the feed was created.
+    pub snapshot: bool,
+    /// The changes in the order of execution. Never empty.
+    pub changes: Vec<Change>,
+}
+
+/// A change to one row, to the schema, or to a whole table.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Change {
+    /// The kind of change.
+    pub op: ChangeOp,
+    /// The table or view, spelled as in the schema.
+    pub table: Arc<str>,
+    /// The names of the values in `before` and `after`. Virtual generated columns are omitted.
+    pub columns: Arc<[String]>,
+    /// The row before an update or delete. Text that is not valid UTF-8 is given as a BLOB.
+    pub before: Option<Vec<Value>>,
+    /// The row after an insert or update.
+    pub after: Option<Vec<Value>>,
+    /// The rowid of `before`; `None` in a WITHOUT ROWID table.
+    pub old_rowid: Option<i64>,
+    /// The rowid of `after`; `None` in a WITHOUT ROWID table.
+    pub new_rowid: Option<i64>,
+    /// Whether an update changed the primary key, or the rowid of a table without one.
+    pub key_changed: bool,
+    /// The statement of a schema change.
+    pub sql: Option<String>,
+}
+
+/// The kind of a [`Change`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum ChangeOp {
+    /// A row was inserted.
+    Insert,
+    /// A row was updated, possibly to the same values.
+    Update,
+    /// A row was deleted.
+    Delete,
+    /// The schema changed. Running [`Change::sql`] makes the same change to a copy.
+    Schema,
+    /// Rows changed that cannot be reported. Read the table again.
+    Reset,
+}
+
+impl ChangeOp {
+    /// The name of the kind in every language.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            ChangeOp::Insert => "insert",
+            ChangeOp::Update => "update",
+            ChangeOp::Delete => "delete",
+            ChangeOp::Schema => "schema",
+            ChangeOp::Reset => "reset",
+        }
+    }
+}

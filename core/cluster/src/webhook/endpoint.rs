@@ -1,0 +1,169 @@
+//! [`Endpoint`]: encodes, signs and posts batches.
+
+use std::error::Error as StdError;
+use std::fmt::Display;
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+
+use quorumlite_base::changes::{Commit, Webhook};
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, Result};
+use reqwest::{Client, RequestBuilder, Url, redirect};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
+
+use super::body;
+use super::options::WebhookOptions;
+use super::signature::Signer;
+use crate::http::{self, Failure};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a response's body is read, only so that the connection can be reused.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Checks a webhook before it is replicated.
+///
+/// # Errors
+/// `CONFIG_FEED` unless the URL is HTTP or HTTPS, without a user name or password.
+pub fn validate(webhook: &Webhook) -> Result<()> {
+    let problem = match Url::parse(&webhook.url) {
+        Err(error) => format!("is invalid: {error}"),
+        Ok(url) if !matches!(url.scheme(), "http" | "https") => {
+            "must begin with http:// or https://".to_owned()
+        }
+        Ok(url) if !url.username().is_empty() || url.password().is_some() => {
+            "is replicated and must not contain a login; use a credential".to_owned()
+        }
+        Ok(_) => return Ok(()),
+    };
+    Err(Error::config("CONFIG_FEED", format!("the webhook's URL {problem}")))
+}
+
+/// Checks the secrets and reads the certificate files, so that `open` reports mistakes.
+pub(crate) fn validate_options(options: &WebhookOptions) -> Result<()> {
+    for (name, secrets) in &options.credentials {
+        Signer::new(name, secrets)?;
+    }
+    if options.ca.is_some() || options.cert.is_some() || options.key.is_some() {
+        // Loading the system's authorities would be slow.
+        tls(options, Some(RootCertStore::empty()))
+            .map_err(|e| Error::config("CONFIG_CERTIFICATE", e.to_string()))?;
+    }
+    Ok(())
+}
+
+/// The receiver of one feed.
+pub(super) struct Endpoint {
+    client: Client,
+    signer: Option<Signer>,
+    webhook: Webhook,
+}
+
+impl Endpoint {
+    /// Blocks while it reads certificates. Fails if this node lacks the credential.
+    pub(super) fn new(webhook: Webhook, options: &WebhookOptions) -> Result<Endpoint, Failure> {
+        let mut signer = None;
+        if let Some(name) = &webhook.credential {
+            let missing = || format!("this node was opened without the credential {name:?}");
+            signer = Some(Signer::new(name, options.credentials.get(name).ok_or_else(missing)?)?);
+        }
+        Ok(Endpoint { client: client(options)?, signer, webhook })
+    }
+
+    /// Encodes a batch and signs it with the current time.
+    pub(super) fn request(
+        &self,
+        id: &str,
+        cluster: &str,
+        feed: &str,
+        commits: &[Commit],
+    ) -> Result<Request, Failure> {
+        let body = body::encode(self.webhook.format, cluster, feed, commits)?;
+        let timestamp = env::wall_clock().duration_since(UNIX_EPOCH)?.as_secs();
+        let mut request = self
+            .client
+            .post(&self.webhook.url)
+            .header("content-type", "application/json")
+            .header("webhook-id", id)
+            .header("webhook-timestamp", timestamp);
+        if let Some(signer) = &self.signer {
+            request = request.header("webhook-signature", signer.sign(id, timestamp, &body));
+        }
+        Ok(Request(request.body(body)))
+    }
+}
+
+/// One delivery attempt.
+pub(super) struct Request(RequestBuilder);
+
+impl Request {
+    /// Succeeds on any 2xx status. Errors omit the URL and the response, which may hold secrets.
+    pub(super) async fn send(self) -> Result<(), Failure> {
+        let mut response = self.0.send().await.map_err(|e| with_causes(&e.without_url()))?;
+        if !response.status().is_success() {
+            return Err(format!("the receiver answered {}", response.status()).into());
+        }
+        let drain = async { while let Ok(Some(_)) = response.chunk().await {} };
+        _ = env::timeout(DRAIN_TIMEOUT, drain).await;
+        Ok(())
+    }
+}
+
+fn with_causes(error: &dyn StdError) -> String {
+    match error.source() {
+        Some(cause) => format!("{error}: {}", with_causes(cause)),
+        None => error.to_string(),
+    }
+}
+
+fn tls(
+    options: &WebhookOptions,
+    default_roots: Option<RootCertStore>,
+) -> Result<ClientConfig, Failure> {
+    let tls = http::tls(options.ca.as_deref().map(roots).transpose()?.or(default_roots))?;
+    Ok(match (&options.cert, &options.key) {
+        (None, None) => tls.with_no_client_auth(),
+        (Some(cert), Some(file)) => {
+            let key =
+                PrivateKeyDer::from_pem_file(file).map_err(|e| unusable("webhook_key", file, e))?;
+            tls.with_client_auth_cert(certificates("webhook_cert", cert)?, key)
+                .map_err(|e| unusable("webhook_key", file, e))?
+        }
+        _ => return Err("give both webhook_cert and webhook_key, or neither".into()),
+    })
+}
+
+fn client(options: &WebhookOptions) -> Result<Client, Failure> {
+    let client = http::client(tls(options, None)?)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(REQUEST_TIMEOUT)
+        // A redirect can turn the POST into a GET, whose success would lose the batch.
+        .redirect(redirect::Policy::none())
+        // The pool's timer would wake an idle node.
+        .pool_idle_timeout(None);
+    Ok(client.build()?)
+}
+
+fn roots(file: &Path) -> Result<RootCertStore, Failure> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates("webhook_ca", file)? {
+        roots.add(certificate).map_err(|e| unusable("webhook_ca", file, e))?;
+    }
+    Ok(roots)
+}
+
+fn certificates(option: &str, file: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+    let all: Vec<_> = CertificateDer::pem_file_iter(file)
+        .and_then(Iterator::collect)
+        .map_err(|e| unusable(option, file, e))?;
+    if all.is_empty() {
+        return Err(unusable(option, file, "it holds no certificate in PEM form"));
+    }
+    Ok(all)
+}
+
+fn unusable(option: &str, file: &Path, reason: impl Display) -> Failure {
+    format!("{option}=\"{}\" cannot be used: {reason}", file.display()).into()
+}

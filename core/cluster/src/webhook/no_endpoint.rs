@@ -1,0 +1,47 @@
+//! Replaces `endpoint.rs` in a build without the Cargo feature `webhooks`.
+
+use quorumlite_base::changes::{Commit, Webhook};
+use quorumlite_base::error::{Error, Result};
+
+use super::options::WebhookOptions;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+fn unsupported() -> Error {
+    Error::config("CONFIG_FEATURE", "this build lacks the Cargo feature `webhooks`")
+}
+
+/// Always fails with `CONFIG_FEATURE`.
+pub fn validate(_: &Webhook) -> Result<()> {
+    Err(unsupported())
+}
+
+pub(crate) fn validate_options(options: &WebhookOptions) -> Result<()> {
+    if *options == WebhookOptions::default() { Ok(()) } else { Err(unsupported()) }
+}
+
+pub(super) enum Endpoint {}
+
+impl Endpoint {
+    pub(super) fn new(_: Webhook, _: &WebhookOptions) -> Result<Endpoint, Failure> {
+        Err(unsupported().into())
+    }
+
+    pub(super) fn request(
+        &self,
+        _: &str,
+        _: &str,
+        _: &str,
+        _: &[Commit],
+    ) -> Result<Request, Failure> {
+        match *self {}
+    }
+}
+
+pub(super) enum Request {}
+
+impl Request {
+    pub(super) async fn send(self) -> Result<(), Failure> {
+        match self {}
+    }
+}

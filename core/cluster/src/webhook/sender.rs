@@ -1,0 +1,159 @@
+//! [`Sender`]: delivers one feed, one request at a time.
+//!
+//! Every leader must form the same batches, so the log decides where they end. An acknowledgement
+//! that reaches `FeedState::sealed` moves it to the newest record. Only sealed records are sent,
+//! split by size, and only the end of a batch is acknowledged. A deposed leader can therefore
+//! repeat a request, but cannot alter or skip one.
+//!
+//! Each acknowledgement is committed during the next request, except the last of a sealed range.
+//! Ranges grow with the backlog, so that wait does not limit throughput.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::changes::Webhook;
+use quorumlite_base::env;
+use quorumlite_base::env::blocking;
+use quorumlite_base::statement::Statement;
+use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::feeds;
+use quorumlite_sqlite::feeds::FeedState;
+
+use super::endpoint::{Endpoint, Request};
+use super::options::WebhookOptions;
+use crate::replica::Replica;
+use crate::routing::writes::Writes;
+
+/// The stored size of a batch, unless one record is larger. All members must use the same value.
+const BATCH_BYTES: usize = 256 << 10;
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const ACK_TIMEOUT: Duration = Duration::from_secs(10);
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+pub(super) struct Sender {
+    pub name: String,
+    /// Distinguishes the feed from a later one with the same name.
+    pub start: u64,
+    pub webhook: Webhook,
+    pub options: WebhookOptions,
+    pub replica: Arc<Replica>,
+    pub writes: Arc<Writes>,
+    /// The last failure, until an attempt succeeds.
+    pub error: Mutex<Option<String>>,
+}
+
+#[derive(Default)]
+struct Progress {
+    /// The last position that the receiver has accepted.
+    delivered: u64,
+    /// Discarded after a failed request, so that renewed certificates are read.
+    endpoint: Option<Endpoint>,
+}
+
+impl Sender {
+    pub(super) fn serves(&self, feed: &FeedState) -> bool {
+        feed.name == self.name && feed.start == self.start
+    }
+
+    /// Runs until the node stops. It may be cancelled at any point.
+    pub(super) async fn run(self: Arc<Self>) {
+        let mut feeds = self.replica.consensus.database().watch_feeds();
+        let (mut progress, mut backoff) = (Progress::default(), MIN_BACKOFF);
+        while self.replica.stopped().is_none() {
+            let feed = feeds.borrow_and_update().iter().find(|feed| self.serves(feed)).cloned();
+            let Some(feed) = feed.filter(|feed| feed.acknowledged < feed.position) else {
+                self.report(None);
+                if feeds.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            };
+            match self.step(&feed, &mut progress).await {
+                Ok(()) => {
+                    backoff = MIN_BACKOFF;
+                    self.report(None);
+                }
+                Err(error) => {
+                    self.report(Some(error.to_string()));
+                    let percent = 100 - env::random::u32().unwrap_or(0) % 25;
+                    env::sleep(backoff * percent / 100).await;
+                    backoff = MAX_BACKOFF.min(backoff * 2);
+                }
+            }
+        }
+    }
+
+    fn report(&self, error: Option<String>) {
+        let previous = std::mem::replace(&mut *self.error.lock(), error.clone());
+        let feed = self.name.as_str();
+        match &error {
+            _ if error == previous => {}
+            Some(error) => tracing::warn!(feed, %error, "webhook delivery failed; retrying"),
+            None => tracing::info!(feed, "webhook delivery has recovered"),
+        }
+    }
+
+    /// Sends the next batch and acknowledges the previous one.
+    async fn step(self: &Arc<Self>, feed: &FeedState, progress: &mut Progress) -> Result<()> {
+        let delivered = progress.delivered.max(feed.acknowledged);
+        progress.delivered = delivered;
+        if delivered >= feed.sealed {
+            self.acknowledge(delivered).await?;
+        } else if delivered == feed.acknowledged {
+            self.send(progress, feed.sealed).await?;
+        } else {
+            let (acknowledged, sent) =
+                tokio::join!(self.acknowledge(delivered), self.send(progress, feed.sealed));
+            sent.and(acknowledged)?;
+        }
+        Ok(())
+    }
+
+    async fn acknowledge(&self, position: u64) -> Result<()> {
+        let statements: Arc<[Statement]> =
+            Arc::new([feeds::acknowledge(&self.name, position, None)]);
+        self.writes.execute(&statements, None, (env::now() + ACK_TIMEOUT).into()).await?;
+        Ok(())
+    }
+
+    async fn send(self: &Arc<Self>, progress: &mut Progress, sealed: u64) -> Result<()> {
+        let (this, after, endpoint) = (self.clone(), progress.delivered, progress.endpoint.take());
+        let prepare = move || -> Result<_> {
+            let endpoint = match endpoint {
+                Some(endpoint) => endpoint,
+                None => Endpoint::new(this.webhook.clone(), &this.options)?,
+            };
+            Ok((this.batch(&endpoint, after, sealed)?, endpoint))
+        };
+        let (batch, endpoint) = blocking::run(prepare).await??;
+        if let Some((request, last)) = batch {
+            request.send().await?;
+            progress.delivered = last;
+        }
+        progress.endpoint = Some(endpoint);
+        Ok(())
+    }
+
+    /// The request for the records after `after`, and its last position. `None` if another leader
+    /// has acknowledged them or the feed was replaced. Blocks.
+    fn batch(
+        &self,
+        endpoint: &Endpoint,
+        after: u64,
+        sealed: u64,
+    ) -> Result<Option<(Request, u64)>> {
+        let database = self.replica.consensus.database();
+        let mut commits = database.feed_records(&self.name, after, BATCH_BYTES)?;
+        commits.retain(|commit| commit.position <= sealed);
+        let (first, last) = (after + 1, after + commits.len() as u64);
+        if commits.first().is_none_or(|commit| commit.position != first) {
+            return Ok(None);
+        }
+        let cluster = self.replica.identity.cluster_hex();
+        // A dot separates the ID from the rest of the signed text.
+        let id = format!("{cluster}_{}_{first}_{last}", self.name.replace('.', "~"));
+        Ok(Some((endpoint.request(&id, &cluster, &self.name, &commits)?, last)))
+    }
+}

@@ -1,0 +1,62 @@
+//! Creates, drops, resumes and lists feeds. [`Node`](crate::Node) documents these calls.
+
+use std::sync::atomic::Ordering;
+
+use quorumlite_base::changes::FeedOptions;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_base::status::FeedInfo;
+use quorumlite_cluster::webhook;
+use quorumlite_sqlite::feeds::FeedState;
+use quorumlite_sqlite::{FEEDS_FEATURE_VERSION, feeds};
+
+use crate::local::{LocalNode, ReadOptions, WriteOptions};
+
+pub(crate) async fn create(node: &LocalNode, name: &str, options: &FeedOptions) -> Result<()> {
+    let statement = feeds::create(name, options, &node.core()?.replica.identity.cluster_hex())?;
+    if let Some(webhook) = &options.webhook {
+        webhook::validate(webhook)?;
+    }
+    execute(node, statement).await
+}
+
+pub(crate) async fn remove(node: &LocalNode, name: &str) -> Result<()> {
+    execute(node, feeds::drop(name)).await
+}
+
+pub(crate) async fn resume(node: &LocalNode, name: &str) -> Result<()> {
+    let cluster_id = node.core()?.replica.identity.cluster_hex();
+    execute(node, feeds::resume(name, &cluster_id)).await
+}
+
+pub(crate) async fn list(node: &LocalNode) -> Result<Vec<FeedInfo>> {
+    catch_up(node, node.consistency()).await?;
+    Ok(node.core()?.reporter.feeds())
+}
+
+/// Finds the feed `name`, even if another node has only just created it.
+pub(super) async fn find(node: &LocalNode, name: &str) -> Result<FeedState> {
+    catch_up(node, Consistency::Acknowledged).await?;
+    let states = node.core()?.consensus.database().watch_feeds();
+    let found = states.borrow().iter().find(|feed| feed.name == name).cloned();
+    found.ok_or_else(|| feeds::unknown(name))
+}
+
+async fn catch_up(node: &LocalNode, consistency: Consistency) -> Result<()> {
+    let options = ReadOptions { consistency: Some(consistency), ..ReadOptions::default() };
+    let (core, read) = (node.core()?, node.begin_read(&options));
+    read.cancel.unless(node.catch_up(core, &read, &options)).await.map(drop)
+}
+
+async fn execute(node: &LocalNode, statement: Statement) -> Result<()> {
+    let version = node.core()?.consensus.database().feature_version().load(Ordering::Acquire);
+    if version < FEEDS_FEATURE_VERSION {
+        let message = format!(
+            "feeds need feature version {FEEDS_FEATURE_VERSION}, but the cluster is at {version}: \
+             upgrade all of its members"
+        );
+        return Err(Error::config("CONFIG_FEATURE", message));
+    }
+    node.write([statement].into(), WriteOptions::default()).await.map(drop)
+}

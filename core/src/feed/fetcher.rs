@@ -1,0 +1,166 @@
+//! [`Fetcher`]: the task that acquires a feed's lock and, while it holds it, reads records ahead of
+//! the consumer. The apply thread wakes it when a feed changes.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::changes::Commit;
+use quorumlite_base::env;
+use quorumlite_base::env::{FOREVER, blocking};
+use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_sqlite::feeds;
+use quorumlite_sqlite::feeds::FeedState;
+use tokio::sync::{mpsc, watch};
+
+use crate::local::LocalNode;
+use crate::lock::{Lock, LockOptions, Queues, lock};
+
+/// A standby takes over at most this long after the active consumer has died.
+pub(super) const LOCK_TTL: Duration = Duration::from_secs(10);
+/// A standby repeats its request for the lock after this time.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
+/// The encoded size of a batch. A consumer has at most two batches in memory.
+const BATCH_BYTES: usize = 1 << 20;
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Consecutive commits, which may be delivered only while `lock` is held.
+pub(super) struct Batch {
+    pub lock: Arc<Lock>,
+    pub commits: VecDeque<Commit>,
+}
+
+/// Follows the state of one feed on the local replica.
+#[derive(Clone)]
+pub(super) struct FeedWatcher {
+    pub name: String,
+    /// Distinguishes the feed from a later one with the same name.
+    pub start: u64,
+    pub states: watch::Receiver<Vec<FeedState>>,
+}
+
+impl FeedWatcher {
+    /// The acknowledged and the newest position. Fails if the feed was dropped or is lost.
+    pub(super) fn positions(&self) -> Result<(u64, u64)> {
+        let states = self.states.borrow();
+        match states.iter().find(|feed| feed.name == self.name && feed.start == self.start) {
+            None => {
+                let message = format!("the feed {:?} was dropped while it was open", self.name);
+                Err(Error::config("CONFIG_FEED_UNKNOWN", message))
+            }
+            Some(feed) if feed.lost => Err(feeds::lost(&self.name)),
+            Some(feed) => Ok((feed.acknowledged, feed.position)),
+        }
+    }
+
+    async fn changed(&mut self) -> Result<()> {
+        self.states.changed().await.map_err(|_| Error::closed())
+    }
+
+    /// Waits until the feed is dropped or lost.
+    async fn ended(mut self) -> Result<Infallible> {
+        loop {
+            self.positions()?;
+            self.changed().await?;
+        }
+    }
+}
+
+pub(super) struct Fetcher {
+    pub node: LocalNode,
+    pub queues: Arc<Queues>,
+    pub feed: FeedWatcher,
+    pub batches: mpsc::Sender<Batch>,
+    /// `None` on a standby.
+    pub lock: Option<Arc<Lock>>,
+}
+
+impl Fetcher {
+    /// Runs until a permanent error. The caller must then call [`Fetcher::release`].
+    pub(super) async fn run(&mut self) -> Result<Infallible> {
+        let (consensus, feed) = (self.node.core()?.consensus.clone(), self.feed.clone());
+        tokio::select! {
+            biased;
+            error = consensus.stopped() => Err(error),
+            error = feed.ended() => error,
+            error = self.fetch_when_active() => error,
+        }
+    }
+
+    pub(super) async fn release(&mut self) {
+        if let Some(lock) = self.lock.take() {
+            // The only error says that the lock was already lost.
+            _ = lock.release().await;
+        }
+    }
+
+    async fn fetch_when_active(&mut self) -> Result<Infallible> {
+        loop {
+            let lock = match self.lock.clone() {
+                Some(lock) => lock,
+                None => Arc::new(self.acquire().await?),
+            };
+            self.lock = Some(lock.clone());
+            tokio::select! {
+                biased;
+                () = lock.lost() => {}
+                error = self.fetch(&lock) => return error,
+            }
+            self.release().await;
+        }
+    }
+
+    async fn acquire(&self) -> Result<Lock> {
+        let name = feeds::lock_name(&self.feed.name);
+        loop {
+            self.node.core()?.replica.check_running()?;
+            let options = LockOptions { ttl: Some(LOCK_TTL), timeout: Some(LOCK_TIMEOUT) };
+            match lock(&self.node, &self.queues, &name, options).await {
+                Err(error) if error.retryable() || error.effect() == Effect::Unknown => {}
+                result => return result,
+            }
+            env::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn fetch(&self, lock: &Arc<Lock>) -> Result<Infallible> {
+        // The token is a log index that no acknowledgement of an earlier consumer follows.
+        self.node.core()?.replica.wait_applied(lock.token(), env::now() + FOREVER).await?;
+        let (mut feed, mut after) = (self.feed.clone(), 0);
+        loop {
+            // Wait for room before reading, so that a slow consumer gets full batches.
+            let permit = self.batches.reserve().await.map_err(|_| Error::closed())?;
+            let (acknowledged, newest) = feed.positions()?;
+            after = acknowledged.max(after);
+            let commits = if newest > after { self.read(after).await? } else { Vec::new() };
+            if commits.first().is_some_and(|first| first.position == after + 1) {
+                after += commits.len() as u64;
+                permit.send(Batch { lock: lock.clone(), commits: commits.into() });
+            } else {
+                // A gap means that an acknowledgement or a drop was applied since `positions`.
+                feed.changed().await?;
+            }
+        }
+    }
+
+    /// Retries a read that a checkpoint or a snapshot installation interrupts.
+    async fn read(&self, after: u64) -> Result<Vec<Commit>> {
+        use ErrorKind::{Closed, Config, Corruption};
+        loop {
+            let database = self.node.core()?.consensus.database().clone();
+            let (name, read_guard) = (self.feed.name.clone(), self.node.reads().token());
+            let read = blocking::run(move || {
+                let _read_guard = read_guard;
+                database.feed_records(&name, after, BATCH_BYTES)
+            });
+            match read.await.map_err(|e| Error::closed().with_source(e))? {
+                Err(error) if !matches!(error.kind(), Closed | Config | Corruption) => {
+                    tracing::warn!(feed = self.feed.name, %error, "cannot read a feed; retrying");
+                }
+                result => return result,
+            }
+            env::sleep(RETRY_DELAY).await;
+        }
+    }
+}

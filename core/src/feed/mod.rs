@@ -1,0 +1,10 @@
+//! Change feeds. The replicated state is in [`quorumlite_sqlite::feeds`].
+//!
+//! [`catalog`] creates, drops and lists feeds. [`consumer`] is the application's handle, and
+//! [`fetcher`] the task that holds the feed's lock and reads ahead for it.
+
+pub(crate) mod catalog;
+mod consumer;
+mod fetcher;
+
+pub use consumer::Feed;
