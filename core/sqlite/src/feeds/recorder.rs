@@ -79,8 +79,8 @@ impl Recorder {
     fn rename(&mut self, sql: &str, from: &Object, to: &Object, new: &Schema) -> Result<()> {
         if self.includes(&from.name) && self.includes(&to.name) {
             self.schema_event(&from.name, sql)?;
-            // A virtual table may have a pending reset under its old name.
-            return if to.is_virtual() { self.reset(&to.name) } else { Ok(()) };
+            // A rebuilt table had its rows, or its reset, under a name that no longer exists.
+            return self.reset(&to.name);
         }
         self.remove(from)?;
         for object in new.objects.iter().filter(|o| o.table.eq_ignore_ascii_case(&to.name)) {
