@@ -29,6 +29,10 @@ pub struct Config {
     pub boot: Option<String>,
     pub backups: Option<Backups>,
     pub restore: Option<Restore>,
+    pub credentials: Option<std::collections::HashMap<String, String>>,
+    pub webhook_ca: Option<String>,
+    pub webhook_cert: Option<String>,
+    pub webhook_key: Option<String>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -101,6 +105,18 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.restore {
             out = out.restore(v.try_into()?);
+        }
+        if let Some(v) = from.credentials {
+            out = out.credentials(v.into_iter().collect());
+        }
+        if let Some(v) = from.webhook_ca {
+            out = out.webhook_ca(v);
+        }
+        if let Some(v) = from.webhook_cert {
+            out = out.webhook_cert(v);
+        }
+        if let Some(v) = from.webhook_key {
+            out = out.webhook_key(v);
         }
         out.validate()?;
         Ok(out)
@@ -229,6 +245,7 @@ pub struct Status {
     pub write_lock_holder: Option<String>,
     pub write_lock_held_us: Option<f64>,
     pub write_lock_waiters: f64,
+    pub feeds: Vec<FeedInfo>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -270,6 +287,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_holder: from.write_lock_holder,
             write_lock_held_us: from.write_lock_held_us.map(|v| v as f64),
             write_lock_waiters: from.write_lock_waiters as f64,
+            feeds: from.feeds.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -331,6 +349,39 @@ impl From<quorumlite::SnapshotProgress> for SnapshotProgress {
             total_bytes: from.total_bytes as f64,
             present_bytes: from.present_bytes as f64,
             received_bytes: from.received_bytes as f64,
+        }
+    }
+}
+
+#[napi(object, object_from_js = false, use_nullable = true)]
+pub struct FeedInfo {
+    pub name: String,
+    pub tables: Vec<String>,
+    pub position: f64,
+    pub acknowledged: f64,
+    pub lag: f64,
+    pub lag_bytes: f64,
+    pub max_bytes: f64,
+    pub lost: bool,
+    pub webhook_url: Option<String>,
+    pub paused: bool,
+    pub error: Option<String>,
+}
+
+impl From<quorumlite::FeedInfo> for FeedInfo {
+    fn from(from: quorumlite::FeedInfo) -> Self {
+        Self {
+            name: from.name,
+            tables: from.tables,
+            position: from.position as f64,
+            acknowledged: from.acknowledged as f64,
+            lag: from.lag as f64,
+            lag_bytes: from.lag_bytes as f64,
+            max_bytes: from.max_bytes as f64,
+            lost: from.lost,
+            webhook_url: from.webhook_url,
+            paused: from.paused,
+            error: from.error,
         }
     }
 }

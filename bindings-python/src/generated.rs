@@ -73,6 +73,18 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::attributes(from, "restore", "Restore")? {
         out = out.restore(restore(&v)?);
     }
+    if let Some(v) = options::optional(from, "credentials", options::map)? {
+        out = out.credentials(v);
+    }
+    if let Some(v) = options::optional(from, "webhook_ca", convert::path)? {
+        out = out.webhook_ca(v);
+    }
+    if let Some(v) = options::optional(from, "webhook_cert", convert::path)? {
+        out = out.webhook_cert(v);
+    }
+    if let Some(v) = options::optional(from, "webhook_key", convert::path)? {
+        out = out.webhook_key(v);
+    }
     Ok(out)
 }
 
@@ -165,6 +177,7 @@ pub(crate) struct Status {
     pub write_lock_holder: Option<String>,
     pub write_lock_held_us: Option<u64>,
     pub write_lock_waiters: u64,
+    pub feeds: Vec<FeedInfo>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -206,6 +219,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_holder: from.write_lock_holder,
             write_lock_held_us: from.write_lock_held_us,
             write_lock_waiters: from.write_lock_waiters,
+            feeds: from.feeds.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -264,6 +278,38 @@ impl From<quorumlite::SnapshotProgress> for SnapshotProgress {
             total_bytes: from.total_bytes,
             present_bytes: from.present_bytes,
             received_bytes: from.received_bytes,
+        }
+    }
+}
+
+pub(crate) struct FeedInfo {
+    pub name: String,
+    pub tables: Vec<String>,
+    pub position: u64,
+    pub acknowledged: u64,
+    pub lag: u64,
+    pub lag_bytes: u64,
+    pub max_bytes: u64,
+    pub lost: bool,
+    pub webhook_url: Option<String>,
+    pub paused: bool,
+    pub error: Option<String>,
+}
+
+impl From<quorumlite::FeedInfo> for FeedInfo {
+    fn from(from: quorumlite::FeedInfo) -> Self {
+        Self {
+            name: from.name,
+            tables: from.tables,
+            position: from.position,
+            acknowledged: from.acknowledged,
+            lag: from.lag,
+            lag_bytes: from.lag_bytes,
+            max_bytes: from.max_bytes,
+            lost: from.lost,
+            webhook_url: from.webhook_url,
+            paused: from.paused,
+            error: from.error,
         }
     }
 }
@@ -404,6 +450,7 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("write_lock_holder", self.write_lock_holder)?;
         dict.set_item("write_lock_held_us", self.write_lock_held_us)?;
         dict.set_item("write_lock_waiters", self.write_lock_waiters)?;
+        dict.set_item("feeds", self.feeds)?;
         Ok(dict)
     }
 }
@@ -453,6 +500,28 @@ impl<'py> IntoPyObject<'py> for SnapshotProgress {
         dict.set_item("total_bytes", self.total_bytes)?;
         dict.set_item("present_bytes", self.present_bytes)?;
         dict.set_item("received_bytes", self.received_bytes)?;
+        Ok(dict)
+    }
+}
+
+impl<'py> IntoPyObject<'py> for FeedInfo {
+    type Target = PyDict;
+    type Output = Bound<'py, PyDict>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        let dict = PyDict::new(py);
+        dict.set_item("name", self.name)?;
+        dict.set_item("tables", self.tables)?;
+        dict.set_item("position", self.position)?;
+        dict.set_item("acknowledged", self.acknowledged)?;
+        dict.set_item("lag", self.lag)?;
+        dict.set_item("lag_bytes", self.lag_bytes)?;
+        dict.set_item("max_bytes", self.max_bytes)?;
+        dict.set_item("lost", self.lost)?;
+        dict.set_item("webhook_url", self.webhook_url)?;
+        dict.set_item("paused", self.paused)?;
+        dict.set_item("error", self.error)?;
         Ok(dict)
     }
 }

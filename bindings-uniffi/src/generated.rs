@@ -89,6 +89,10 @@ pub struct Config {
     pub boot: Option<String>,
     pub backups: Option<Backups>,
     pub restore: Option<Restore>,
+    pub credentials: Option<std::collections::HashMap<String, String>>,
+    pub webhook_ca: Option<String>,
+    pub webhook_cert: Option<String>,
+    pub webhook_key: Option<String>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -161,6 +165,18 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.restore {
             out = out.restore(v.try_into()?);
+        }
+        if let Some(v) = from.credentials {
+            out = out.credentials(v.into_iter().collect());
+        }
+        if let Some(v) = from.webhook_ca {
+            out = out.webhook_ca(v);
+        }
+        if let Some(v) = from.webhook_cert {
+            out = out.webhook_cert(v);
+        }
+        if let Some(v) = from.webhook_key {
+            out = out.webhook_key(v);
         }
         out.validate()?;
         Ok(out)
@@ -289,6 +305,7 @@ pub struct Status {
     pub write_lock_holder: Option<String>,
     pub write_lock_held_us: Option<u64>,
     pub write_lock_waiters: u64,
+    pub feeds: Vec<FeedInfo>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -330,6 +347,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_holder: from.write_lock_holder,
             write_lock_held_us: from.write_lock_held_us,
             write_lock_waiters: from.write_lock_waiters,
+            feeds: from.feeds.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -391,6 +409,39 @@ impl From<quorumlite::SnapshotProgress> for SnapshotProgress {
             total_bytes: from.total_bytes,
             present_bytes: from.present_bytes,
             received_bytes: from.received_bytes,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, uniffi::Record)]
+pub struct FeedInfo {
+    pub name: String,
+    pub tables: Vec<String>,
+    pub position: u64,
+    pub acknowledged: u64,
+    pub lag: u64,
+    pub lag_bytes: u64,
+    pub max_bytes: u64,
+    pub lost: bool,
+    pub webhook_url: Option<String>,
+    pub paused: bool,
+    pub error: Option<String>,
+}
+
+impl From<quorumlite::FeedInfo> for FeedInfo {
+    fn from(from: quorumlite::FeedInfo) -> Self {
+        Self {
+            name: from.name,
+            tables: from.tables,
+            position: from.position,
+            acknowledged: from.acknowledged,
+            lag: from.lag,
+            lag_bytes: from.lag_bytes,
+            max_bytes: from.max_bytes,
+            lost: from.lost,
+            webhook_url: from.webhook_url,
+            paused: from.paused,
+            error: from.error,
         }
     }
 }

@@ -66,6 +66,16 @@ pub struct Flags {
     /// already has a database. The file is only read, and must not change meanwhile.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub boot: Option<PathBuf>,
+    /// The PEM file of the certificate authorities to trust for webhooks, instead of the
+    /// system's.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub webhook_ca: Option<PathBuf>,
+    /// The PEM file of the client certificate chain for webhooks. Use it with `webhook_key`.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub webhook_cert: Option<PathBuf>,
+    /// The PEM file of the private key of `webhook_cert`.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub webhook_key: Option<PathBuf>,
 }
 
 impl Flags {
@@ -109,6 +119,15 @@ impl Flags {
         if let Some(v) = &self.boot {
             out = out.boot(v);
         }
+        if let Some(v) = &self.webhook_ca {
+            out = out.webhook_ca(v);
+        }
+        if let Some(v) = &self.webhook_cert {
+            out = out.webhook_cert(v);
+        }
+        if let Some(v) = &self.webhook_key {
+            out = out.webhook_key(v);
+        }
         out
     }
 }
@@ -151,6 +170,7 @@ pub struct Status {
     pub write_lock_holder: Option<String>,
     pub write_lock_held_us: Option<u64>,
     pub write_lock_waiters: u64,
+    pub feeds: Vec<FeedInfo>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -192,6 +212,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_holder: from.write_lock_holder,
             write_lock_held_us: from.write_lock_held_us,
             write_lock_waiters: from.write_lock_waiters,
+            feeds: from.feeds.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -253,6 +274,39 @@ impl From<quorumlite::SnapshotProgress> for SnapshotProgress {
             total_bytes: from.total_bytes,
             present_bytes: from.present_bytes,
             received_bytes: from.received_bytes,
+        }
+    }
+}
+
+#[derive(serde::Serialize)]
+pub struct FeedInfo {
+    pub name: String,
+    pub tables: Vec<String>,
+    pub position: u64,
+    pub acknowledged: u64,
+    pub lag: u64,
+    pub lag_bytes: u64,
+    pub max_bytes: u64,
+    pub lost: bool,
+    pub webhook_url: Option<String>,
+    pub paused: bool,
+    pub error: Option<String>,
+}
+
+impl From<quorumlite::FeedInfo> for FeedInfo {
+    fn from(from: quorumlite::FeedInfo) -> Self {
+        Self {
+            name: from.name,
+            tables: from.tables,
+            position: from.position,
+            acknowledged: from.acknowledged,
+            lag: from.lag,
+            lag_bytes: from.lag_bytes,
+            max_bytes: from.max_bytes,
+            lost: from.lost,
+            webhook_url: from.webhook_url,
+            paused: from.paused,
+            error: from.error,
         }
     }
 }

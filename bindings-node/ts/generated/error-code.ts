@@ -255,6 +255,22 @@ export const ErrorCode = {
    * is otherwise unusable.
    */
   CONFIG_DIRECTORY: "CONFIG_DIRECTORY",
+  /**
+   * A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
+   * for a feed with a webhook.
+   */
+  CONFIG_FEED: "CONFIG_FEED",
+  /** A feed with this name exists and has other options. */
+  CONFIG_FEED_EXISTS: "CONFIG_FEED_EXISTS",
+  /** The feed does not exist, or was dropped while it was open. */
+  CONFIG_FEED_UNKNOWN: "CONFIG_FEED_UNKNOWN",
+  /** The feed exceeded its size limit, and its changes were discarded. */
+  CONFIG_FEED_LOST: "CONFIG_FEED_LOST",
+  /**
+   * This build lacks a cargo feature that the call or the database needs, or a member of the
+   * cluster is too old.
+   */
+  CONFIG_FEATURE: "CONFIG_FEATURE",
   /** A lock's name is not 1 to 255 bytes long, or its `ttl` is not between 0.1 s and one day. */
   CONFIG_LOCK: "CONFIG_LOCK",
   /**
@@ -327,7 +343,7 @@ export const ErrorCode = {
   CONFIG_NEEDS_LISTEN: "CONFIG_NEEDS_LISTEN",
   /** The node is reachable from other machines, but has no secret or certificates. */
   CONFIG_INSECURE: "CONFIG_INSECURE",
-  /** The secret is empty. */
+  /** The secret is empty, or a webhook credential is malformed. */
   CONFIG_SECRET: "CONFIG_SECRET",
   /** A certificate or key cannot be read or used. */
   CONFIG_CERTIFICATE: "CONFIG_CERTIFICATE",
@@ -541,6 +557,11 @@ export const ErrorCode = {
    * write lock while unreachable; nothing was applied.
    */
   CONFLICT: "CONFLICT",
+  /**
+   * A feed consumer is not the active one or was inactive for a while, or a transaction
+   * acknowledged a position twice.
+   */
+  CONFLICT_FEED: "CONFLICT_FEED",
   /** A lock was lost before its release; a write that it guarded was not applied. */
   LOCK_LOST: "LOCK_LOST",
   /** Another file was loaded into the cluster during this load, which changed nothing. */

@@ -25,6 +25,10 @@ export const OPTIONS = {
     ["boot", "boot", "path"],
     ["backups", "backups", "Backups"],
     ["restore", "restore", "Restore"],
+    ["credentials", "credentials", "map"],
+    ["webhookCa", "webhook_ca", "path"],
+    ["webhookCert", "webhook_cert", "path"],
+    ["webhookKey", "webhook_key", "path"],
   ],
   Backups: [
     ["url", "url", "url"],

@@ -119,6 +119,19 @@ export interface NodeOptions {
    * restore does not count towards `timeoutMs`.
    */
   restore?: Restore | undefined;
+  /**
+   * The secrets that sign webhooks, by name. A secret is `whsec_` followed by a key in base64.
+   * Feeds store only the name, so give every voter the same credentials.
+   */
+  credentials?: Readonly<Record<string, string>> | undefined;
+  /**
+   * The PEM file of the certificate authorities to trust for webhooks, instead of the system's.
+   */
+  webhookCa?: string | URL | undefined;
+  /** The PEM file of the client certificate chain for webhooks. Use it with `webhookKey`. */
+  webhookCert?: string | URL | undefined;
+  /** The PEM file of the private key of `webhookCert`. */
+  webhookKey?: string | URL | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */
@@ -297,6 +310,8 @@ export interface Status {
    * other nodes is queued on the leader.
    */
   writeLockWaiters: number;
+  /** The change feeds, by name, as far as this node has applied the log. */
+  feeds: FeedInfo[];
 }
 
 /** A member of the cluster. */
@@ -353,6 +368,34 @@ export interface SnapshotProgress {
    * receiver already has are skipped.
    */
   receivedBytes: number;
+}
+
+/** The definition and progress of a change feed. */
+export interface FeedInfo {
+  /** The feed's name. */
+  name: string;
+  /** The tables that the feed records. It is empty if the feed records all tables. */
+  tables: string[];
+  /** The position of the newest record. */
+  position: number;
+  /** The highest acknowledged position. */
+  acknowledged: number;
+  /** The number of unacknowledged records. */
+  lag: number;
+  /** The size of the unacknowledged records, in bytes. */
+  lagBytes: number;
+  /** The size limit for unacknowledged records, in bytes. */
+  maxBytes: number;
+  /** Whether the feed exceeded its size limit and stopped recording. */
+  lost: boolean;
+  /**
+   * The URL to which the cluster sends the changes, or `null` if the application consumes them.
+   */
+  webhookUrl: string | null;
+  /** Whether the webhook is paused after a restore. See `Node.resumeFeed`. */
+  paused: boolean;
+  /** Why this node's last attempt to send the webhook failed, if it did. */
+  error: string | null;
 }
 
 /** A hash of a database's schema and rows. It is equal on all nodes at the same log index. */

@@ -208,6 +208,18 @@ class ErrorCode:
     CONFIG_DIRECTORY: Final = "CONFIG_DIRECTORY"
     """The data directory or one of its parents is a file, its path is too long for SQLite, or
     it is otherwise unusable."""
+    CONFIG_FEED: Final = "CONFIG_FEED"
+    """A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
+    for a feed with a webhook."""
+    CONFIG_FEED_EXISTS: Final = "CONFIG_FEED_EXISTS"
+    """A feed with this name exists and has other options."""
+    CONFIG_FEED_UNKNOWN: Final = "CONFIG_FEED_UNKNOWN"
+    """The feed does not exist, or was dropped while it was open."""
+    CONFIG_FEED_LOST: Final = "CONFIG_FEED_LOST"
+    """The feed exceeded its size limit, and its changes were discarded."""
+    CONFIG_FEATURE: Final = "CONFIG_FEATURE"
+    """This build lacks a cargo feature that the call or the database needs, or a member of the
+    cluster is too old."""
     CONFIG_LOCK: Final = "CONFIG_LOCK"
     """A lock's name is not 1 to 255 bytes long, or its ``ttl`` is not between 0.1 s and one
     day."""
@@ -274,7 +286,7 @@ class ErrorCode:
     CONFIG_INSECURE: Final = "CONFIG_INSECURE"
     """The node is reachable from other machines, but has no secret or certificates."""
     CONFIG_SECRET: Final = "CONFIG_SECRET"
-    """The secret is empty."""
+    """The secret is empty, or a webhook credential is malformed."""
     CONFIG_CERTIFICATE: Final = "CONFIG_CERTIFICATE"
     """A certificate or key cannot be read or used."""
     CONFIG_CERTIFICATES: Final = "CONFIG_CERTIFICATES"
@@ -445,6 +457,9 @@ class ErrorCode:
     CONFLICT: Final = "CONFLICT"
     """A concurrent write changed a result that the transaction had read, or its node lost the
     write lock while unreachable; nothing was applied."""
+    CONFLICT_FEED: Final = "CONFLICT_FEED"
+    """A feed consumer is not the active one or was inactive for a while, or a transaction
+    acknowledged a position twice."""
     LOCK_LOST: Final = "LOCK_LOST"
     """A lock was lost before its release; a write that it guarded was not applied."""
     LOAD_SUPERSEDED: Final = "LOAD_SUPERSEDED"

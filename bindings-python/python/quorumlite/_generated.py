@@ -99,6 +99,17 @@ class Options(TypedDict, total=False):
     """Backups that initialize an empty data directory, for a standalone node or the first node
     of a new cluster. They are ignored if the directory already has a database. The time to
     restore does not count towards ``timeout``."""
+    credentials: Mapping[str, str] | None
+    """The secrets that sign webhooks, by name. A secret is ``whsec_`` followed by a key in
+    base64. Feeds store only the name, so give every voter the same credentials."""
+    webhook_ca: Path | None
+    """The PEM file of the certificate authorities to trust for webhooks, instead of the
+    system's."""
+    webhook_cert: Path | None
+    """The PEM file of the client certificate chain for webhooks. Use it with
+    ``webhook_key``."""
+    webhook_key: Path | None
+    """The PEM file of the private key of ``webhook_cert``."""
 
 
 _ARGUMENTS = """
@@ -153,7 +164,15 @@ _ARGUMENTS = """
             reported by ``Status.backup_error`` and as events.
         restore: Backups that initialize an empty data directory, for a standalone node or the
             first node of a new cluster. They are ignored if the directory already has a
-            database. The time to restore does not count towards ``timeout``."""
+            database. The time to restore does not count towards ``timeout``.
+        credentials: The secrets that sign webhooks, by name. A secret is ``whsec_`` followed by
+            a key in base64. Feeds store only the name, so give every voter the same
+            credentials.
+        webhook_ca: The PEM file of the certificate authorities to trust for webhooks, instead
+            of the system's.
+        webhook_cert: The PEM file of the client certificate chain for webhooks. Use it with
+            ``webhook_key``.
+        webhook_key: The PEM file of the private key of ``webhook_cert``."""
 
 
 def expand_options(function: _F) -> _F:
@@ -184,6 +203,10 @@ def expand_options(function: _F) -> _F:
         boot: Path | None = None,
         backups: Backups | None = None,
         restore: Restore | None = None,
+        credentials: Mapping[str, str] | None = None,
+        webhook_ca: Path | None = None,
+        webhook_cert: Path | None = None,
+        webhook_key: Path | None = None,
     ) -> Any:
         return function(
             dir,
@@ -209,6 +232,10 @@ def expand_options(function: _F) -> _F:
             boot=boot,
             backups=backups,
             restore=restore,
+            credentials=credentials,
+            webhook_ca=webhook_ca,
+            webhook_cert=webhook_cert,
+            webhook_key=webhook_key,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__
@@ -395,6 +422,8 @@ class Status(Record, Ready):
     write_lock_waiters: int
     """The number of writers queued on this node for the write lock. A writer that waits only
     for other nodes is queued on the leader."""
+    feeds: list[FeedInfo]
+    """The change feeds, by name, as far as this node has applied the log."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -435,6 +464,7 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["write_lock_holder"],
         fields["write_lock_held_us"],
         fields["write_lock_waiters"],
+        [*map(make_feed_info, fields["feeds"])],
     )
 
 
@@ -518,6 +548,50 @@ def make_snapshot_progress(fields: dict[str, Any]) -> SnapshotProgress:
         fields["total_bytes"],
         fields["present_bytes"],
         fields["received_bytes"],
+    )
+
+
+class FeedInfo(Record):
+    """The definition and progress of a change feed."""
+
+    name: str
+    """The feed's name."""
+    tables: list[str]
+    """The tables that the feed records. It is empty if the feed records all tables."""
+    position: int
+    """The position of the newest record."""
+    acknowledged: int
+    """The highest acknowledged position."""
+    lag: int
+    """The number of unacknowledged records."""
+    lag_bytes: int
+    """The size of the unacknowledged records, in bytes."""
+    max_bytes: int
+    """The size limit for unacknowledged records, in bytes."""
+    lost: bool
+    """Whether the feed exceeded its size limit and stopped recording."""
+    webhook_url: str | None
+    """The URL to which the cluster sends the changes, or ``None`` if the application consumes
+    them."""
+    paused: bool
+    """Whether the webhook is paused after a restore. See ``Node.resume_feed``."""
+    error: str | None
+    """Why this node's last attempt to send the webhook failed, if it did."""
+
+
+def make_feed_info(fields: dict[str, Any]) -> FeedInfo:
+    return FeedInfo(
+        fields["name"],
+        fields["tables"],
+        fields["position"],
+        fields["acknowledged"],
+        fields["lag"],
+        fields["lag_bytes"],
+        fields["max_bytes"],
+        fields["lost"],
+        fields["webhook_url"],
+        fields["paused"],
+        fields["error"],
     )
 
 

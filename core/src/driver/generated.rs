@@ -21,4 +21,7 @@ pub(super) const URL_OPTIONS: &[(&str, &str)] = &[
     ("announce", "bool"),
     ("socket", "bool"),
     ("boot", "path"),
+    ("webhook_ca", "path"),
+    ("webhook_cert", "path"),
+    ("webhook_key", "path"),
 ];

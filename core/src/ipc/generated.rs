@@ -84,6 +84,8 @@ pub(super) struct Status {
     pub write_lock_held_us: Option<u64>,
     #[prost(uint64, tag = "37320160")]
     pub write_lock_waiters: u64,
+    #[prost(message, repeated, tag = "12719183")]
+    pub feeds: Vec<FeedInfo>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -125,6 +127,7 @@ impl From<quorumlite_base::status::Status> for Status {
             write_lock_holder: from.write_lock_holder,
             write_lock_held_us: from.write_lock_held_us,
             write_lock_waiters: from.write_lock_waiters,
+            feeds: from.feeds.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -206,6 +209,50 @@ impl From<quorumlite_base::status::SnapshotProgress> for SnapshotProgress {
     }
 }
 
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct FeedInfo {
+    #[prost(string, tag = "79404326")]
+    pub name: String,
+    #[prost(string, repeated, tag = "19266113")]
+    pub tables: Vec<String>,
+    #[prost(uint64, tag = "77367317")]
+    pub position: u64,
+    #[prost(uint64, tag = "33827228")]
+    pub acknowledged: u64,
+    #[prost(uint64, tag = "97571179")]
+    pub lag: u64,
+    #[prost(uint64, tag = "21803713")]
+    pub lag_bytes: u64,
+    #[prost(uint64, tag = "41980133")]
+    pub max_bytes: u64,
+    #[prost(bool, tag = "78317770")]
+    pub lost: bool,
+    #[prost(string, optional, tag = "37149747")]
+    pub webhook_url: Option<String>,
+    #[prost(bool, tag = "86045115")]
+    pub paused: bool,
+    #[prost(string, optional, tag = "74832785")]
+    pub error: Option<String>,
+}
+
+impl From<quorumlite_base::status::FeedInfo> for FeedInfo {
+    fn from(from: quorumlite_base::status::FeedInfo) -> Self {
+        Self {
+            name: from.name,
+            tables: from.tables,
+            position: from.position,
+            acknowledged: from.acknowledged,
+            lag: from.lag,
+            lag_bytes: from.lag_bytes,
+            max_bytes: from.max_bytes,
+            lost: from.lost,
+            webhook_url: from.webhook_url,
+            paused: from.paused,
+            error: from.error,
+        }
+    }
+}
+
 impl From<Status> for quorumlite_base::status::Status {
     fn from(from: Status) -> Self {
         Self {
@@ -245,6 +292,7 @@ impl From<Status> for quorumlite_base::status::Status {
             write_lock_holder: from.write_lock_holder,
             write_lock_held_us: from.write_lock_held_us,
             write_lock_waiters: from.write_lock_waiters,
+            feeds: from.feeds.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -278,6 +326,24 @@ impl From<SnapshotProgress> for quorumlite_base::status::SnapshotProgress {
             total_bytes: from.total_bytes,
             present_bytes: from.present_bytes,
             received_bytes: from.received_bytes,
+        }
+    }
+}
+
+impl From<FeedInfo> for quorumlite_base::status::FeedInfo {
+    fn from(from: FeedInfo) -> Self {
+        Self {
+            name: from.name,
+            tables: from.tables,
+            position: from.position,
+            acknowledged: from.acknowledged,
+            lag: from.lag,
+            lag_bytes: from.lag_bytes,
+            max_bytes: from.max_bytes,
+            lost: from.lost,
+            webhook_url: from.webhook_url,
+            paused: from.paused,
+            error: from.error,
         }
     }
 }

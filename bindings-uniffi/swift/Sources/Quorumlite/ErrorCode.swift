@@ -200,6 +200,18 @@ public enum ErrorCode {
     /// The data directory or one of its parents is a file, its path is too long for SQLite, or
     /// it is otherwise unusable.
     public static let `configDirectory` = "CONFIG_DIRECTORY"
+    /// A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
+    /// for a feed with a webhook.
+    public static let `configFeed` = "CONFIG_FEED"
+    /// A feed with this name exists and has other options.
+    public static let `configFeedExists` = "CONFIG_FEED_EXISTS"
+    /// The feed does not exist, or was dropped while it was open.
+    public static let `configFeedUnknown` = "CONFIG_FEED_UNKNOWN"
+    /// The feed exceeded its size limit, and its changes were discarded.
+    public static let `configFeedLost` = "CONFIG_FEED_LOST"
+    /// This build lacks a cargo feature that the call or the database needs, or a member of the
+    /// cluster is too old.
+    public static let `configFeature` = "CONFIG_FEATURE"
     /// A lock's name is not 1 to 255 bytes long, or its `ttl` is not between 0.1 s and one day.
     public static let `configLock` = "CONFIG_LOCK"
     /// The migrations are missing or unreadable, a version is missing or duplicated, or a
@@ -261,7 +273,7 @@ public enum ErrorCode {
     public static let `configNeedsListen` = "CONFIG_NEEDS_LISTEN"
     /// The node is reachable from other machines, but has no secret or certificates.
     public static let `configInsecure` = "CONFIG_INSECURE"
-    /// The secret is empty.
+    /// The secret is empty, or a webhook credential is malformed.
     public static let `configSecret` = "CONFIG_SECRET"
     /// A certificate or key cannot be read or used.
     public static let `configCertificate` = "CONFIG_CERTIFICATE"
@@ -431,6 +443,9 @@ public enum ErrorCode {
     /// A concurrent write changed a result that the transaction had read, or its node lost the
     /// write lock while unreachable; nothing was applied.
     public static let `conflict` = "CONFLICT"
+    /// A feed consumer is not the active one or was inactive for a while, or a transaction
+    /// acknowledged a position twice.
+    public static let `conflictFeed` = "CONFLICT_FEED"
     /// A lock was lost before its release; a write that it guarded was not applied.
     public static let `lockLost` = "LOCK_LOST"
     /// Another file was loaded into the cluster during this load, which changed nothing.

@@ -141,6 +141,16 @@ public struct Config: Sendable, Hashable {
     /// of a new cluster. They are ignored if the directory already has a database. The time to
     /// restore does not count towards `timeout`.
     public var restore: Restore?
+    /// The secrets that sign webhooks, by name. A secret is `whsec_` followed by a key in
+    /// base64. Feeds store only the name, so give every voter the same credentials.
+    public var credentials: [String: String]
+    /// The PEM file of the certificate authorities to trust for webhooks, instead of the
+    /// system's.
+    public var webhookCa: String?
+    /// The PEM file of the client certificate chain for webhooks. Use it with `webhookKey`.
+    public var webhookCert: String?
+    /// The PEM file of the private key of `webhookCert`.
+    public var webhookKey: String?
 
     public init(
         directory: String,
@@ -165,7 +175,11 @@ public struct Config: Sendable, Hashable {
         socket: Bool = true,
         boot: String? = nil,
         backups: Backups? = nil,
-        restore: Restore? = nil
+        restore: Restore? = nil,
+        credentials: [String: String] = [:],
+        webhookCa: String? = nil,
+        webhookCert: String? = nil,
+        webhookKey: String? = nil
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -190,6 +204,10 @@ public struct Config: Sendable, Hashable {
         self.boot = boot
         self.backups = backups
         self.restore = restore
+        self.credentials = credentials
+        self.webhookCa = webhookCa
+        self.webhookCert = webhookCert
+        self.webhookKey = webhookKey
     }
 
     var native: QuorumliteFFI.Config {
@@ -216,7 +234,11 @@ public struct Config: Sendable, Hashable {
             socket: socket,
             boot: boot,
             backups: backups?.native,
-            restore: restore?.native
+            restore: restore?.native,
+            credentials: credentials,
+            webhookCa: webhookCa,
+            webhookCert: webhookCert,
+            webhookKey: webhookKey
         )
     }
 }
@@ -422,6 +444,8 @@ public struct Status: Sendable, Hashable {
     /// The number of writers queued on this node for the write lock. A writer that waits only
     /// for other nodes is queued on the leader.
     public let writeLockWaiters: UInt64
+    /// The change feeds, by name, as far as this node has applied the log.
+    public let feeds: [FeedInfo]
 }
 
 extension Status {
@@ -462,6 +486,7 @@ extension Status {
         writeLockHolder = native.writeLockHolder
         writeLockHeldUs = native.writeLockHeldUs
         writeLockWaiters = native.writeLockWaiters
+        feeds = native.feeds.map { FeedInfo($0) }
     }
 }
 
@@ -541,6 +566,49 @@ extension SnapshotProgress {
         totalBytes = native.totalBytes
         presentBytes = native.presentBytes
         receivedBytes = native.receivedBytes
+    }
+}
+
+/// The definition and progress of a change feed.
+public struct FeedInfo: Sendable, Hashable {
+    /// The feed's name.
+    public let name: String
+    /// The tables that the feed records. It is empty if the feed records all tables.
+    public let tables: [String]
+    /// The position of the newest record.
+    public let position: UInt64
+    /// The highest acknowledged position.
+    public let acknowledged: UInt64
+    /// The number of unacknowledged records.
+    public let lag: UInt64
+    /// The size of the unacknowledged records, in bytes.
+    public let lagBytes: UInt64
+    /// The size limit for unacknowledged records, in bytes.
+    public let maxBytes: UInt64
+    /// Whether the feed exceeded its size limit and stopped recording.
+    public let lost: Bool
+    /// The URL to which the cluster sends the changes, or `nil` if the application consumes
+    /// them.
+    public let webhookUrl: String?
+    /// Whether the webhook is paused after a restore. See `Node.resumeFeed`.
+    public let paused: Bool
+    /// Why this node's last attempt to send the webhook failed, if it did.
+    public let error: String?
+}
+
+extension FeedInfo {
+    init(_ native: QuorumliteFFI.FeedInfo) {
+        name = native.name
+        tables = native.tables
+        position = native.position
+        acknowledged = native.acknowledged
+        lag = native.lag
+        lagBytes = native.lagBytes
+        maxBytes = native.maxBytes
+        lost = native.lost
+        webhookUrl = native.webhookUrl
+        paused = native.paused
+        error = native.error
     }
 }
 

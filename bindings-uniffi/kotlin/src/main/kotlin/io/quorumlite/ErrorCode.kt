@@ -260,6 +260,22 @@ public object ErrorCode {
      */
     public const val CONFIG_DIRECTORY: String = "CONFIG_DIRECTORY"
     /**
+     * A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
+     * for a feed with a webhook.
+     */
+    public const val CONFIG_FEED: String = "CONFIG_FEED"
+    /** A feed with this name exists and has other options. */
+    public const val CONFIG_FEED_EXISTS: String = "CONFIG_FEED_EXISTS"
+    /** The feed does not exist, or was dropped while it was open. */
+    public const val CONFIG_FEED_UNKNOWN: String = "CONFIG_FEED_UNKNOWN"
+    /** The feed exceeded its size limit, and its changes were discarded. */
+    public const val CONFIG_FEED_LOST: String = "CONFIG_FEED_LOST"
+    /**
+     * This build lacks a cargo feature that the call or the database needs, or a member of the
+     * cluster is too old.
+     */
+    public const val CONFIG_FEATURE: String = "CONFIG_FEATURE"
+    /**
      * A lock's name is not 1 to 255 bytes long, or its `ttl` is not between 0.1 s and one day.
      */
     public const val CONFIG_LOCK: String = "CONFIG_LOCK"
@@ -337,7 +353,7 @@ public object ErrorCode {
     public const val CONFIG_NEEDS_LISTEN: String = "CONFIG_NEEDS_LISTEN"
     /** The node is reachable from other machines, but has no secret or certificates. */
     public const val CONFIG_INSECURE: String = "CONFIG_INSECURE"
-    /** The secret is empty. */
+    /** The secret is empty, or a webhook credential is malformed. */
     public const val CONFIG_SECRET: String = "CONFIG_SECRET"
     /** A certificate or key cannot be read or used. */
     public const val CONFIG_CERTIFICATE: String = "CONFIG_CERTIFICATE"
@@ -554,6 +570,11 @@ public object ErrorCode {
      * write lock while unreachable; nothing was applied.
      */
     public const val CONFLICT: String = "CONFLICT"
+    /**
+     * A feed consumer is not the active one or was inactive for a while, or a transaction
+     * acknowledged a position twice.
+     */
+    public const val CONFLICT_FEED: String = "CONFLICT_FEED"
     /** A lock was lost before its release; a write that it guarded was not applied. */
     public const val LOCK_LOST: String = "LOCK_LOST"
     /** Another file was loaded into the cluster during this load, which changed nothing. */

@@ -148,12 +148,26 @@ public data class Config(
      * restore does not count towards `timeout`.
      */
     val restore: Restore? = null,
+    /**
+     * The secrets that sign webhooks, by name. A secret is `whsec_` followed by a key in
+     * base64. Feeds store only the name, so give every voter the same credentials.
+     */
+    val credentials: Map<String, String> = emptyMap(),
+    /**
+     * The PEM file of the certificate authorities to trust for webhooks, instead of the
+     * system's.
+     */
+    val webhookCa: String? = null,
+    /** The PEM file of the client certificate chain for webhooks. Use it with `webhookKey`. */
+    val webhookCert: String? = null,
+    /** The PEM file of the private key of `webhookCert`. */
+    val webhookKey: String? = null,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore)"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey)"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -180,6 +194,10 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     boot = boot?.let { path(it, "boot") },
     backups = backups?.toNative(),
     restore = restore?.toNative(),
+    credentials = credentials.let { texts(it, "credentials") },
+    webhookCa = webhookCa?.let { path(it, "webhookCa") },
+    webhookCert = webhookCert?.let { path(it, "webhookCert") },
+    webhookKey = webhookKey?.let { path(it, "webhookKey") },
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */
@@ -384,6 +402,8 @@ public data class Status(
      * for other nodes is queued on the leader.
      */
     val writeLockWaiters: Long,
+    /** The change feeds, by name, as far as this node has applied the log. */
+    val feeds: List<FeedInfo>,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -423,6 +443,7 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     writeLockHolder = writeLockHolder,
     writeLockHeldUs = writeLockHeldUs?.toLong(),
     writeLockWaiters = writeLockWaiters.toLong(),
+    feeds = feeds.map { it.toPublic() },
 )
 
 /** A member of the cluster. */
@@ -504,6 +525,49 @@ internal fun io.quorumlite.ffi.SnapshotProgress.toPublic() = SnapshotProgress(
     totalBytes = totalBytes.toLong(),
     presentBytes = presentBytes.toLong(),
     receivedBytes = receivedBytes.toLong(),
+)
+
+/** The definition and progress of a change feed. */
+public data class FeedInfo(
+    /** The feed's name. */
+    val name: String,
+    /** The tables that the feed records. It is empty if the feed records all tables. */
+    val tables: List<String>,
+    /** The position of the newest record. */
+    val position: Long,
+    /** The highest acknowledged position. */
+    val acknowledged: Long,
+    /** The number of unacknowledged records. */
+    val lag: Long,
+    /** The size of the unacknowledged records, in bytes. */
+    val lagBytes: Long,
+    /** The size limit for unacknowledged records, in bytes. */
+    val maxBytes: Long,
+    /** Whether the feed exceeded its size limit and stopped recording. */
+    val lost: Boolean,
+    /**
+     * The URL to which the cluster sends the changes, or `null` if the application consumes
+     * them.
+     */
+    val webhookUrl: String?,
+    /** Whether the webhook is paused after a restore. See `Node.resumeFeed`. */
+    val paused: Boolean,
+    /** Why this node's last attempt to send the webhook failed, if it did. */
+    val error: String?,
+)
+
+internal fun io.quorumlite.ffi.FeedInfo.toPublic() = FeedInfo(
+    name = name,
+    tables = tables,
+    position = position.toLong(),
+    acknowledged = acknowledged.toLong(),
+    lag = lag.toLong(),
+    lagBytes = lagBytes.toLong(),
+    maxBytes = maxBytes.toLong(),
+    lost = lost,
+    webhookUrl = webhookUrl,
+    paused = paused,
+    error = error,
 )
 
 /** A hash of a database's schema and rows. It is equal on all nodes at the same log index. */

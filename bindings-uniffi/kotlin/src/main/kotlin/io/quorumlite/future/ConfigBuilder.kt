@@ -162,4 +162,26 @@ public class ConfigBuilder(dir: String) {
      */
     public fun restore(value: Restore): ConfigBuilder =
         apply { config = config.copy(restore = value) }
+
+    /**
+     * The secrets that sign webhooks, by name. A secret is `whsec_` followed by a key in
+     * base64. Feeds store only the name, so give every voter the same credentials.
+     */
+    public fun credentials(value: Map<String, String>): ConfigBuilder =
+        apply { config = config.copy(credentials = value.toMap()) }
+
+    /**
+     * The PEM file of the certificate authorities to trust for webhooks, instead of the
+     * system's.
+     */
+    public fun webhookCa(value: String): ConfigBuilder =
+        apply { config = config.copy(webhookCa = value) }
+
+    /** The PEM file of the client certificate chain for webhooks. Use it with `webhookKey`. */
+    public fun webhookCert(value: String): ConfigBuilder =
+        apply { config = config.copy(webhookCert = value) }
+
+    /** The PEM file of the private key of `webhookCert`. */
+    public fun webhookKey(value: String): ConfigBuilder =
+        apply { config = config.copy(webhookKey = value) }
 }
