@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
+import sys
 import time
 from collections.abc import Callable
 from contextlib import closing
 from datetime import datetime, timezone
+from pathlib import Path
 
 import pytest
 import quorumlite
@@ -105,3 +108,19 @@ def test_cancellation_loses_no_commit() -> None:
             assert (await node.feeds())[0].lag == 0
 
     asyncio.run(main())
+
+
+def test_a_consumer_is_active_at_once_after_a_crash_of_its_node(tmp_path: Path) -> None:
+    crash = f"""if True:
+        import os, quorumlite
+        node = quorumlite.open({str(tmp_path)!r})
+        node.create_feed("f")
+        node.execute("CREATE TABLE t(v)")
+        feed = node.feed("f")
+        os._exit(0)
+    """
+    subprocess.run([sys.executable, "-c", crash], check=True)
+    with quorumlite.open(tmp_path) as node, node.feed("f") as feed, node.feed("f") as standby:
+        feed.ack(1)
+        with pytest.raises(quorumlite.ConflictError, match="standby"):
+            standby.ack(1)

@@ -40,6 +40,21 @@ def test_another_thread_can_time_out_and_close_during_a_wait(node: quorumlite.No
         assert watch.closed
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs the statistics of one thread")
+def test_an_idle_wait_does_not_poll(node: quorumlite.Node) -> None:
+    import resource
+
+    def wake_ups() -> int:
+        return resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
+
+    with node.watch(SELECT) as watch:
+        next(watch)
+        assert watch.next(timeout=0.01) is None
+        before = wake_ups()
+        assert watch.next(timeout=1.5) is None
+        assert wake_ups() - before < 15  # what polling for signals would cause
+
+
 def test_a_closed_node_raises(node: quorumlite.Node) -> None:
     watch = node.watch(SELECT)
     next(watch)

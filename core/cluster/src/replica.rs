@@ -30,6 +30,8 @@ pub struct Replica {
     /// The index that `session` reads wait for: the highest that any handle has written or read.
     /// Handles share it because connections to one SQLite file see each other's commits.
     pub session_index: Arc<AtomicU64>,
+    /// A random number that almost always distinguishes this run of the node from earlier ones.
+    pub incarnation: u16,
     /// The term and index of a committed membership that excludes this node.
     removal: Mutex<Option<(u64, u64)>>,
     closed: AtomicBool,
@@ -46,6 +48,7 @@ impl Replica {
         address: Option<String>,
     ) -> Arc<Self> {
         Arc::new(Self {
+            incarnation: env::random::u32().unwrap_or(0) as u16,
             client,
             consensus,
             server,

@@ -30,6 +30,11 @@ pub(crate) async fn resume(node: &LocalNode, name: &str) -> Result<()> {
     execute(node, feeds::resume(name, &cluster_id)).await
 }
 
+pub(crate) async fn acknowledge(node: &LocalNode, name: &str, position: u64) -> Result<()> {
+    find_without_webhook(node, name).await?;
+    execute(node, feeds::acknowledge(name, position, None)).await
+}
+
 pub(crate) async fn list(node: &LocalNode) -> Result<Vec<FeedInfo>> {
     catch_up(node, node.consistency()).await?;
     Ok(node.core()?.reporter.feeds())
@@ -41,6 +46,15 @@ pub(super) async fn find(node: &LocalNode, name: &str) -> Result<FeedState> {
     let states = node.core()?.consensus.database().watch_feeds();
     let found = states.borrow().iter().find(|feed| feed.name == name).cloned();
     found.ok_or_else(|| feeds::unknown(name))
+}
+
+pub(super) async fn find_without_webhook(node: &LocalNode, name: &str) -> Result<FeedState> {
+    let feed = find(node, name).await?;
+    if feed.webhook.is_some() {
+        let message = format!("the feed {name:?} is consumed by its webhook: create another feed");
+        return Err(Error::config("CONFIG_FEED", message));
+    }
+    Ok(feed)
 }
 
 async fn catch_up(node: &LocalNode, consistency: Consistency) -> Result<()> {

@@ -20,9 +20,10 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::catalog;
-use super::fetcher::{Batch, FeedWatcher, Fetcher, LOCK_TTL};
+use super::fetcher::{Batch, Fetcher, LOCK_TTL};
+use super::reader::FeedReader;
 use crate::local::{LocalNode, WriteOptions};
-use crate::lock::{LockOptions, Queues, try_lock};
+use crate::lock::{LockOptions, Queues, release_abandoned, try_lock};
 
 /// A consumer from [`Node::feed`](crate::Node::feed). One consumer of a feed is active in the
 /// cluster, and the others are standbys.
@@ -44,7 +45,7 @@ pub struct Feed(Arc<Consumer>);
 
 struct Consumer {
     node: LocalNode,
-    feed: FeedWatcher,
+    feed: FeedReader,
     batches: tokio::sync::Mutex<mpsc::Receiver<Batch>>,
     delivery: Mutex<Delivery>,
     closed: AtomicBool,
@@ -86,18 +87,13 @@ impl Delivery {
 
 impl Feed {
     pub(crate) async fn open(node: LocalNode, queues: Arc<Queues>, name: String) -> Result<Feed> {
-        let state = catalog::find(&node, &name).await?;
-        if state.webhook.is_some() {
-            let message =
-                format!("the feed {name:?} is consumed by its webhook: create another feed");
-            return Err(Error::config("CONFIG_FEED", message));
-        }
+        let state = catalog::find_without_webhook(&node, &name).await?;
+        release_abandoned(&node, &feeds::lock_name(&name)).await?;
         // Try before returning, so that the consumer that opens first is the active one.
         let options = LockOptions { ttl: Some(LOCK_TTL), timeout: None };
         let lock = try_lock(&node, &feeds::lock_name(&name), options).await?.map(Arc::new);
         let token = lock.as_ref().map(|lock| lock.token());
-        let states = node.core()?.consensus.database().watch_feeds();
-        let feed = FeedWatcher { name, start: state.start, states };
+        let feed = FeedReader::new(&node, state)?;
         let (batches, receiver) = mpsc::channel(1);
         let mut fetcher = Fetcher { node: node.clone(), queues, feed: feed.clone(), batches, lock };
         let consumer = Consumer {

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use quorumlite_base::changes::Commit;
 use quorumlite_base::env;
-use quorumlite_base::env::{FOREVER, blocking};
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::env::FOREVER;
+use quorumlite_base::error::{Effect, Error, Result};
 use quorumlite_sqlite::feeds;
-use quorumlite_sqlite::feeds::FeedState;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
+use super::reader::{FeedReader, RETRY_DELAY};
 use crate::local::LocalNode;
 use crate::lock::{Lock, LockOptions, Queues, lock};
 
@@ -21,9 +21,6 @@ use crate::lock::{Lock, LockOptions, Queues, lock};
 pub(super) const LOCK_TTL: Duration = Duration::from_secs(10);
 /// A standby repeats its request for the lock after this time.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
-/// The encoded size of a batch. A consumer has at most two batches in memory.
-const BATCH_BYTES: usize = 1 << 20;
-const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Consecutive commits, which may be delivered only while `lock` is held.
 pub(super) struct Batch {
@@ -31,46 +28,10 @@ pub(super) struct Batch {
     pub commits: VecDeque<Commit>,
 }
 
-/// Follows the state of one feed on the local replica.
-#[derive(Clone)]
-pub(super) struct FeedWatcher {
-    pub name: String,
-    /// Distinguishes the feed from a later one with the same name.
-    pub start: u64,
-    pub states: watch::Receiver<Vec<FeedState>>,
-}
-
-impl FeedWatcher {
-    /// The acknowledged and the newest position. Fails if the feed was dropped or is lost.
-    pub(super) fn positions(&self) -> Result<(u64, u64)> {
-        let states = self.states.borrow();
-        match states.iter().find(|feed| feed.name == self.name && feed.start == self.start) {
-            None => {
-                let message = format!("the feed {:?} was dropped while it was open", self.name);
-                Err(Error::config("CONFIG_FEED_UNKNOWN", message))
-            }
-            Some(feed) if feed.lost => Err(feeds::lost(&self.name)),
-            Some(feed) => Ok((feed.acknowledged, feed.position)),
-        }
-    }
-
-    async fn changed(&mut self) -> Result<()> {
-        self.states.changed().await.map_err(|_| Error::closed())
-    }
-
-    /// Waits until the feed is dropped or lost.
-    async fn ended(mut self) -> Result<Infallible> {
-        loop {
-            self.positions()?;
-            self.changed().await?;
-        }
-    }
-}
-
 pub(super) struct Fetcher {
     pub node: LocalNode,
     pub queues: Arc<Queues>,
-    pub feed: FeedWatcher,
+    pub feed: FeedReader,
     pub batches: mpsc::Sender<Batch>,
     /// `None` on a standby.
     pub lock: Option<Arc<Lock>>,
@@ -133,7 +94,8 @@ impl Fetcher {
             let permit = self.batches.reserve().await.map_err(|_| Error::closed())?;
             let (acknowledged, newest) = feed.positions()?;
             after = acknowledged.max(after);
-            let commits = if newest > after { self.read(after).await? } else { Vec::new() };
+            let commits =
+                if newest > after { feed.read(&self.node, after).await? } else { Vec::new() };
             if commits.first().is_some_and(|first| first.position == after + 1) {
                 after += commits.len() as u64;
                 permit.send(Batch { lock: lock.clone(), commits: commits.into() });
@@ -141,26 +103,6 @@ impl Fetcher {
                 // A gap means that an acknowledgement or a drop was applied since `positions`.
                 feed.changed().await?;
             }
-        }
-    }
-
-    /// Retries a read that a checkpoint or a snapshot installation interrupts.
-    async fn read(&self, after: u64) -> Result<Vec<Commit>> {
-        use ErrorKind::{Closed, Config, Corruption};
-        loop {
-            let database = self.node.core()?.consensus.database().clone();
-            let (name, read_guard) = (self.feed.name.clone(), self.node.reads().token());
-            let read = blocking::run(move || {
-                let _read_guard = read_guard;
-                database.feed_records(&name, after, BATCH_BYTES)
-            });
-            match read.await.map_err(|e| Error::closed().with_source(e))? {
-                Err(error) if !matches!(error.kind(), Closed | Config | Corruption) => {
-                    tracing::warn!(feed = self.feed.name, %error, "cannot read a feed; retrying");
-                }
-                result => return result,
-            }
-            env::sleep(RETRY_DELAY).await;
         }
     }
 }

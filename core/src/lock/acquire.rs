@@ -13,7 +13,7 @@ use quorumlite_sqlite::leases::Claim;
 use super::held::Lock;
 use super::keeper::{AcquireResult, take};
 use super::watch::{LeaseWatcher, check_name};
-use crate::local::LocalNode;
+use crate::local::{LocalNode, WriteOptions};
 
 const DEFAULT_TTL: Duration = Duration::from_secs(15);
 const MIN_TTL: Duration = Duration::from_millis(100);
@@ -91,6 +91,20 @@ pub(crate) async fn try_lock(
     })
 }
 
+/// Releases the lock `name` if an earlier run of this node holds it. That run has ended, because
+/// this one has its data directory.
+pub(crate) async fn release_abandoned(node: &LocalNode, name: &str) -> Result<()> {
+    let replica = &node.core()?.replica;
+    let lease = LeaseWatcher::new(node, name)?.now().await?;
+    if let Some(claim) = lease.map(|lease| lease.into_claim(name))
+        && claim.node_id == replica.node_id()
+        && claim.holder as u16 != replica.incarnation
+    {
+        node.write([claim.release()].into(), WriteOptions::default()).await?;
+    }
+    Ok(())
+}
+
 async fn request_lock(
     node: &LocalNode,
     name: &str,
@@ -111,11 +125,13 @@ fn claim(node: &LocalNode, name: &str, options: &LockOptions) -> Result<Claim> {
         let message = format!("the ttl of a lock must be 0.1 s to a day, not {ttl:?}");
         return Err(Error::config("CONFIG_LOCK", message));
     }
+    let replica = &node.core()?.replica;
     Ok(Claim {
         name: name.to_owned(),
-        holder: random_u64()?.cast_signed(),
+        // `release_abandoned` reads the low bits.
+        holder: (random_u64()? << 16 | u64::from(replica.incarnation)).cast_signed(),
         ttl_us: ttl.as_micros() as i64,
-        node_id: node.core()?.replica.node_id().to_owned(),
+        node_id: replica.node_id().to_owned(),
     })
 }
 

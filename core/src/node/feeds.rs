@@ -1,12 +1,14 @@
 //! Creating, listing and opening change feeds. See `docs/feeds.md`.
 
+use std::time::Duration;
+
 use quorumlite_base::boxed::boxed;
-use quorumlite_base::changes::FeedOptions;
+use quorumlite_base::changes::{Commit, FeedOptions};
 use quorumlite_base::error::Result;
 use quorumlite_base::status::FeedInfo;
 
 use super::Node;
-use crate::feed::{Feed, catalog};
+use crate::feed::{Feed, catalog, reader};
 
 impl Node {
     /// Creates the feed `name`, which records each later change until it is acknowledged. Does
@@ -59,5 +61,33 @@ impl Node {
     /// or `Timeout` without a quorum; `Closed`.
     pub fn feed(&self, name: &str) -> impl Future<Output = Result<Feed>> + Send {
         boxed(Feed::open(self.local.clone(), self.lock_queues.clone(), name.to_owned()))
+    }
+
+    /// Reads about 1 MiB of the commits after the position `after`, by default the acknowledged
+    /// one. Waits if there are none, and returns an empty list at the timeout. It changes nothing,
+    /// so it works beside a consumer or webhook.
+    ///
+    /// # Errors
+    /// `Config`: `CONFIG_FEED` if a later position is acknowledged or the feed has not reached
+    /// `after`; `CONFIG_FEED_UNKNOWN`; `CONFIG_FEED_LOST`. `Unavailable` or `Timeout` without a
+    /// quorum; `Closed`.
+    pub fn read_feed(
+        &self,
+        name: &str,
+        after: Option<u64>,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<Vec<Commit>>> + Send {
+        let name = name.to_owned();
+        boxed(async move { reader::read(&self.local, &name, after, timeout).await })
+    }
+
+    /// Acknowledges all commits up to `position`, for callers of [`Node::read_feed`]. Unlike
+    /// [`Feed::ack`], it is not limited to the active consumer.
+    ///
+    /// # Errors
+    /// As [`Node::feed`] and [`Node::execute`]; `CONFIG_FEED` if the feed has not reached `position`.
+    pub fn ack_feed(&self, name: &str, position: u64) -> impl Future<Output = Result<()>> + Send {
+        let name = name.to_owned();
+        boxed(async move { catalog::acknowledge(&self.local, &name, position).await })
     }
 }

@@ -215,6 +215,21 @@ async fn consumers_do_not_continue_on_a_new_feed_with_the_same_name() {
     node.close().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_feed_can_be_read_without_consuming_it() {
+    let node = standalone().await;
+    assert_eq!(node.read_feed("f", None, BRIEFLY).await.unwrap(), []);
+    let (commits, _) = tokio::join!(node.read_feed("f", None, None), insert(&node, 1));
+    let first = commits.unwrap()[0].position;
+    insert(&node, 2).await;
+    assert_eq!(node.read_feed("f", None, None).await.unwrap().len(), 2);
+    assert_eq!(inserted(&node.read_feed("f", Some(first), None).await.unwrap()[0]), [2]);
+    node.ack_feed("f", first).await.unwrap();
+    for unavailable in [first - 1, first + 2] {
+        assert_eq!(code(node.read_feed("f", Some(unavailable), None).await), "CONFIG_FEED");
+    }
+}
+
 /// These wait for the consumer's lock to expire.
 mod slow {
     use super::*;

@@ -9,6 +9,7 @@ from .. import _quorumlite
 from .._changes import Commit, Webhook, make_commit
 from .._generated import FeedInfo, make_feed_info
 from .._handle import Handle
+from .._idle import await_ready
 from .._quorumlite import NativeFeed, NativeNode
 from .._request import Request
 from .._tasks import run
@@ -47,7 +48,7 @@ class AsyncFeed(Handle[NativeFeed]):
                 (``CONFIG_FEED_UNKNOWN``).
             ClosedError: The node was closed.
         """
-        while await run(self._native.ready, timeout, quick=True):
+        while await await_ready(self._native.ready, timeout):
             if (fields := self._native.take()) is not None:
                 return make_commit(fields)
         return None

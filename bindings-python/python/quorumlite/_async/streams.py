@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, TypeVar, final
 
 from .._generated import Event, make_event
 from .._handle import Handle
+from .._idle import await_ready
 from .._quorumlite import NativeEvents, NativeStream, NativeWatch, Row, Rows
 from .._tasks import IS_ASYNC, run
 
@@ -138,7 +139,7 @@ class AsyncWatch(_AsyncStream[NativeWatch]):
                 next call waits for a different outcome.
             ClosedError: The node was closed.
         """
-        while await run(self._native.ready, timeout, quick=True):
+        while await await_ready(self._native.ready, timeout):
             if (rows := self._native.take()) is not None:
                 return rows
         return None

@@ -10,6 +10,7 @@ from .. import _quorumlite
 from .._changes import Commit, Webhook, make_commit
 from .._generated import FeedInfo, make_feed_info
 from .._handle import Handle
+from .._idle import wait_ready
 from .._quorumlite import NativeFeed, NativeNode
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ class Feed(Handle[NativeFeed]):
                 (``CONFIG_FEED_UNKNOWN``).
             ClosedError: The node was closed.
         """
-        while self._native.ready(timeout).wait():
+        while wait_ready(self._native.ready, timeout):
             if (fields := self._native.take()) is not None:
                 return make_commit(fields)
         return None

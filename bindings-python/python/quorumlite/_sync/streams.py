@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, TypeVar, final
 
 from .._generated import Event, make_event
 from .._handle import Handle
+from .._idle import wait_ready
 from .._quorumlite import NativeEvents, NativeStream, NativeWatch, Row, Rows
 
 if TYPE_CHECKING:
@@ -126,7 +127,7 @@ class Watch(_Stream[NativeWatch]):
                 next call waits for a different outcome.
             ClosedError: The node was closed.
         """
-        while self._native.ready(timeout).wait():
+        while wait_ready(self._native.ready, timeout):
             if (rows := self._native.take()) is not None:
                 return rows
         return None

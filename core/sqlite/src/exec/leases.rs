@@ -117,6 +117,12 @@ impl Lease {
         Lease::parse(rows.get(0)?[0].as_str()?)
     }
 
+    /// The claim that holds this lease of the lock `name`.
+    pub fn into_claim(self, name: &str) -> Claim {
+        let Lease { holder, ttl_us, node_id, .. } = self;
+        Claim { name: name.to_owned(), holder, ttl_us, node_id }
+    }
+
     /// The remaining time at `now_us`, or 0 if the lease has expired.
     pub fn left_us(&self, now_us: i64) -> i64 {
         self.renewed_us.saturating_add(self.ttl_us).saturating_sub(now_us).max(0)

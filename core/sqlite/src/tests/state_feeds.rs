@@ -125,7 +125,7 @@ fn only_unacknowledged_changes_count_toward_the_limit() {
         let (hash, version) = (r.state().content.0, r.db.data_version());
         run(&mut r, feeds::acknowledge("f", position, None)).unwrap();
         assert_ne!(r.state().content.0, hash);
-        assert_eq!((r.db.data_version(), r.db.feeds().unwrap()[0].bytes), (version, 0));
+        assert_eq!((r.db.data_version(), r.db.watch_feeds().borrow()[0].bytes), (version, 0));
     }
     r.execute(&[&write]).unwrap();
     r.execute(&[&write]).unwrap();

@@ -283,7 +283,7 @@ fn restore_from_image(from: &Replica) -> Replica {
 fn assert_same_state(a: &Replica, b: &Replica) {
     // Compare tables first, for a more useful failure message.
     assert_eq!(a.tables(), b.tables());
-    assert_eq!(a.db.feeds().unwrap(), b.db.feeds().unwrap());
+    assert_eq!(*a.db.watch_feeds().borrow(), *b.db.watch_feeds().borrow());
     let records = |r: &Replica| r.db.feed_records("all", 0, usize::MAX).ok();
     assert_eq!(records(a), records(b));
     assert_eq!(a.state(), b.state());
