@@ -19,7 +19,6 @@ WRAPPERS = {"Awaitable", "MaybeAwaitable", "Request", "WatchRequest", "maybe_awa
 # Applied in this order to code, docstrings and messages.
 RENAMES = {
     r"\b(async|await) ": "",
-    r"\bawait_ready\b": "wait_ready",
     r"Async(?=[A-Z])": "",
     r"__a(enter|exit|iter|next)__": r"__\1__",
     r"\basynccontextmanager\b": "contextmanager",

@@ -4,42 +4,36 @@ from __future__ import annotations
 
 import sys
 from _queue import SimpleQueue  # gevent replaces the class in the module `queue`.
-from collections.abc import Awaitable, Callable
-from concurrent.futures import Future
-from functools import partial
+from collections.abc import Callable
 from typing import Any
 
 from ._quorumlite import Operation
-from ._tasks import run
 
-_Start = Callable[[float | None], "Operation[bool]"]
+_Outcome = tuple[None, bool, BaseException | None]
 
 
-class _BlockingLoop:
-    """Passes callbacks to a waiting thread. Python runs signal handlers during that wait."""
+class _Mailbox:
+    """Takes the place of an event loop. Python runs signal handlers while it waits for a queue."""
 
     def __init__(self) -> None:
-        self.callbacks: SimpleQueue[Callable[[], object]] = SimpleQueue()
+        self.outcomes: SimpleQueue[list[_Outcome]] = SimpleQueue()
 
-    def call_soon_threadsafe(self, callback: Callable[..., object], /, *args: Any) -> None:
-        self.callbacks.put(partial(callback, *args))
+    def call_soon_threadsafe(self, _resolve: Callable[..., object], /, *args: Any) -> None:
+        self.outcomes.put(args[0])
 
 
-def wait_ready(start: _Start, timeout: float | None) -> bool:
+def wait_ready(start: Callable[[float | None], Operation[bool]], timeout: float | None) -> bool:
     """Block until ``start(timeout)`` has a result. ``Operation.wait`` would poll for signals."""
     operation = start(timeout)
     # On Windows, Ctrl-C does not interrupt a wait for a queue.
     if operation.done or sys.platform == "win32":
         return operation.wait()
-    loop, future = _BlockingLoop(), Future[bool]()
+    mailbox = _Mailbox()
     try:
-        operation.deliver(loop, future)
-        loop.callbacks.get()()
+        operation.deliver(mailbox, None)
+        [(_, is_ready, error)] = mailbox.outcomes.get()
     finally:
         operation.cancel()
-    return future.result()
-
-
-def await_ready(start: _Start, timeout: float | None) -> Awaitable[bool]:
-    """Like ``wait_ready``, for a task."""
-    return run(start, timeout, quick=True)
+    if error is not None:
+        raise error
+    return is_ready

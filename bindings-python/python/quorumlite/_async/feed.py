@@ -9,10 +9,10 @@ from .. import _quorumlite
 from .._changes import Commit, Webhook, make_commit
 from .._generated import FeedInfo, make_feed_info
 from .._handle import Handle
-from .._idle import await_ready
+from .._idle import wait_ready
 from .._quorumlite import NativeFeed, NativeNode
 from .._request import Request
-from .._tasks import run
+from .._tasks import IS_ASYNC, run
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -48,10 +48,15 @@ class AsyncFeed(Handle[NativeFeed]):
                 (``CONFIG_FEED_UNKNOWN``).
             ClosedError: The node was closed.
         """
-        while await await_ready(self._native.ready, timeout):
+        while await self._is_ready(timeout):
             if (fields := self._native.take()) is not None:
                 return make_commit(fields)
         return None
+
+    async def _is_ready(self, timeout: float | None) -> bool:
+        if IS_ASYNC:
+            return await run(self._native.ready, timeout, quick=True)
+        return wait_ready(self._native.ready, timeout)
 
     async def ack(self, position: int) -> None:
         """Durably acknowledge all commits up to ``position``. Repeating this does nothing.

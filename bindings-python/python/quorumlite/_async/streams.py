@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVar, final
 
 from .._generated import Event, make_event
 from .._handle import Handle
-from .._idle import await_ready
+from .._idle import wait_ready
 from .._quorumlite import NativeEvents, NativeStream, NativeWatch, Row, Rows
 from .._tasks import IS_ASYNC, run
 
@@ -139,10 +139,15 @@ class AsyncWatch(_AsyncStream[NativeWatch]):
                 next call waits for a different outcome.
             ClosedError: The node was closed.
         """
-        while await await_ready(self._native.ready, timeout):
+        while await self._is_ready(timeout):
             if (rows := self._native.take()) is not None:
                 return rows
         return None
+
+    async def _is_ready(self, timeout: float | None) -> bool:
+        if IS_ASYNC:
+            return await run(self._native.ready, timeout, quick=True)
+        return wait_ready(self._native.ready, timeout)
 
     async def __anext__(self) -> Rows:
         if (rows := await self.next()) is None:

@@ -47,10 +47,13 @@ class Feed(Handle[NativeFeed]):
                 (``CONFIG_FEED_UNKNOWN``).
             ClosedError: The node was closed.
         """
-        while wait_ready(self._native.ready, timeout):
+        while self._is_ready(timeout):
             if (fields := self._native.take()) is not None:
                 return make_commit(fields)
         return None
+
+    def _is_ready(self, timeout: float | None) -> bool:
+        return wait_ready(self._native.ready, timeout)
 
     def ack(self, position: int) -> None:
         """Durably acknowledge all commits up to ``position``. Repeating this does nothing.

@@ -127,10 +127,13 @@ class Watch(_Stream[NativeWatch]):
                 next call waits for a different outcome.
             ClosedError: The node was closed.
         """
-        while wait_ready(self._native.ready, timeout):
+        while self._is_ready(timeout):
             if (rows := self._native.take()) is not None:
                 return rows
         return None
+
+    def _is_ready(self, timeout: float | None) -> bool:
+        return wait_ready(self._native.ready, timeout)
 
     def __next__(self) -> Rows:
         if (rows := (self.next())) is None:
