@@ -54,15 +54,16 @@ MAKEFLAGS += --no-print-directory
 
 # ---- Entry points
 
+# Only a demo on a terminal offers the console, so only that one compiles the HTTP server.
 demo:
 	@echo "== Compiling without optimization or optional features, to start sooner. A release build runs several times faster."
-	@$(MAKE) -j2 demo-build $(STAMPS)/demo-data
+	@$(MAKE) -j2 demo-build $(STAMPS)/demo-data DEMO_FEATURES=$$(test -t 0 && echo --features=http)
 	$(INSTALL_WHEEL)
 	@rm -f $(STAMPS)/python
 	$(BIN)/python examples/python/cluster.py $(DEMO_FLAGS)
 
 demo-build: $(STAMPS)/venv
-	MAKEFLAGS= cargo build $(CARGO_FLAGS) -p quorumlite-python --no-default-features
+	MAKEFLAGS= cargo build $(CARGO_FLAGS) -p quorumlite-python --no-default-features $(DEMO_FEATURES)
 
 # The two sides of a + run at the same time. Among tests, each side needs about one core.
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \

@@ -33,6 +33,17 @@ pub struct Config {
     pub webhook_ca: Option<String>,
     pub webhook_cert: Option<String>,
     pub webhook_key: Option<String>,
+    pub http: Option<String>,
+    pub http_advertise: Option<String>,
+    pub http_users: Option<String>,
+    pub http_allow_anonymous: Option<bool>,
+    pub http_cert: Option<String>,
+    pub http_key: Option<String>,
+    pub http_client_ca: Option<String>,
+    pub http_origins: Option<Vec<String>>,
+    pub http_hosts: Option<Vec<String>>,
+    pub http_stored_values: Option<bool>,
+    pub rqlite_defaults: Option<bool>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -117,6 +128,39 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.webhook_key {
             out = out.webhook_key(v);
+        }
+        if let Some(v) = from.http {
+            out = out.http(v);
+        }
+        if let Some(v) = from.http_advertise {
+            out = out.http_advertise(v);
+        }
+        if let Some(v) = from.http_users {
+            out = out.http_users(v);
+        }
+        if let Some(v) = from.http_allow_anonymous {
+            out = out.http_allow_anonymous(v);
+        }
+        if let Some(v) = from.http_cert {
+            out = out.http_cert(v);
+        }
+        if let Some(v) = from.http_key {
+            out = out.http_key(v);
+        }
+        if let Some(v) = from.http_client_ca {
+            out = out.http_client_ca(v);
+        }
+        if let Some(v) = from.http_origins {
+            out = out.http_origins(v);
+        }
+        if let Some(v) = from.http_hosts {
+            out = out.http_hosts(v);
+        }
+        if let Some(v) = from.http_stored_values {
+            out = out.http_stored_values(v);
+        }
+        if let Some(v) = from.rqlite_defaults {
+            out = out.rqlite_defaults(v);
         }
         out.validate()?;
         Ok(out)
@@ -246,6 +290,7 @@ pub struct Status {
     pub write_lock_held_us: Option<f64>,
     pub write_lock_waiters: f64,
     pub feeds: Vec<FeedInfo>,
+    pub http_url: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -288,6 +333,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_held_us: from.write_lock_held_us.map(|v| v as f64),
             write_lock_waiters: from.write_lock_waiters as f64,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
+            http_url: from.http_url,
         }
     }
 }
@@ -304,6 +350,7 @@ pub struct Member {
     pub clock_offset_us: Option<f64>,
     pub version: Option<String>,
     pub snapshot: Option<SnapshotProgress>,
+    pub http_url: Option<String>,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -319,6 +366,7 @@ impl From<quorumlite::Member> for Member {
             clock_offset_us: from.clock_offset_us.map(|v| v as f64),
             version: from.version,
             snapshot: from.snapshot.map(Into::into),
+            http_url: from.http_url,
         }
     }
 }

@@ -40,6 +40,8 @@ pub(crate) fn runtime() -> quorumlite::Result<&'static Runtime> {
     if let Some(runtime) = RUNTIME.get() {
         return Ok(runtime);
     }
+    #[cfg(feature = "http")]
+    quorumlite_http::install();
     let runtime = quorumlite::host::runtime()?;
     Ok(RUNTIME.get_or_init(|| runtime))
 }

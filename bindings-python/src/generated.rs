@@ -85,6 +85,39 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::optional(from, "webhook_key", convert::path)? {
         out = out.webhook_key(v);
     }
+    if let Some(v) = options::optional(from, "http", convert::required_text)? {
+        out = out.http(v);
+    }
+    if let Some(v) = options::optional(from, "http_advertise", convert::required_text)? {
+        out = out.http_advertise(v);
+    }
+    if let Some(v) = options::optional(from, "http_users", convert::path)? {
+        out = out.http_users(v);
+    }
+    if let Some(v) = options::get(from, "http_allow_anonymous", convert::boolean).map(Some)? {
+        out = out.http_allow_anonymous(v);
+    }
+    if let Some(v) = options::optional(from, "http_cert", convert::path)? {
+        out = out.http_cert(v);
+    }
+    if let Some(v) = options::optional(from, "http_key", convert::path)? {
+        out = out.http_key(v);
+    }
+    if let Some(v) = options::optional(from, "http_client_ca", convert::path)? {
+        out = out.http_client_ca(v);
+    }
+    if let Some(v) = options::optional(from, "http_origins", convert::addresses)? {
+        out = out.http_origins(v);
+    }
+    if let Some(v) = options::optional(from, "http_hosts", convert::addresses)? {
+        out = out.http_hosts(v);
+    }
+    if let Some(v) = options::get(from, "http_stored_values", convert::boolean).map(Some)? {
+        out = out.http_stored_values(v);
+    }
+    if let Some(v) = options::get(from, "rqlite_defaults", convert::boolean).map(Some)? {
+        out = out.rqlite_defaults(v);
+    }
     Ok(out)
 }
 
@@ -178,6 +211,7 @@ pub(crate) struct Status {
     pub write_lock_held_us: Option<u64>,
     pub write_lock_waiters: u64,
     pub feeds: Vec<FeedInfo>,
+    pub http_url: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -220,6 +254,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_held_us: from.write_lock_held_us,
             write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
+            http_url: from.http_url,
         }
     }
 }
@@ -235,6 +270,7 @@ pub(crate) struct Member {
     pub clock_offset_us: Option<i64>,
     pub version: Option<String>,
     pub snapshot: Option<SnapshotProgress>,
+    pub http_url: Option<String>,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -250,6 +286,7 @@ impl From<quorumlite::Member> for Member {
             clock_offset_us: from.clock_offset_us,
             version: from.version,
             snapshot: from.snapshot.map(Into::into),
+            http_url: from.http_url,
         }
     }
 }
@@ -451,6 +488,7 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("write_lock_held_us", self.write_lock_held_us)?;
         dict.set_item("write_lock_waiters", self.write_lock_waiters)?;
         dict.set_item("feeds", self.feeds)?;
+        dict.set_item("http_url", self.http_url)?;
         Ok(dict)
     }
 }
@@ -472,6 +510,7 @@ impl<'py> IntoPyObject<'py> for Member {
         dict.set_item("clock_offset_us", self.clock_offset_us)?;
         dict.set_item("version", self.version)?;
         dict.set_item("snapshot", self.snapshot)?;
+        dict.set_item("http_url", self.http_url)?;
         Ok(dict)
     }
 }

@@ -90,6 +90,8 @@ impl Drop for Handle {
 pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>) -> PyResult<Operation> {
     let process = Process::current();
     let _call = Call::begin(process).map_err(|f| f.into_py(py))?;
+    #[cfg(feature = "http")]
+    quorumlite_http::install();
     let config = generated::config(options)?;
     config.validate().map_err(|e| to_py(py, e))?;
     // If cancelled, this releases the directory and the port.

@@ -39,6 +39,8 @@ pub async fn open_node(
     config: Config,
     cancellation: Arc<Cancellation>,
 ) -> Result<Option<Arc<NativeNode>>> {
+    #[cfg(all(feature = "http", not(any(target_os = "android", target_os = "ios"))))]
+    quorumlite_http::install();
     let config = quorumlite::Config::try_from(config)?;
     let node = cancellation.run(cancellable(Node::open(config))).await?;
     Ok(node.map(|node| {

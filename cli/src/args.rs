@@ -7,6 +7,7 @@ use clap::{Args, Parser, Subcommand, value_parser};
 use quorumlite::BackupFormat;
 
 use crate::duration::seconds;
+use crate::environment::with_variable;
 use crate::mode::Mode;
 use crate::node_options::NodeOptions;
 
@@ -41,10 +42,45 @@ sqlite3-style options also work: -header, -csv, -box and so on.")]
     #[command(args_override_self = true)]
     Shell(ShellArgs),
     /// Run a node without an application, until SIGINT or SIGTERM.
+    ///
+    /// The directory and every option of the node can also come from the environment: --http-users
+    /// is QUORUMLITE_HTTP_USERS. Separate the items of a list with commas.
+    #[command(mut_args(with_variable))]
     #[command(after_help = "\
-Example, adding a third voter:
+Examples, serving HTTP and adding a third voter:
+  quorumlite serve data/n1 --http 127.0.0.1:4001
   quorumlite serve data/n3 --listen 10.0.0.3:7001 --join 10.0.0.1:7001 --secret-file secret")]
     Serve(NodeArgs),
+    /// Serve the web console for a data directory, until SIGINT or SIGTERM.
+    ///
+    /// The printed URL works only on this machine. It contains a token that gives full access.
+    #[command(after_help = "Example:\n  quorumlite console data/app")]
+    Console {
+        /// The port on 127.0.0.1. By default a free one is chosen.
+        #[arg(long, default_value_t = 0, hide_default_value = true)]
+        port: u16,
+        #[command(flatten)]
+        node: NodeArgs,
+    },
+    /// Hash a password for the file of HTTP users.
+    ///
+    /// It prompts on a terminal, and otherwise reads the first line of standard input.
+    #[cfg(feature = "http")]
+    #[command(after_help = "Example:\n  quorumlite hash-password < password.txt")]
+    HashPassword,
+    /// Check that a node is running in the directory and can serve writes.
+    ///
+    /// The exit status is 0 if so, and 3 if not, for example without a leader. This never opens
+    /// the directory itself, so it is safe as the health check of a container.
+    #[command(after_help = "Example:\n  quorumlite health data/n1")]
+    Health {
+        /// The data directory.
+        #[arg(env = "QUORUMLITE_DIR", hide_env_values = true)]
+        dir: PathBuf,
+        /// How long to wait for the node's answer.
+        #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
+        timeout: Duration,
+    },
     /// Write the database into a plain SQLite file.
     #[command(after_help = "\
 Examples:

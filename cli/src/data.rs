@@ -164,7 +164,11 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
         return Err(Failure::usage(message));
     }
     let connection = NodeConnection::new(&args.dir, &args.node)?;
-    let done = connection.once(async |node| Ok(node.execute_script(content).await?))?;
+    let done = connection.once(async |node| {
+        let done = node.execute_script(content).await?;
+        print_load_warnings(node.load_warnings().await, json);
+        Ok(done)
+    })?;
     let mut out = io::stdout();
     if json {
         let done = json!({
@@ -187,7 +191,10 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
     if is_new && stream.is_none() {
         // If this fails, the directory stays empty.
         args.node.flags.boot = Some(args.file.clone());
-        let opened = async |node: &Node| Ok(node.status()?.applied_index);
+        let opened = async |node: &Node| {
+            print_load_warnings(node.load_warnings().await, json);
+            Ok(node.status()?.applied_index)
+        };
         let index = with_node(&args.dir, &args.node, opened)?;
         let bytes = std::fs::metadata(&args.file).map_or(0, |file| file.len());
         return report(&args.file, BackupSummary { index, bytes }, json, io::stdout());
@@ -201,11 +208,27 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
         );
         return Err(Failure::usage(message));
     }
-    let done = NodeConnection::new(dir, node)?.once(async |node| match stream {
-        Some(stream) => Ok(node.load_from(stream).await?),
-        None => Ok(node.load(file).await?),
+    let done = NodeConnection::new(dir, node)?.once(async |node| {
+        let done = match stream {
+            Some(stream) => node.load_from(stream).await?,
+            None => node.load(file).await?,
+        };
+        print_load_warnings(node.load_warnings().await, json);
+        Ok(done)
     })?;
     report(file, done, json, io::stdout())
+}
+
+/// Prints the result of [`Node::load_warnings`] on standard error. The load has succeeded, so an
+/// error is only a warning too.
+pub fn print_load_warnings(warnings: quorumlite::Result<Vec<String>>, json: bool) {
+    let failed = |e| vec![format!("cannot compare the loaded schema with the settings: {e}")];
+    for warning in warnings.unwrap_or_else(failed) {
+        match json {
+            true => print_error(json!({ "warning": warning })),
+            false => print_error(format_args!("Warning: {warning}")),
+        }
+    }
 }
 
 /// Returns whether the file is a database, and its decompressed content.

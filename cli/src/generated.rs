@@ -76,6 +76,50 @@ pub struct Flags {
     /// The PEM file of the private key of `webhook_cert`.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub webhook_key: Option<PathBuf>,
+    /// The address (`host:port`) on which to serve rqlite's HTTP API and the web console. By
+    /// default the node serves no HTTP. An address other than loopback needs `http_users`.
+    /// Android and iOS have no HTTP server.
+    #[arg(long, value_name = "HOST:PORT", hide_short_help = true)]
+    pub http: Option<String>,
+    /// The URL at which clients reach this node, for redirects and member lists. By default it
+    /// is derived from `http`, with the host of `advertise` in place of a wildcard address.
+    #[arg(long, hide_short_help = true)]
+    pub http_advertise: Option<String>,
+    /// The JSON file of HTTP users and their permissions, in rqlite's format. It is reloaded
+    /// when it changes.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub http_users: Option<PathBuf>,
+    /// Allows HTTP on an address other than loopback without `http_users`. Anyone who can reach
+    /// the port can then read and write.
+    #[arg(long, hide_short_help = true)]
+    pub http_allow_anonymous: bool,
+    /// The PEM file of the certificate chain for HTTPS. Use it with `http_key`.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub http_cert: Option<PathBuf>,
+    /// The PEM file of the private key of `http_cert`.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub http_key: Option<PathBuf>,
+    /// The PEM file of the authorities that sign client certificates. HTTPS clients must then
+    /// present one.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub http_client_ca: Option<PathBuf>,
+    /// The origins of web pages that may call the HTTP API (CORS), such as
+    /// `https://app.example.com`. By default only the console may.
+    #[arg(long, value_delimiter = ',', hide_short_help = true)]
+    pub http_origins: Option<Vec<String>>,
+    /// Additional host names under which clients reach the HTTP server, such as that of a
+    /// proxy.
+    #[arg(long, value_delimiter = ',', hide_short_help = true)]
+    pub http_hosts: Option<Vec<String>>,
+    /// Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
+    /// stored, instead of converting them as rqlite does.
+    #[arg(long, hide_short_help = true)]
+    pub http_stored_values: bool,
+    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does. These
+    /// settings belong to the whole cluster, so opening needs a leader if they have to change.
+    /// They survive a load, and stay when the node is opened without this option.
+    #[arg(long, hide_short_help = true)]
+    pub rqlite_defaults: bool,
 }
 
 impl Flags {
@@ -128,6 +172,39 @@ impl Flags {
         if let Some(v) = &self.webhook_key {
             out = out.webhook_key(v);
         }
+        if let Some(v) = &self.http {
+            out = out.http(v);
+        }
+        if let Some(v) = &self.http_advertise {
+            out = out.http_advertise(v);
+        }
+        if let Some(v) = &self.http_users {
+            out = out.http_users(v);
+        }
+        if let Some(v) = self.http_allow_anonymous.then_some(true) {
+            out = out.http_allow_anonymous(v);
+        }
+        if let Some(v) = &self.http_cert {
+            out = out.http_cert(v);
+        }
+        if let Some(v) = &self.http_key {
+            out = out.http_key(v);
+        }
+        if let Some(v) = &self.http_client_ca {
+            out = out.http_client_ca(v);
+        }
+        if let Some(v) = &self.http_origins {
+            out = out.http_origins(v);
+        }
+        if let Some(v) = &self.http_hosts {
+            out = out.http_hosts(v);
+        }
+        if let Some(v) = self.http_stored_values.then_some(true) {
+            out = out.http_stored_values(v);
+        }
+        if let Some(v) = self.rqlite_defaults.then_some(true) {
+            out = out.rqlite_defaults(v);
+        }
         out
     }
 }
@@ -171,6 +248,7 @@ pub struct Status {
     pub write_lock_held_us: Option<u64>,
     pub write_lock_waiters: u64,
     pub feeds: Vec<FeedInfo>,
+    pub http_url: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -213,6 +291,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_held_us: from.write_lock_held_us,
             write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
+            http_url: from.http_url,
         }
     }
 }
@@ -229,6 +308,7 @@ pub struct Member {
     pub clock_offset_us: Option<i64>,
     pub version: Option<String>,
     pub snapshot: Option<SnapshotProgress>,
+    pub http_url: Option<String>,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -244,6 +324,7 @@ impl From<quorumlite::Member> for Member {
             clock_offset_us: from.clock_offset_us,
             version: from.version,
             snapshot: from.snapshot.map(Into::into),
+            http_url: from.http_url,
         }
     }
 }

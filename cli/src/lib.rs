@@ -8,17 +8,22 @@ mod bench;
 mod changes;
 mod check;
 mod connect;
+mod console;
 mod data;
 mod duration;
+mod environment;
 mod failure;
 mod feeds;
 mod generated;
+mod health;
 mod manual;
 mod membership;
 mod mode;
 mod node_options;
 mod output;
 mod overview;
+#[cfg(feature = "http")]
+mod password;
 mod recover;
 mod restore;
 mod run;
@@ -67,10 +72,16 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> i32 {
 const PANIC: i32 = 101;
 
 fn dispatch(cli: Cli) -> Result<(), Failure> {
+    #[cfg(feature = "http")]
+    quorumlite_http::install();
     let json = cli.json;
     match cli.command {
         Command::Shell(shell) => shell::start(shell, json),
         Command::Serve(serve) => serve::serve(serve, json),
+        Command::Console { port, node } => console::console(node, port, json),
+        #[cfg(feature = "http")]
+        Command::HashPassword => password::hash_password(json),
+        Command::Health { dir, timeout } => health::health(&dir, timeout, json),
         Command::Backup(backup) => data::backup(backup, json),
         Command::Dump(dump) => data::dump(dump, json),
         Command::Load(load) => data::load(load, json),

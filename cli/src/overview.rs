@@ -53,6 +53,9 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     line("cluster", &status.cluster_id)?;
     line("leader", status.leader_id.as_deref().unwrap_or("none"))?;
     line("serves", status.not_serving.as_deref().map_or("yes", |_| "no"))?;
+    if let Some(url) = &status.http_url {
+        line("http", url)?;
+    }
     line("log", &format!("index {}, {} bytes", status.last_log_index, status.log_bytes))?;
     line("applied", &format!("index {}", status.applied_index))?;
     if let Some(holder) = &status.write_lock_holder {
@@ -90,7 +93,9 @@ pub fn write_members(members: &[Member], json: bool, out: &mut dyn Write) -> Res
         };
         let applied = member.applied_index.map(|index| format!(", applied {index}"));
         let applied = applied.unwrap_or_default();
-        writeln!(out, "{} {address} {}{answers}{applied}", member.node_id, member.role.as_str())?;
+        let http = member.http_url.as_ref().map(|url| format!(", {url}")).unwrap_or_default();
+        let (id, role) = (&member.node_id, member.role.as_str());
+        writeln!(out, "{id} {address} {role}{answers}{applied}{http}")?;
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use quorumlite::{Error, ErrorKind, Event, EventKind, EventStream, Node, Role};
 use serde_json::json;
 
 use crate::args::NodeArgs;
+use crate::data::print_load_warnings;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::run::threads;
@@ -34,6 +35,9 @@ pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
             node = Node::open(config) => node?,
             () = &mut shutdown_signal => return Ok(()),
         };
+        if args.node.flags.boot.is_some() {
+            print_load_warnings(node.load_warnings().await, json);
+        }
         let served = tokio::select! {
             ended = report_events(&node, &lines, json) => ended,
             () = &mut shutdown_signal => Ok(()),
@@ -83,9 +87,16 @@ async fn report_events(node: &Node, lines: &Lines, json: bool) -> Result<(), Fai
     let status = node.status()?;
     let address = status.address.as_deref().unwrap_or("no address: it is standalone");
     let ready = if json {
-        json!({ "kind": "ready", "node_id": status.node_id, "address": status.address }).to_string()
+        json!({
+            "kind": "ready",
+            "node_id": status.node_id,
+            "address": status.address,
+            "http_url": status.http_url,
+        })
+        .to_string()
     } else {
-        format!("{} is ready at {address}", status.node_id)
+        let http = status.http_url.as_ref().map(|url| format!("; it serves {url}"));
+        format!("{} is ready at {address}{}", status.node_id, http.unwrap_or_default())
     };
     lines.report(ready);
     while let Some(event) = events.next().await {

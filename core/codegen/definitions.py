@@ -155,7 +155,8 @@ def read_input(name: str, file: str) -> Type:
     new = (ROOT / "core" / file).read_text("utf-8").partition(f"impl {name} {{")[2]
     for f in struct.fields:
         if f.kind in ("bool", "enum"):
-            default = re.search(rf"\b{f.name}: (?:{f.type}::(\w+)|(true|false)),", new)
+            field = f.name.removeprefix("http_")  # these are fields of HttpOptions
+            default = re.search(rf"\b{field}: (?:{f.type}::(\w+)|(true|false)),", new)
             if not default:
                 sys.exit(f"core/{file}: `{name}::new` must set `{f.name}` to a literal")
             f.default = snake(default[1] or default[2])

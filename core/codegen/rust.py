@@ -161,7 +161,7 @@ def cli():
         name, rust, doc = f.name, f"Option<{f.type}>", style.doc(f)
         settings = f', value_name = "{names[f.check]}"' if f.check in names else ""
         settings += ", value_parser = seconds" if f.kind == "duration" else ""
-        if f.repeated or "`host:port`" in f.doc:
+        if (f.repeated and "addresses" in f.doc.lower()) or "`host:port`" in f.doc:
             settings = ', value_name = "HOST:PORT"'
         given[f.name] = f"&self.{name}" if f.kind in ("text", "path") else f"self.{name}"
         if f.repeated:

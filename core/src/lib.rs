@@ -55,6 +55,7 @@ mod bulk;
 pub mod driver;
 mod feed;
 pub mod host;
+pub mod http;
 #[doc(hidden)]
 pub mod ipc;
 mod local;

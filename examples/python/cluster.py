@@ -7,6 +7,7 @@ Each process embeds one Quorumlite node; there is no server. The flights that le
 (five tables, 336,776 flights) are loaded through a follower. In mid-load the leader is killed with
 SIGKILL, later it is started again. At the end every node must hold exactly the same rows, and
 everything that was acknowledged must be there exactly once: only then is the exit status 0.
+On a terminal, it then offers to keep the cluster running with the web console.
 
 The file has four parts: the data set, the node (a child process), its handle (in the parent), and
 the story. Only the node part uses Quorumlite; start reading there.
@@ -31,6 +32,7 @@ import sys
 import tempfile
 import threading
 import time
+import webbrowser
 import zipfile
 from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -40,6 +42,7 @@ from typing import NamedTuple
 BATCH_ROWS = 500  # rows in one write: 500 * 19 columns stay well below SQLite's 32,766 parameters
 WRITERS = 6  # threads of the loading process, each with one batch in flight
 CALL_SECONDS = 60  # no single call may take longer, a change of leader included
+OFFER_SECONDS = 30  # how long the question about the console waits for an answer
 KILL_AT, RESTART_AT = 0.4, 0.7  # parts of the load after which the leader dies and comes back
 
 
@@ -499,6 +502,30 @@ def run(directory: Path, flights: int | None, children: list[NodeProcess]) -> bo
     return good
 
 
+def confirm(question: str) -> bool:
+    """Asks on the terminal. No answer within OFFER_SECONDS means no."""
+    print(f"{question} [y/N, {OFFER_SECONDS} s] ", end="", flush=True)
+    answers: queue.Queue = queue.Queue()
+    # A thread that is blocked in sys.stdin would hold its lock at exit.
+    threading.Thread(target=lambda: answers.put(os.read(0, 100)), daemon=True).start()
+    try:
+        return answers.get(timeout=OFFER_SECONDS).strip().lower() in (b"y", b"yes")
+    except queue.Empty:
+        print()
+        return False
+
+
+def show_console(node: NodeProcess) -> None:
+    """Runs `quorumlite console` on the node's directory until Ctrl-C."""
+    command = [sys.executable, "-m", "quorumlite", "console", node.options["dir"]]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, encoding="utf-8") as console:
+        if url := console.stdout.readline().strip():
+            print(f"The console is at {url}\nCtrl-C stops the cluster and deletes its data.")
+            # Without a display, webbrowser would start a text browser in this terminal.
+            if sys.platform != "linux" or os.environ.keys() & {"DISPLAY", "WAYLAND_DISPLAY"}:
+                webbrowser.open(url)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--dir", default="demo-data", help="parent of the data directories")
@@ -526,6 +553,11 @@ def main() -> int:
     good = False
     try:
         good = run(directory, options.flights, children)
+        if good and sys.stdin.isatty() and sys.stdout.isatty():
+            watchdog.cancel()
+            with contextlib.suppress(KeyboardInterrupt):
+                if confirm("\nKeep the cluster running and open the web console?"):
+                    show_console(children[0])
         for child in children:
             child.stop()
     except KeyboardInterrupt:

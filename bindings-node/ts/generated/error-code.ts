@@ -100,6 +100,8 @@ export const ErrorCode = {
   SHUTTING_DOWN: "SHUTTING_DOWN",
   /** This node cannot connect to another node. */
   PEER_UNREACHABLE: "PEER_UNREACHABLE",
+  /** `quorumlite health` found no running node, or one that cannot serve writes. */
+  UNHEALTHY: "UNHEALTHY",
   /**
    * The command line tool cannot connect to the node or lost its connection: the process has
    * ended or is suspended, or cannot create a socket in its directory.
@@ -297,8 +299,8 @@ export const ErrorCode = {
   /** A command of the command line tool or its shell is used incorrectly. */
   CONFIG_COMMAND: "CONFIG_COMMAND",
   /**
-   * The data directory is open in another process, or in this one with a different `node_id` or
-   * `listen`.
+   * The data directory is open in another process, or in this one with a different `node_id`,
+   * `listen`, HTTP option or `rqlite_defaults`.
    */
   CONFIG_IN_USE: "CONFIG_IN_USE",
   /**
@@ -341,7 +343,15 @@ export const ErrorCode = {
   CONFIG_MEMORY: "CONFIG_MEMORY",
   /** A cluster option is set without `listen`. */
   CONFIG_NEEDS_LISTEN: "CONFIG_NEEDS_LISTEN",
-  /** The node is reachable from other machines, but has no secret or certificates. */
+  /**
+   * An option of the HTTP server is invalid or incomplete, or a file that it names cannot be
+   * used.
+   */
+  CONFIG_HTTP: "CONFIG_HTTP",
+  /**
+   * The node is reachable from other machines, but has no secret or certificates; or its HTTP
+   * server is, but has no users.
+   */
   CONFIG_INSECURE: "CONFIG_INSECURE",
   /** The secret is empty, or a webhook credential is malformed. */
   CONFIG_SECRET: "CONFIG_SECRET",

@@ -132,6 +132,54 @@ export interface NodeOptions {
   webhookCert?: string | URL | undefined;
   /** The PEM file of the private key of `webhookCert`. */
   webhookKey?: string | URL | undefined;
+  /**
+   * The address (`host:port`) on which to serve rqlite's HTTP API and the web console. By
+   * default the node serves no HTTP. An address other than loopback needs `httpUsers`. Android
+   * and iOS have no HTTP server.
+   */
+  http?: string | undefined;
+  /**
+   * The URL at which clients reach this node, for redirects and member lists. By default it is
+   * derived from `http`, with the host of `advertise` in place of a wildcard address.
+   */
+  httpAdvertise?: string | undefined;
+  /**
+   * The JSON file of HTTP users and their permissions, in rqlite's format. It is reloaded when
+   * it changes.
+   */
+  httpUsers?: string | URL | undefined;
+  /**
+   * Allows HTTP on an address other than loopback without `httpUsers`. Anyone who can reach the
+   * port can then read and write. Default: `false`.
+   */
+  httpAllowAnonymous?: boolean | undefined;
+  /** The PEM file of the certificate chain for HTTPS. Use it with `httpKey`. */
+  httpCert?: string | URL | undefined;
+  /** The PEM file of the private key of `httpCert`. */
+  httpKey?: string | URL | undefined;
+  /**
+   * The PEM file of the authorities that sign client certificates. HTTPS clients must then
+   * present one.
+   */
+  httpClientCa?: string | URL | undefined;
+  /**
+   * The origins of web pages that may call the HTTP API (CORS), such as
+   * `https://app.example.com`. By default only the console may.
+   */
+  httpOrigins?: readonly string[] | undefined;
+  /** Additional host names under which clients reach the HTTP server, such as that of a proxy. */
+  httpHosts?: readonly string[] | undefined;
+  /**
+   * Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are stored,
+   * instead of converting them as rqlite does. Default: `false`.
+   */
+  httpStoredValues?: boolean | undefined;
+  /**
+   * Turns foreign keys off and accepts strings in double quotes, as rqlite does. These settings
+   * belong to the whole cluster, so opening needs a leader if they have to change. They survive
+   * a load, and stay when the node is opened without this option. Default: `false`.
+   */
+  rqliteDefaults?: boolean | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */
@@ -312,6 +360,8 @@ export interface Status {
   writeLockWaiters: number;
   /** The change feeds, by name, as far as this node has applied the log. */
   feeds: FeedInfo[];
+  /** The URL of this node's HTTP server, or `null` if it has none. See `http`. */
+  httpUrl: string | null;
 }
 
 /** A member of the cluster. */
@@ -342,6 +392,11 @@ export interface Member {
   version: string | null;
   /** The progress of the snapshot that this node is sending to the member, if any. */
   snapshot: SnapshotProgress | null;
+  /**
+   * The URL of the member's HTTP server, as of its last response. It is `null` if the member
+   * has no server, or has not responded since this node opened.
+   */
+  httpUrl: string | null;
 }
 
 /**

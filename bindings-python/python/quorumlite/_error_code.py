@@ -88,6 +88,8 @@ class ErrorCode:
     """The contacted node is closing."""
     PEER_UNREACHABLE: Final = "PEER_UNREACHABLE"
     """This node cannot connect to another node."""
+    UNHEALTHY: Final = "UNHEALTHY"
+    """``quorumlite health`` found no running node, or one that cannot serve writes."""
     ATTACH_FAILED: Final = "ATTACH_FAILED"
     """The command line tool cannot connect to the node or lost its connection: the process has
     ended or is suspended, or cannot create a socket in its directory."""
@@ -246,7 +248,7 @@ class ErrorCode:
     """A command of the command line tool or its shell is used incorrectly."""
     CONFIG_IN_USE: Final = "CONFIG_IN_USE"
     """The data directory is open in another process, or in this one with a different
-    ``node_id`` or ``listen``."""
+    ``node_id``, ``listen``, HTTP option or ``rqlite_defaults``."""
     CONFIG_SQL_FUNCTIONS: Final = "CONFIG_SQL_FUNCTIONS"
     """The application or a library overrides SQLite's functions or collations on every
     connection (``sqlite3_auto_extension``)."""
@@ -283,8 +285,12 @@ class ErrorCode:
     standalone."""
     CONFIG_NEEDS_LISTEN: Final = "CONFIG_NEEDS_LISTEN"
     """A cluster option is set without ``listen``."""
+    CONFIG_HTTP: Final = "CONFIG_HTTP"
+    """An option of the HTTP server is invalid or incomplete, or a file that it names cannot be
+    used."""
     CONFIG_INSECURE: Final = "CONFIG_INSECURE"
-    """The node is reachable from other machines, but has no secret or certificates."""
+    """The node is reachable from other machines, but has no secret or certificates; or its HTTP
+    server is, but has no users."""
     CONFIG_SECRET: Final = "CONFIG_SECRET"
     """The secret is empty, or a webhook credential is malformed."""
     CONFIG_CERTIFICATE: Final = "CONFIG_CERTIFICATE"

@@ -110,6 +110,39 @@ class Options(TypedDict, total=False):
     ``webhook_key``."""
     webhook_key: Path | None
     """The PEM file of the private key of ``webhook_cert``."""
+    http: str | None
+    """The address (``host:port``) on which to serve rqlite's HTTP API and the web console. By
+    default the node serves no HTTP. An address other than loopback needs ``http_users``.
+    Android and iOS have no HTTP server."""
+    http_advertise: str | None
+    """The URL at which clients reach this node, for redirects and member lists. By default it
+    is derived from ``http``, with the host of ``advertise`` in place of a wildcard address."""
+    http_users: Path | None
+    """The JSON file of HTTP users and their permissions, in rqlite's format. It is reloaded
+    when it changes."""
+    http_allow_anonymous: bool
+    """Allows HTTP on an address other than loopback without ``http_users``. Anyone who can
+    reach the port can then read and write."""
+    http_cert: Path | None
+    """The PEM file of the certificate chain for HTTPS. Use it with ``http_key``."""
+    http_key: Path | None
+    """The PEM file of the private key of ``http_cert``."""
+    http_client_ca: Path | None
+    """The PEM file of the authorities that sign client certificates. HTTPS clients must then
+    present one."""
+    http_origins: Sequence[str] | None
+    """The origins of web pages that may call the HTTP API (CORS), such as
+    ``https://app.example.com``. By default only the console may."""
+    http_hosts: Sequence[str] | None
+    """Additional host names under which clients reach the HTTP server, such as that of a
+    proxy."""
+    http_stored_values: bool
+    """Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
+    stored, instead of converting them as rqlite does."""
+    rqlite_defaults: bool
+    """Turns foreign keys off and accepts strings in double quotes, as rqlite does. These
+    settings belong to the whole cluster, so opening needs a leader if they have to change. They
+    survive a load, and stay when the node is opened without this option."""
 
 
 _ARGUMENTS = """
@@ -172,7 +205,31 @@ _ARGUMENTS = """
             of the system's.
         webhook_cert: The PEM file of the client certificate chain for webhooks. Use it with
             ``webhook_key``.
-        webhook_key: The PEM file of the private key of ``webhook_cert``."""
+        webhook_key: The PEM file of the private key of ``webhook_cert``.
+        http: The address (``host:port``) on which to serve rqlite's HTTP API and the web
+            console. By default the node serves no HTTP. An address other than loopback needs
+            ``http_users``. Android and iOS have no HTTP server.
+        http_advertise: The URL at which clients reach this node, for redirects and member
+            lists. By default it is derived from ``http``, with the host of ``advertise`` in
+            place of a wildcard address.
+        http_users: The JSON file of HTTP users and their permissions, in rqlite's format. It is
+            reloaded when it changes.
+        http_allow_anonymous: Allows HTTP on an address other than loopback without
+            ``http_users``. Anyone who can reach the port can then read and write.
+        http_cert: The PEM file of the certificate chain for HTTPS. Use it with ``http_key``.
+        http_key: The PEM file of the private key of ``http_cert``.
+        http_client_ca: The PEM file of the authorities that sign client certificates. HTTPS
+            clients must then present one.
+        http_origins: The origins of web pages that may call the HTTP API (CORS), such as
+            ``https://app.example.com``. By default only the console may.
+        http_hosts: Additional host names under which clients reach the HTTP server, such as
+            that of a proxy.
+        http_stored_values: Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP
+            columns as they are stored, instead of converting them as rqlite does.
+        rqlite_defaults: Turns foreign keys off and accepts strings in double quotes, as rqlite
+            does. These settings belong to the whole cluster, so opening needs a leader if they
+            have to change. They survive a load, and stay when the node is opened without this
+            option."""
 
 
 def expand_options(function: _F) -> _F:
@@ -207,6 +264,17 @@ def expand_options(function: _F) -> _F:
         webhook_ca: Path | None = None,
         webhook_cert: Path | None = None,
         webhook_key: Path | None = None,
+        http: str | None = None,
+        http_advertise: str | None = None,
+        http_users: Path | None = None,
+        http_allow_anonymous: bool = False,
+        http_cert: Path | None = None,
+        http_key: Path | None = None,
+        http_client_ca: Path | None = None,
+        http_origins: Sequence[str] | None = None,
+        http_hosts: Sequence[str] | None = None,
+        http_stored_values: bool = False,
+        rqlite_defaults: bool = False,
     ) -> Any:
         return function(
             dir,
@@ -236,6 +304,17 @@ def expand_options(function: _F) -> _F:
             webhook_ca=webhook_ca,
             webhook_cert=webhook_cert,
             webhook_key=webhook_key,
+            http=http,
+            http_advertise=http_advertise,
+            http_users=http_users,
+            http_allow_anonymous=http_allow_anonymous,
+            http_cert=http_cert,
+            http_key=http_key,
+            http_client_ca=http_client_ca,
+            http_origins=http_origins,
+            http_hosts=http_hosts,
+            http_stored_values=http_stored_values,
+            rqlite_defaults=rqlite_defaults,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__
@@ -424,6 +503,8 @@ class Status(Record, Ready):
     for other nodes is queued on the leader."""
     feeds: list[FeedInfo]
     """The change feeds, by name, as far as this node has applied the log."""
+    http_url: str | None
+    """The URL of this node's HTTP server, or ``None`` if it has none. See ``http``."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -465,6 +546,7 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["write_lock_held_us"],
         fields["write_lock_waiters"],
         [*map(make_feed_info, fields["feeds"])],
+        fields["http_url"],
     )
 
 
@@ -493,6 +575,9 @@ class Member(Record):
     """The member's version of Quorumlite, if known."""
     snapshot: SnapshotProgress | None
     """The progress of the snapshot that this node is sending to the member, if any."""
+    http_url: str | None
+    """The URL of the member's HTTP server, as of its last response. It is ``None`` if the
+    member has no server, or has not responded since this node opened."""
 
 
 def make_member(fields: dict[str, Any]) -> Member:
@@ -507,6 +592,7 @@ def make_member(fields: dict[str, Any]) -> Member:
         fields["clock_offset_us"],
         fields["version"],
         fields["snapshot"] and make_snapshot_progress(fields["snapshot"]),
+        fields["http_url"],
     )
 
 

@@ -7,7 +7,7 @@ use quorumlite::BackupOptions;
 
 use super::input::Input;
 use super::{Shell, schema};
-use crate::data::write_dump;
+use crate::data::{print_load_warnings, write_dump};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::overview::{write_members, write_status};
@@ -215,7 +215,11 @@ impl Shell {
                 "this replaces all data in the whole cluster: use .restore --replace FILE to confirm",
             ));
         }
-        self.wait(self.node.client.load(file.as_ref())).map(|_| ())
+        self.wait(async {
+            self.node.client.load(file.as_ref()).await?;
+            print_load_warnings(self.node.client.load_warnings().await, self.json);
+            Ok::<(), Failure>(())
+        })
     }
 
     fn system(&mut self, command: &str) -> Result<(), Failure> {

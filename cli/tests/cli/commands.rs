@@ -156,7 +156,7 @@ fn every_command_has_help() {
         );
         count += 1;
     }
-    assert_eq!(count, 17);
+    assert_eq!(count, 19 + usize::from(cfg!(feature = "http")));
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
     // The program itself and the three actions of `feeds` also have pages.
@@ -171,4 +171,21 @@ fn every_command_has_help() {
         );
     }
     assert_eq!(outcome(&run(quorumlite("shell --no-such-option"), "")).0, Some(2));
+}
+
+#[test]
+fn load_warns_about_settings() {
+    let home = tempfile::tempdir().expect("a directory");
+    let [dumped, booted, switched] = ["a", "b", "c"].map(|name| home.path().join(name));
+    let file = home.path().join("old.db").display().to_string();
+    let assert_warns = |command: Command, input: &str| {
+        let (status, _, err) = outcome(&run(command, input));
+        assert!(status == Some(0) && err.contains("quorumlite_foreign_keys"), "{err}");
+    };
+    assert_warns(on("load", &dumped, "-"), "CREATE TABLE t(a PRIMARY KEY, b REFERENCES t);");
+    json(on("backup --json", &dumped, &file));
+    assert_warns(on("load", &booted, &file), "");
+    assert_warns(on("load --replace", &booted, &file), "");
+    // `json` checks that standard error is empty.
+    json(on("load --json --rqlite-defaults", &switched, &file));
 }

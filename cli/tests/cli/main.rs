@@ -5,6 +5,8 @@
 mod attached;
 mod commands;
 mod feeds;
+#[cfg(feature = "http")]
+mod http;
 mod restore;
 mod serve;
 mod shell;

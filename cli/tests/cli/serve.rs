@@ -22,12 +22,15 @@ fn member(command: &str, dir: &Path, options: &str) -> Command {
 /// A running `quorumlite serve` and its output.
 pub struct Served {
     process: Child,
-    lines: Lines,
+    pub lines: Lines,
 }
 
 impl Served {
     pub fn start(dir: &Path, options: &str) -> Served {
-        let mut command = member("serve --json", dir, options);
+        Served::spawn(member("serve --json", dir, options))
+    }
+
+    pub fn spawn(mut command: Command) -> Served {
         let mut process = command.stdout(Stdio::piped()).spawn().expect("it starts");
         let lines = Lines::of(process.stdout.take().expect("a pipe"));
         Served { process, lines }

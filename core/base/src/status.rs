@@ -100,6 +100,8 @@ pub struct Status {
     pub write_lock_waiters: u64,
     /// The change feeds, by name, as far as this node has applied the log.
     pub feeds: Vec<FeedInfo>,
+    /// The URL of this node's HTTP server, or `None` if it has none. See `Config::http`.
+    pub http_url: Option<String>,
 }
 
 /// The definition and progress of a change feed.
@@ -177,6 +179,9 @@ pub struct Member {
     pub version: Option<String>,
     /// The progress of the snapshot that this node is sending to the member, if any.
     pub snapshot: Option<SnapshotProgress>,
+    /// The URL of the member's HTTP server, as of its last response. It is `None` if the member has
+    /// no server, or has not responded since this node opened.
+    pub http_url: Option<String>,
 }
 
 impl Member {
@@ -194,6 +199,7 @@ impl Member {
             clock_offset_us: None,
             version: None,
             snapshot: None,
+            http_url: None,
         }
     }
 }

@@ -21,6 +21,7 @@ use quorumlite_transport::local_network::is_local_network;
 use quorumlite_transport::srv::is_service;
 
 use crate::archive::{Backups, Restore};
+use crate::http_options::HttpOptions;
 use crate::webhook::{self, WebhookOptions};
 
 /// The options for opening a node. Every default is safe.
@@ -28,7 +29,8 @@ use crate::webhook::{self, WebhookOptions};
 pub struct Config {
     #[doc(hidden)]
     pub dir: PathBuf,
-    pub(crate) boot: Option<PathBuf>,
+    #[doc(hidden)]
+    pub boot: Option<PathBuf>,
     pub(crate) backups: Option<Backups>,
     #[doc(hidden)]
     pub restore: Option<Restore>,
@@ -36,7 +38,8 @@ pub struct Config {
     pub node_id: Option<String>,
     #[doc(hidden)]
     pub listen: Option<String>,
-    pub(crate) advertise: Option<String>,
+    #[doc(hidden)]
+    pub advertise: Option<String>,
     #[doc(hidden)]
     pub join: Vec<String>,
     #[doc(hidden)]
@@ -62,6 +65,10 @@ pub struct Config {
     pub(crate) max_log_bytes: u64,
     pub(crate) check_interval: Option<Duration>,
     pub(crate) webhooks: WebhookOptions,
+    #[doc(hidden)]
+    pub http: HttpOptions,
+    #[doc(hidden)]
+    pub rqlite_defaults: bool,
     pub(crate) transaction_entries: Option<usize>,
     pub(crate) runaway_after: Option<Duration>,
     #[doc(hidden)]
@@ -265,6 +272,84 @@ impl Config {
         self.webhooks.key = Some(host::absolute(file.into()));
         self
     }
+
+    /// The address (`host:port`) on which to serve rqlite's HTTP API and the web console. By
+    /// default the node serves no HTTP. An address other than loopback needs `http_users`. Android
+    /// and iOS have no HTTP server.
+    ///
+    /// Call `quorumlite_http::install()` first.
+    pub fn http(mut self, address: impl Into<String>) -> Self {
+        self.http.address = Some(address.into());
+        self
+    }
+
+    /// The URL at which clients reach this node, for redirects and member lists. By default it is
+    /// derived from `http`, with the host of `advertise` in place of a wildcard address.
+    pub fn http_advertise(mut self, url: impl Into<String>) -> Self {
+        self.http.advertise = Some(url.into().trim_end_matches('/').to_owned());
+        self
+    }
+
+    /// The JSON file of HTTP users and their permissions, in rqlite's format. It is reloaded when
+    /// it changes.
+    pub fn http_users(mut self, file: impl Into<PathBuf>) -> Self {
+        self.http.users = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// Allows HTTP on an address other than loopback without `http_users`. Anyone who can reach the
+    /// port can then read and write.
+    pub fn http_allow_anonymous(mut self, allow: bool) -> Self {
+        self.http.allow_anonymous = allow;
+        self
+    }
+
+    /// The PEM file of the certificate chain for HTTPS. Use it with `http_key`.
+    pub fn http_cert(mut self, file: impl Into<PathBuf>) -> Self {
+        self.http.cert = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// The PEM file of the private key of `http_cert`.
+    pub fn http_key(mut self, file: impl Into<PathBuf>) -> Self {
+        self.http.key = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// The PEM file of the authorities that sign client certificates. HTTPS clients must then
+    /// present one.
+    pub fn http_client_ca(mut self, file: impl Into<PathBuf>) -> Self {
+        self.http.client_ca = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// The origins of web pages that may call the HTTP API (CORS), such as
+    /// `https://app.example.com`. By default only the console may.
+    pub fn http_origins(mut self, origins: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.http.origins = origins.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Additional host names under which clients reach the HTTP server, such as that of a proxy.
+    pub fn http_hosts(mut self, hosts: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.http.hosts = hosts.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are stored,
+    /// instead of converting them as rqlite does.
+    pub fn http_stored_values(mut self, stored: bool) -> Self {
+        self.http.stored_values = stored;
+        self
+    }
+
+    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does. These settings
+    /// belong to the whole cluster, so opening needs a leader if they have to change. They survive
+    /// a load, and stay when the node is opened without this option.
+    pub fn rqlite_defaults(mut self, enabled: bool) -> Self {
+        self.rqlite_defaults = enabled;
+        self
+    }
 }
 
 impl Config {
@@ -298,6 +383,12 @@ impl Config {
             max_log_bytes: 32 * 1024 * 1024,
             check_interval: None,
             webhooks: WebhookOptions::default(),
+            http: HttpOptions {
+                allow_anonymous: false,
+                stored_values: false,
+                ..HttpOptions::default()
+            },
+            rqlite_defaults: false,
             transaction_entries: None,
             runaway_after: None,
             pretended_feature_versions: None,
@@ -464,6 +555,8 @@ impl Config {
             ));
         }
         webhook::validate_options(&self.webhooks)?;
+        self.http.validate()?;
+        self.http.address.iter().try_for_each(|address| validate_address("http", address, true))?;
         self.backups.iter().try_for_each(|backups| backups.validate(&self.dir))?;
         self.restore.iter().try_for_each(Restore::validate)?;
         let is_first = self.join.is_empty() && self.peers.is_empty() && self.role == Role::Voter;

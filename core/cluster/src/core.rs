@@ -24,6 +24,7 @@ use crate::config::Config;
 use crate::consensus::{Consensus, Options};
 use crate::directory::DataDirectory;
 use crate::dispatch::{Dispatcher, Services};
+use crate::http_options::HttpOptions;
 use crate::identity::load_identity;
 use crate::maintenance::backups::BackupService;
 use crate::maintenance::load::Loader;
@@ -67,12 +68,18 @@ pub struct ClusterCore {
     _services: Arc<Services>,
     pub replica: Arc<Replica>,
     listen: Option<String>,
+    http: HttpOptions,
+    rqlite_defaults: bool,
     /// The backup from which the directory was restored when it was opened.
     pub restored: Option<Restored>,
     /// Tasks that use the node without keeping it open. Shutdown cancels `stop_clients` and waits for
     /// them before it stops Raft.
     pub client_tasks: TaskTracker,
     pub stop_clients: CancellationToken,
+    /// The HTTP servers. Shutdown cancels `stop_servers` and waits for them first, while the node
+    /// can still complete their requests.
+    pub server_tasks: TaskTracker,
+    pub stop_servers: CancellationToken,
     /// The number of open handles.
     handles: AtomicUsize,
     /// This node's announcement on the local network.
@@ -86,6 +93,7 @@ impl ClusterCore {
     /// this future to completion.
     pub async fn open(
         config: &Config,
+        http_url: Option<String>,
         deadline: Instant,
         abandoned: impl Future<Output = ()>,
     ) -> Result<Arc<ClusterCore>> {
@@ -160,7 +168,7 @@ impl ClusterCore {
 
         let replica = Replica::new(identity, client, consensus.clone(), server, address);
         let counters = Arc::<Counters>::default();
-        let peers = Peers::new(&replica);
+        let peers = Peers::new(&replica, http_url);
         let router = Router::new(&replica, &peers);
         let arbiter = LeaseArbiter::new(&replica, &peers);
         let writes = Writes::new(&replica, &router, &arbiter, request_ids);
@@ -221,9 +229,13 @@ impl ClusterCore {
             _services: services,
             replica,
             listen: config.listen.clone(),
+            http: config.http.clone(),
+            rqlite_defaults: config.rqlite_defaults,
             restored,
             client_tasks: TaskTracker::new(),
             stop_clients: CancellationToken::new(),
+            server_tasks: TaskTracker::new(),
+            stop_servers: CancellationToken::new(),
             handles: AtomicUsize::new(0),
             announcement: Mutex::new(None),
         });
@@ -298,6 +310,9 @@ impl ClusterCore {
 
     /// Stops all components and unlocks the directory. Idempotent and bounded in time.
     pub async fn shutdown(&self) {
+        self.stop_servers.cancel();
+        self.server_tasks.close();
+        self.server_tasks.wait().await;
         if !self.replica.mark_closed() {
             return;
         }
@@ -319,15 +334,17 @@ impl ClusterCore {
     /// A directory that is open in this process can be opened again only as the same node.
     pub fn check_same(&self, config: &Config) -> Result<()> {
         let same = config.node_id.as_deref().is_none_or(|id| id == self.replica.node_id())
-            && config.listen == self.listen;
+            && config.listen == self.listen
+            && (config.http.address.is_none() || config.http == self.http)
+            && (!config.rqlite_defaults || self.rqlite_defaults);
         if same {
             return Ok(());
         }
         Err(Error::config(
             "CONFIG_IN_USE",
             format!(
-                "{} is open in this process already, with another node_id or listen; close it \
-                 first, or open it with the same options",
+                "{} is open in this process already, with another node_id or listen, or other \
+                 http options or rqlite_defaults; close it first, or open it with the same options",
                 config.dir().display()
             ),
         ))

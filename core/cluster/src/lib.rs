@@ -24,6 +24,7 @@ mod discovery;
 mod dispatch;
 #[cfg(any(feature = "object-store", feature = "webhooks"))]
 mod http;
+pub mod http_options;
 mod identity;
 mod maintenance;
 mod membership;

@@ -43,15 +43,18 @@ pub struct Peers {
     pub(crate) replica: Arc<Replica>,
     /// By member ID. `None` for a member that did not respond.
     health: Mutex<BTreeMap<String, Option<PeerHealth>>>,
+    /// The last known URL of each member's HTTP server, including this node's.
+    http_urls: Mutex<BTreeMap<String, Option<String>>>,
     pub(crate) wake: Arc<Notify>,
 }
 
 impl Peers {
-    pub(crate) fn new(replica: &Arc<Replica>) -> Arc<Self> {
+    pub(crate) fn new(replica: &Arc<Replica>, http_url: Option<String>) -> Arc<Self> {
         Arc::new(Self {
             consensus: replica.consensus.clone(),
             replica: replica.clone(),
             health: Mutex::default(),
+            http_urls: Mutex::new(BTreeMap::from([(replica.node_id().to_owned(), http_url)])),
             wake: Arc::default(),
         })
     }
@@ -93,6 +96,10 @@ impl Peers {
         self.health.lock().clone()
     }
 
+    pub(crate) fn http_url(&self, node_id: &str) -> Option<String> {
+        self.http_urls.lock().get(node_id).cloned().flatten()
+    }
+
     /// Requests an early poll after a connection has closed.
     pub(crate) fn poll_soon(&self) {
         self.wake.notify_one();
@@ -130,8 +137,14 @@ impl Peers {
         if let Err(CallError::NotSent(_)) = answer {
             self.consensus.membership.forget_address(node_id, address);
         }
-        let pong = codec::decode(answer.map_err(CallError::into_error)?, "the answer to a ping")?;
+        let pong: proto::PingResponse =
+            codec::decode(answer.map_err(CallError::into_error)?, "the answer to a ping")?;
         self.replica.record_membership(&pong);
+        // A starting node also pings its own ID, to find another process that uses it.
+        if node_id != self.replica.node_id() {
+            let url = Some(pong.http_url.clone()).filter(|url| !url.is_empty());
+            self.http_urls.lock().insert(node_id.to_owned(), url);
+        }
         Ok(pong)
     }
 
@@ -158,6 +171,7 @@ impl Peers {
             newest_feature_version: self.replica.identity.build().newest_feature_version,
             version: VERSION.to_owned(),
             free_bytes: self.consensus.database().free_bytes().map_or(0, |free| free.max(1)),
+            http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),
         }))
     }
 

@@ -9,7 +9,7 @@ pub fn random_u64() -> Result<u64> {
 }
 
 /// A random 128-bit ID.
-pub(crate) fn random_id() -> Result<[u8; 16]> {
+pub fn random_id() -> Result<[u8; 16]> {
     let mut id = [0; 16];
     env::random::fill(&mut id).map_err(no_randomness)?;
     Ok(id)

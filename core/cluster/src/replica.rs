@@ -206,7 +206,7 @@ impl Replica {
     }
 
     /// Whether this node is still replaying the entries that it had when it opened.
-    pub(crate) fn is_behind(&self) -> bool {
+    pub fn is_behind(&self) -> bool {
         self.consensus.database().applied_index() < self.replay_target.load(Ordering::Acquire)
     }
 

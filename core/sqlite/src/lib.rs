@@ -80,8 +80,8 @@ pub use speculative::spool::{Backpressure, Spool, SpoolWriter};
 pub use sql::{
     Verb, after_blanks, complete_statements, dropped_table, first_keyword, first_row_only,
     first_statement, identifier, is_independent_of_transaction, is_query, mentions,
-    multiple_statements, offset_in, outermost, parameterized, split_first, string_literal, tokens,
-    unquote, verb,
+    multiple_statements, offset_in, outermost, parameterized, quote, split_first, string_literal,
+    tokens, unquote, verb,
 };
 pub use state::keys::Key;
 pub use state::meta::{Applied, Position};

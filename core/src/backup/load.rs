@@ -20,6 +20,7 @@ use quorumlite_sqlite::{LOAD_CHUNK, LoadAction, LoadStep, content};
 
 use super::make::BackupSummary;
 use super::scratch::StagingDir;
+use super::warnings::log_load_warnings;
 use crate::local::LocalNode;
 
 /// The maximum number of chunks in flight.
@@ -73,6 +74,7 @@ pub(crate) fn load_file(
         load.completed = true;
         node.advance_to(index);
         core.replica.wait_applied(index, deadline).await?;
+        log_load_warnings(node).await;
         Ok(BackupSummary { index, bytes: prepared.bytes })
     })
 }

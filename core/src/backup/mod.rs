@@ -7,6 +7,7 @@ mod make;
 mod scratch;
 mod steps;
 mod upload;
+mod warnings;
 
 pub use load::LoadOptions;
 pub(crate) use load::load_file;
@@ -15,3 +16,4 @@ pub(crate) use make::{backup, serialize};
 pub use steps::{Backup, BackupStep};
 pub(crate) use upload::Chunks;
 pub use upload::Upload;
+pub(crate) use warnings::{load_warnings, log_load_warnings};

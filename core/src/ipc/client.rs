@@ -16,6 +16,7 @@ use quorumlite_base::status::{FeedInfo, Member, Status};
 use quorumlite_cluster::backup_file::{Target, ThrottledFile};
 
 use super::connection::{Connection, disconnected, unexpected};
+use super::console::ClientConsole;
 use super::feed::ClientFeed;
 use super::feed_wire::FeedDefinition;
 use super::server;
@@ -138,6 +139,15 @@ impl Client {
         Ok(ClientFeed { connection: self.connection().await? })
     }
 
+    /// Starts the web console on a loopback port of the node's process; 0 selects a free one.
+    pub async fn console(&self, port: u16) -> Result<ClientConsole> {
+        let mut connection = self.connection().await?;
+        match connection.call(RequestBody::Console(port.into()), None).await? {
+            Some(ReplyBody::ConsoleUrl(url)) => Ok(ClientConsole { connection, url }),
+            _ => Err(unexpected()),
+        }
+    }
+
     /// As [`Node::backup`]. This process resolves `path` and writes with its own permissions.
     pub async fn backup(
         &self,
@@ -217,6 +227,14 @@ impl Client {
             return node.load_from(from, options).await;
         }
         self.upload(from, RequestBody::LoadUpload(())).await.map(backup_summary)
+    }
+
+    /// As [`Node::load_warnings`].
+    pub async fn load_warnings(&self) -> Result<Vec<String>> {
+        match self.call(RequestBody::LoadWarnings(())).await? {
+            Some(ReplyBody::Warnings(all)) => Ok(all.warnings),
+            _ => Err(unexpected()),
+        }
     }
 
     /// As [`Node::execute_script_from`]. A node in another process waits for the whole script.

@@ -108,7 +108,7 @@ impl Connection {
         self.reply().await
     }
 
-    async fn reply(&mut self) -> Result<Option<ReplyBody>> {
+    pub(super) async fn reply(&mut self) -> Result<Option<ReplyBody>> {
         loop {
             let frame = self.frames.next().await.ok_or_else(disconnected)?;
             let frame = frame.map_err(|e| disconnected().with_source(e))?;

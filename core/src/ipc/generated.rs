@@ -86,6 +86,8 @@ pub(super) struct Status {
     pub write_lock_waiters: u64,
     #[prost(message, repeated, tag = "12719183")]
     pub feeds: Vec<FeedInfo>,
+    #[prost(string, optional, tag = "2552367")]
+    pub http_url: Option<String>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -128,6 +130,7 @@ impl From<quorumlite_base::status::Status> for Status {
             write_lock_held_us: from.write_lock_held_us,
             write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
+            http_url: from.http_url,
         }
     }
 }
@@ -154,6 +157,8 @@ pub(super) struct Member {
     pub version: Option<String>,
     #[prost(message, optional, tag = "43269205")]
     pub snapshot: Option<SnapshotProgress>,
+    #[prost(string, optional, tag = "2552367")]
+    pub http_url: Option<String>,
 }
 
 impl From<quorumlite_base::status::Member> for Member {
@@ -169,6 +174,7 @@ impl From<quorumlite_base::status::Member> for Member {
             clock_offset_us: from.clock_offset_us,
             version: from.version,
             snapshot: from.snapshot.map(Into::into),
+            http_url: from.http_url,
         }
     }
 }
@@ -293,6 +299,7 @@ impl From<Status> for quorumlite_base::status::Status {
             write_lock_held_us: from.write_lock_held_us,
             write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
+            http_url: from.http_url,
         }
     }
 }
@@ -310,6 +317,7 @@ impl From<Member> for quorumlite_base::status::Member {
             clock_offset_us: from.clock_offset_us,
             version: from.version,
             snapshot: from.snapshot.map(Into::into),
+            http_url: from.http_url,
         }
     }
 }

@@ -9,6 +9,7 @@
 
 mod client;
 mod connection;
+mod console;
 mod feed;
 mod feed_wire;
 mod generated;
@@ -21,6 +22,7 @@ mod tests;
 mod wire;
 
 pub use client::Client;
+pub use console::ClientConsole;
 pub use feed::ClientFeed;
 pub(crate) use listener::open;
 pub use quorumlite_cluster::backup_file::AutoDecompress;

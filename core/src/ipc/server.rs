@@ -1,5 +1,5 @@
 //! The node's end of one client connection. Closing it ends the client's transaction, read,
-//! backup or feed consumer.
+//! backup, feed consumer or console.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,12 +19,14 @@ use quorumlite_base::statement::Rows;
 use quorumlite_base::status::VERSION;
 use quorumlite_cluster::consensus::codec::{encode, rows_to_proto, statement_from_proto};
 use tokio::io::AsyncReadExt;
+use tokio_util::sync::DropGuard;
 
+use super::console;
 use super::feed_wire::{Commits, Feeds, WireCommit};
 use super::generated::Members;
 use super::wire::{
     Admin, Changes, FileToLoad, Frames, HELLO, Io, MAX_REQUEST_BYTES, Progress, Reply, ReplyBody,
-    Request, RequestBody, SessionStart, Summary, frames,
+    Request, RequestBody, SessionStart, Summary, Warnings, frames,
 };
 use crate::backup::{Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload};
 use crate::feed::Feed;
@@ -79,6 +81,7 @@ pub(super) fn serve<'a>(node: Node, io: &'a mut dyn Io) -> Boxed<'a, ()> {
             operation: Operation::Nothing,
             feed: None,
             temporary_feed: None,
+            console: None,
         };
         let mut next = request(&mut frames).await;
         while let Some(Request { id, timeout_us, body }) = next {
@@ -95,6 +98,7 @@ pub(super) fn serve<'a>(node: Node, io: &'a mut dyn Io) -> Boxed<'a, ()> {
             }
             next = request(&mut frames).await;
         }
+        drop(server.console.take());
         if let Err(error) = server.close_feed().await {
             tracing::warn!(feed = server.temporary_feed, %error, "cannot drop a temporary feed");
         }
@@ -131,6 +135,7 @@ struct ClientState {
     operation: Operation,
     feed: Option<Feed>,
     temporary_feed: Option<String>,
+    console: Option<DropGuard>,
 }
 
 /// The operation that the next request may continue. Any other request ends it.
@@ -252,6 +257,14 @@ impl ClientState {
                 self.feed.as_ref().ok_or_else(out_of_order)?.ack(position).await.map(|()| None)?
             }
             RequestBody::CloseFeed(()) => self.close_feed().await.map(|()| None)?,
+            RequestBody::Console(port) => {
+                let (url, guard) = console::start(&node.local, port).await?;
+                self.console = Some(guard);
+                Some(ReplyBody::ConsoleUrl(url))
+            }
+            RequestBody::LoadWarnings(()) => {
+                Some(ReplyBody::Warnings(Warnings { warnings: node.load_warnings().await? }))
+            }
             RequestBody::Backup(start) => {
                 let options = BackupOptions {
                     format: start.format.parse()?,

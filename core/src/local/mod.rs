@@ -67,7 +67,7 @@ impl LocalNode {
         core: Arc<ClusterCore>,
         slot: Slot,
         memory: Option<Arc<Claim>>,
-        config: &Config,
+        (timeout, consistency): (Duration, Consistency),
         is_weak: bool,
     ) -> LocalNode {
         LocalNode {
@@ -84,11 +84,22 @@ impl LocalNode {
                 closing: Cancel::new(),
                 reads: TaskTracker::new(),
                 writes: TaskTracker::new(),
-                timeout: config.timeout,
-                consistency: config.consistency,
+                timeout,
+                consistency,
                 runtime: env::Spawner::current(),
             }),
         }
+    }
+
+    /// A handle that does not keep the node open.
+    pub(crate) fn weak(core: Arc<ClusterCore>, slot: Slot, config: &Config) -> LocalNode {
+        LocalNode::new(core, slot, None, (config.timeout, config.consistency), true)
+    }
+
+    /// A [weak](LocalNode::weak) handle with the same defaults, which closes separately.
+    pub(crate) fn another_weak(&self) -> LocalNode {
+        let Handle { core, slot, timeout, consistency, .. } = &*self.handle;
+        LocalNode::new(core.clone(), slot.clone(), None, (*timeout, *consistency), true)
     }
 
     pub(crate) fn core(&self) -> Result<&Arc<ClusterCore>> {

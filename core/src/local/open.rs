@@ -2,23 +2,23 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::descriptors;
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_cluster::config::Config;
-use quorumlite_cluster::{ClusterCore, Registry, canonical};
+use quorumlite_cluster::{ClusterCore, Registry, Slot, canonical};
 
 use super::LocalNode;
 
 impl LocalNode {
-    /// Opens a handle, unless `abandoned` completes first. If this starts the node, `started`
-    /// receives a second handle that does not keep the node open.
-    pub(crate) async fn open(
+    /// Opens a handle, and calls `start` with a deadline if the node is not running. Other calls
+    /// for this directory wait meanwhile.
+    pub(crate) async fn open<F: Future<Output = Result<Arc<ClusterCore>>> + Send>(
         config: Config,
-        abandoned: impl Future<Output = ()> + Send,
-        started: impl FnOnce(&ClusterCore, &Config, LocalNode) + Send,
+        start: impl FnOnce(Config, Slot, Instant) -> F + Send,
     ) -> Result<LocalNode> {
         // Otherwise a socket could get the descriptor of a closed standard stream.
         if let Err(e) = descriptors::fill_standard() {
@@ -47,16 +47,14 @@ impl LocalNode {
                 core
             }
             None => {
-                let core = ClusterCore::open(&config, deadline, abandoned).await?;
+                let core = start(config.clone(), slot.clone(), deadline).await?;
                 *entry = Arc::downgrade(&core);
-                let weak = LocalNode::new(core.clone(), slot.clone(), None, &config, true);
-                started(&core, &config, weak);
                 core
             }
         };
         core.add_handle();
         drop(entry);
-        Ok(LocalNode::new(core, slot, memory, &config, false))
+        Ok(LocalNode::new(core, slot, memory, (config.timeout, config.consistency), false))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
+use quorumlite_base::boxed::boxed;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
@@ -10,7 +11,7 @@ use quorumlite_base::host::disk::backup_failed;
 use super::Node;
 use crate::backup::{
     Backup, BackupOptions, BackupStep, BackupSummary, Chunks, LoadOptions, Upload, backup,
-    load_file, serialize,
+    load_file, load_warnings, serialize,
 };
 
 impl Node {
@@ -91,7 +92,8 @@ impl Node {
     /// The file is only read, and may be compressed with gzip. Content that cannot be replicated is
     /// rejected before anything changes. The file goes through the log, so each node temporarily
     /// needs about four times its size in free space. At the end, writes pause for about the time
-    /// of two copies. Members, settings and idempotency keys are kept.
+    /// of two copies. Members, settings and idempotency keys are kept. Any
+    /// [warnings about the settings](Node::load_warnings) are logged.
     ///
     /// # Errors
     /// `Config` (`CONFIG_LOAD`) if the file is unreadable or damaged; the statement's error for a
@@ -126,5 +128,15 @@ impl Node {
     /// Like [`Node::load`], for a file that the caller supplies in chunks.
     pub fn begin_load(&self) -> Upload {
         Upload::new(&self.local)
+    }
+
+    /// Describes how the current schema behaves differently here than with the defaults of rqlite
+    /// and SQLite: enforced foreign keys, and views and triggers that fail on strings in double
+    /// quotes. Each warning names the setting to change. Call it after loading a file or a dump.
+    ///
+    /// # Errors
+    /// As [`Node::query`].
+    pub fn load_warnings(&self) -> impl Future<Output = Result<Vec<String>>> + Send {
+        boxed(load_warnings(&self.local))
     }
 }

@@ -44,6 +44,9 @@ impl Node {
     /// in progress get two seconds to finish, and [queued writes](Node::enqueue) five. Idempotent;
     /// dropping the future does not stop the shutdown.
     ///
+    /// Before the node stops, its HTTP server gets [`DRAIN_TIMEOUT`](crate::http::DRAIN_TIMEOUT) to
+    /// answer the requests in progress.
+    ///
     /// # Errors
     /// `Timeout` (`QUEUE_NOT_WRITTEN`), once, if queued writes did not finish. The handle is
     /// closed.

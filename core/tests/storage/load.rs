@@ -224,3 +224,49 @@ fn a_member_that_is_killed_has_the_old_content_or_the_new_one() {
         assert!(report.ok, "{report:?}");
     }
 }
+
+/// A schema that depends on rqlite's defaults, and a view that only quotes its names.
+const FROM_RQLITE: &str = r#"
+    CREATE TABLE parent(id INTEGER PRIMARY KEY, a);
+    CREATE TABLE child(parent REFERENCES parent ON DELETE CASCADE);
+    CREATE TABLE audited(a, b);
+    INSERT INTO parent VALUES (1, 'y'); INSERT INTO child VALUES (1);
+    CREATE VIEW strings AS SELECT id FROM parent WHERE a = "y";
+    CREATE VIEW names AS SELECT "a" FROM "parent";
+    CREATE TRIGGER audit AFTER UPDATE OF b ON audited BEGIN UPDATE parent SET a = "z"; END;"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn load_warnings_name_the_objects_and_the_settings() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path().join("n"))).await.unwrap();
+    assert!(node.load_warnings().await.unwrap().is_empty());
+    node.load(file(dir.path(), "old.db", FROM_RQLITE), LoadOptions::default()).await.unwrap();
+    let warnings = node.load_warnings().await.unwrap();
+    let expected = [
+        ("of child are", "PRAGMA quorumlite_foreign_keys = OFF"),
+        ("on audited, strings fail", "PRAGMA quorumlite_dqs_dml = ON"),
+    ];
+    assert_eq!(warnings.len(), expected.len(), "{warnings:?}");
+    for (warning, (objects, advice)) in warnings.iter().zip(expected) {
+        assert!(warning.contains(objects) && warning.contains(advice), "{warning}");
+        node.execute(advice, ()).await.unwrap();
+        assert!(!node.load_warnings().await.unwrap().contains(warning));
+    }
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rqlite_defaults_survive_a_load_and_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::new(dir.path().join("n"));
+    let node = Node::open(config.clone().rqlite_defaults(true)).await.unwrap();
+    node.load(file(dir.path(), "old.db", FROM_RQLITE), LoadOptions::default()).await.unwrap();
+    assert!(node.load_warnings().await.unwrap().is_empty());
+    node.close().await.unwrap();
+
+    let node = Node::open(config).await.unwrap();
+    node.execute(r#"REPLACE INTO parent VALUES (1, "y")"#, ()).await.unwrap();
+    node.execute(r#"CREATE TABLE checked(a CHECK (a <> "no"))"#, ()).await.unwrap();
+    assert_eq!(count(&node, "SELECT count(*) FROM child, strings").await, 1);
+    node.close().await.unwrap();
+}

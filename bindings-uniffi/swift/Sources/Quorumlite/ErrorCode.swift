@@ -83,6 +83,8 @@ public enum ErrorCode {
     public static let `shuttingDown` = "SHUTTING_DOWN"
     /// This node cannot connect to another node.
     public static let `peerUnreachable` = "PEER_UNREACHABLE"
+    /// `quorumlite health` found no running node, or one that cannot serve writes.
+    public static let `unhealthy` = "UNHEALTHY"
     /// The command line tool cannot connect to the node or lost its connection: the process has
     /// ended or is suspended, or cannot create a socket in its directory.
     public static let `attachFailed` = "ATTACH_FAILED"
@@ -235,8 +237,8 @@ public enum ErrorCode {
     public static let `configAttach` = "CONFIG_ATTACH"
     /// A command of the command line tool or its shell is used incorrectly.
     public static let `configCommand` = "CONFIG_COMMAND"
-    /// The data directory is open in another process, or in this one with a different `node_id`
-    /// or `listen`.
+    /// The data directory is open in another process, or in this one with a different
+    /// `node_id`, `listen`, HTTP option or `rqlite_defaults`.
     public static let `configInUse` = "CONFIG_IN_USE"
     /// The application or a library overrides SQLite's functions or collations on every
     /// connection (`sqlite3_auto_extension`).
@@ -271,7 +273,11 @@ public enum ErrorCode {
     public static let `configMemory` = "CONFIG_MEMORY"
     /// A cluster option is set without `listen`.
     public static let `configNeedsListen` = "CONFIG_NEEDS_LISTEN"
-    /// The node is reachable from other machines, but has no secret or certificates.
+    /// An option of the HTTP server is invalid or incomplete, or a file that it names cannot be
+    /// used.
+    public static let `configHttp` = "CONFIG_HTTP"
+    /// The node is reachable from other machines, but has no secret or certificates; or its
+    /// HTTP server is, but has no users.
     public static let `configInsecure` = "CONFIG_INSECURE"
     /// The secret is empty, or a webhook credential is malformed.
     public static let `configSecret` = "CONFIG_SECRET"

@@ -151,6 +151,39 @@ public struct Config: Sendable, Hashable {
     public var webhookCert: String?
     /// The PEM file of the private key of `webhookCert`.
     public var webhookKey: String?
+    /// The address (`host:port`) on which to serve rqlite's HTTP API and the web console. By
+    /// default the node serves no HTTP. An address other than loopback needs `httpUsers`.
+    /// Android and iOS have no HTTP server.
+    public var http: String?
+    /// The URL at which clients reach this node, for redirects and member lists. By default it
+    /// is derived from `http`, with the host of `advertise` in place of a wildcard address.
+    public var httpAdvertise: String?
+    /// The JSON file of HTTP users and their permissions, in rqlite's format. It is reloaded
+    /// when it changes.
+    public var httpUsers: String?
+    /// Allows HTTP on an address other than loopback without `httpUsers`. Anyone who can reach
+    /// the port can then read and write.
+    public var httpAllowAnonymous: Bool
+    /// The PEM file of the certificate chain for HTTPS. Use it with `httpKey`.
+    public var httpCert: String?
+    /// The PEM file of the private key of `httpCert`.
+    public var httpKey: String?
+    /// The PEM file of the authorities that sign client certificates. HTTPS clients must then
+    /// present one.
+    public var httpClientCa: String?
+    /// The origins of web pages that may call the HTTP API (CORS), such as
+    /// `https://app.example.com`. By default only the console may.
+    public var httpOrigins: [String]
+    /// Additional host names under which clients reach the HTTP server, such as that of a
+    /// proxy.
+    public var httpHosts: [String]
+    /// Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
+    /// stored, instead of converting them as rqlite does.
+    public var httpStoredValues: Bool
+    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does. These
+    /// settings belong to the whole cluster, so opening needs a leader if they have to change.
+    /// They survive a load, and stay when the node is opened without this option.
+    public var rqliteDefaults: Bool
 
     public init(
         directory: String,
@@ -179,7 +212,18 @@ public struct Config: Sendable, Hashable {
         credentials: [String: String] = [:],
         webhookCa: String? = nil,
         webhookCert: String? = nil,
-        webhookKey: String? = nil
+        webhookKey: String? = nil,
+        http: String? = nil,
+        httpAdvertise: String? = nil,
+        httpUsers: String? = nil,
+        httpAllowAnonymous: Bool = false,
+        httpCert: String? = nil,
+        httpKey: String? = nil,
+        httpClientCa: String? = nil,
+        httpOrigins: [String] = [],
+        httpHosts: [String] = [],
+        httpStoredValues: Bool = false,
+        rqliteDefaults: Bool = false
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -208,6 +252,17 @@ public struct Config: Sendable, Hashable {
         self.webhookCa = webhookCa
         self.webhookCert = webhookCert
         self.webhookKey = webhookKey
+        self.http = http
+        self.httpAdvertise = httpAdvertise
+        self.httpUsers = httpUsers
+        self.httpAllowAnonymous = httpAllowAnonymous
+        self.httpCert = httpCert
+        self.httpKey = httpKey
+        self.httpClientCa = httpClientCa
+        self.httpOrigins = httpOrigins
+        self.httpHosts = httpHosts
+        self.httpStoredValues = httpStoredValues
+        self.rqliteDefaults = rqliteDefaults
     }
 
     var native: QuorumliteFFI.Config {
@@ -238,7 +293,18 @@ public struct Config: Sendable, Hashable {
             credentials: credentials,
             webhookCa: webhookCa,
             webhookCert: webhookCert,
-            webhookKey: webhookKey
+            webhookKey: webhookKey,
+            http: http,
+            httpAdvertise: httpAdvertise,
+            httpUsers: httpUsers,
+            httpAllowAnonymous: httpAllowAnonymous,
+            httpCert: httpCert,
+            httpKey: httpKey,
+            httpClientCa: httpClientCa,
+            httpOrigins: httpOrigins,
+            httpHosts: httpHosts,
+            httpStoredValues: httpStoredValues,
+            rqliteDefaults: rqliteDefaults
         )
     }
 }
@@ -446,6 +512,8 @@ public struct Status: Sendable, Hashable {
     public let writeLockWaiters: UInt64
     /// The change feeds, by name, as far as this node has applied the log.
     public let feeds: [FeedInfo]
+    /// The URL of this node's HTTP server, or `nil` if it has none. See `Config.http`.
+    public let httpUrl: String?
 }
 
 extension Status {
@@ -487,6 +555,7 @@ extension Status {
         writeLockHeldUs = native.writeLockHeldUs
         writeLockWaiters = native.writeLockWaiters
         feeds = native.feeds.map { FeedInfo($0) }
+        httpUrl = native.httpUrl
     }
 }
 
@@ -514,6 +583,9 @@ public struct Member: Sendable, Hashable {
     public let version: String?
     /// The progress of the snapshot that this node is sending to the member, if any.
     public let snapshot: SnapshotProgress?
+    /// The URL of the member's HTTP server, as of its last response. It is `nil` if the member
+    /// has no server, or has not responded since this node opened.
+    public let httpUrl: String?
 }
 
 extension Member {
@@ -528,6 +600,7 @@ extension Member {
         clockOffsetUs = native.clockOffsetUs
         version = native.version
         snapshot = native.snapshot.map { SnapshotProgress($0) }
+        httpUrl = native.httpUrl
     }
 }
 

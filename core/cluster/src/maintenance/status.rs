@@ -117,6 +117,7 @@ impl Reporter {
             write_lock_holder: holder.map(|holder| holder.node_id),
             write_lock_waiters: self.arbiter.waiters() as u64,
             feeds: self.feeds(),
+            http_url: self.peers.http_url(self.replica.node_id()),
         }
     }
 
@@ -165,6 +166,7 @@ impl Reporter {
                     answer.and_then(|a| a.version.clone())
                 },
                 snapshot: snapshots.remove(&m.node_id),
+                http_url: self.peers.http_url(&m.node_id),
                 node_id: m.node_id,
                 address: m.info.address,
                 role: m.role,

@@ -31,7 +31,7 @@ pub(crate) fn is_name(token: &str, name: &str) -> bool {
 }
 
 /// Quotes an identifier.
-pub(crate) fn quote(name: &str) -> String {
+pub fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 

@@ -102,6 +102,8 @@ public object ErrorCode {
     public const val SHUTTING_DOWN: String = "SHUTTING_DOWN"
     /** This node cannot connect to another node. */
     public const val PEER_UNREACHABLE: String = "PEER_UNREACHABLE"
+    /** `quorumlite health` found no running node, or one that cannot serve writes. */
+    public const val UNHEALTHY: String = "UNHEALTHY"
     /**
      * The command line tool cannot connect to the node or lost its connection: the process has
      * ended or is suspended, or cannot create a socket in its directory.
@@ -303,8 +305,8 @@ public object ErrorCode {
     /** A command of the command line tool or its shell is used incorrectly. */
     public const val CONFIG_COMMAND: String = "CONFIG_COMMAND"
     /**
-     * The data directory is open in another process, or in this one with a different `node_id`
-     * or `listen`.
+     * The data directory is open in another process, or in this one with a different `node_id`,
+     * `listen`, HTTP option or `rqlite_defaults`.
      */
     public const val CONFIG_IN_USE: String = "CONFIG_IN_USE"
     /**
@@ -351,7 +353,15 @@ public object ErrorCode {
     public const val CONFIG_MEMORY: String = "CONFIG_MEMORY"
     /** A cluster option is set without `listen`. */
     public const val CONFIG_NEEDS_LISTEN: String = "CONFIG_NEEDS_LISTEN"
-    /** The node is reachable from other machines, but has no secret or certificates. */
+    /**
+     * An option of the HTTP server is invalid or incomplete, or a file that it names cannot be
+     * used.
+     */
+    public const val CONFIG_HTTP: String = "CONFIG_HTTP"
+    /**
+     * The node is reachable from other machines, but has no secret or certificates; or its HTTP
+     * server is, but has no users.
+     */
     public const val CONFIG_INSECURE: String = "CONFIG_INSECURE"
     /** The secret is empty, or a webhook credential is malformed. */
     public const val CONFIG_SECRET: String = "CONFIG_SECRET"

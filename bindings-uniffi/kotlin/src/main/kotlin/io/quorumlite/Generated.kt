@@ -162,12 +162,62 @@ public data class Config(
     val webhookCert: String? = null,
     /** The PEM file of the private key of `webhookCert`. */
     val webhookKey: String? = null,
+    /**
+     * The address (`host:port`) on which to serve rqlite's HTTP API and the web console. By
+     * default the node serves no HTTP. An address other than loopback needs `httpUsers`.
+     * Android and iOS have no HTTP server.
+     */
+    val http: String? = null,
+    /**
+     * The URL at which clients reach this node, for redirects and member lists. By default it
+     * is derived from `http`, with the host of `advertise` in place of a wildcard address.
+     */
+    val httpAdvertise: String? = null,
+    /**
+     * The JSON file of HTTP users and their permissions, in rqlite's format. It is reloaded
+     * when it changes.
+     */
+    val httpUsers: String? = null,
+    /**
+     * Allows HTTP on an address other than loopback without `httpUsers`. Anyone who can reach
+     * the port can then read and write.
+     */
+    val httpAllowAnonymous: Boolean = false,
+    /** The PEM file of the certificate chain for HTTPS. Use it with `httpKey`. */
+    val httpCert: String? = null,
+    /** The PEM file of the private key of `httpCert`. */
+    val httpKey: String? = null,
+    /**
+     * The PEM file of the authorities that sign client certificates. HTTPS clients must then
+     * present one.
+     */
+    val httpClientCa: String? = null,
+    /**
+     * The origins of web pages that may call the HTTP API (CORS), such as
+     * `https://app.example.com`. By default only the console may.
+     */
+    val httpOrigins: List<String> = emptyList(),
+    /**
+     * Additional host names under which clients reach the HTTP server, such as that of a proxy.
+     */
+    val httpHosts: List<String> = emptyList(),
+    /**
+     * Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
+     * stored, instead of converting them as rqlite does.
+     */
+    val httpStoredValues: Boolean = false,
+    /**
+     * Turns foreign keys off and accepts strings in double quotes, as rqlite does. These
+     * settings belong to the whole cluster, so opening needs a leader if they have to change.
+     * They survive a load, and stay when the node is opened without this option.
+     */
+    val rqliteDefaults: Boolean = false,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey)"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults)"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -198,6 +248,17 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     webhookCa = webhookCa?.let { path(it, "webhookCa") },
     webhookCert = webhookCert?.let { path(it, "webhookCert") },
     webhookKey = webhookKey?.let { path(it, "webhookKey") },
+    http = http?.let { text(it, "http") },
+    httpAdvertise = httpAdvertise?.let { text(it, "httpAdvertise") },
+    httpUsers = httpUsers?.let { path(it, "httpUsers") },
+    httpAllowAnonymous = httpAllowAnonymous,
+    httpCert = httpCert?.let { path(it, "httpCert") },
+    httpKey = httpKey?.let { path(it, "httpKey") },
+    httpClientCa = httpClientCa?.let { path(it, "httpClientCa") },
+    httpOrigins = httpOrigins.let { addresses(it, "httpOrigins") },
+    httpHosts = httpHosts.let { addresses(it, "httpHosts") },
+    httpStoredValues = httpStoredValues,
+    rqliteDefaults = rqliteDefaults,
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */
@@ -404,6 +465,8 @@ public data class Status(
     val writeLockWaiters: Long,
     /** The change feeds, by name, as far as this node has applied the log. */
     val feeds: List<FeedInfo>,
+    /** The URL of this node's HTTP server, or `null` if it has none. See `Config.http`. */
+    val httpUrl: String?,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -444,6 +507,7 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     writeLockHeldUs = writeLockHeldUs?.toLong(),
     writeLockWaiters = writeLockWaiters.toLong(),
     feeds = feeds.map { it.toPublic() },
+    httpUrl = httpUrl,
 )
 
 /** A member of the cluster. */
@@ -474,6 +538,11 @@ public data class Member(
     val version: String?,
     /** The progress of the snapshot that this node is sending to the member, if any. */
     val snapshot: SnapshotProgress?,
+    /**
+     * The URL of the member's HTTP server, as of its last response. It is `null` if the member
+     * has no server, or has not responded since this node opened.
+     */
+    val httpUrl: String?,
 )
 
 internal fun io.quorumlite.ffi.Member.toPublic() = Member(
@@ -487,6 +556,7 @@ internal fun io.quorumlite.ffi.Member.toPublic() = Member(
     clockOffsetUs = clockOffsetUs,
     version = version,
     snapshot = snapshot?.toPublic(),
+    httpUrl = httpUrl,
 )
 
 /**

@@ -184,4 +184,76 @@ public class ConfigBuilder(dir: String) {
     /** The PEM file of the private key of `webhookCert`. */
     public fun webhookKey(value: String): ConfigBuilder =
         apply { config = config.copy(webhookKey = value) }
+
+    /**
+     * The address (`host:port`) on which to serve rqlite's HTTP API and the web console. By
+     * default the node serves no HTTP. An address other than loopback needs `httpUsers`.
+     * Android and iOS have no HTTP server.
+     */
+    public fun http(value: String): ConfigBuilder =
+        apply { config = config.copy(http = value) }
+
+    /**
+     * The URL at which clients reach this node, for redirects and member lists. By default it
+     * is derived from `http`, with the host of `advertise` in place of a wildcard address.
+     */
+    public fun httpAdvertise(value: String): ConfigBuilder =
+        apply { config = config.copy(httpAdvertise = value) }
+
+    /**
+     * The JSON file of HTTP users and their permissions, in rqlite's format. It is reloaded
+     * when it changes.
+     */
+    public fun httpUsers(value: String): ConfigBuilder =
+        apply { config = config.copy(httpUsers = value) }
+
+    /**
+     * Allows HTTP on an address other than loopback without `httpUsers`. Anyone who can reach
+     * the port can then read and write.
+     */
+    public fun httpAllowAnonymous(value: Boolean): ConfigBuilder =
+        apply { config = config.copy(httpAllowAnonymous = value) }
+
+    /** The PEM file of the certificate chain for HTTPS. Use it with `httpKey`. */
+    public fun httpCert(value: String): ConfigBuilder =
+        apply { config = config.copy(httpCert = value) }
+
+    /** The PEM file of the private key of `httpCert`. */
+    public fun httpKey(value: String): ConfigBuilder =
+        apply { config = config.copy(httpKey = value) }
+
+    /**
+     * The PEM file of the authorities that sign client certificates. HTTPS clients must then
+     * present one.
+     */
+    public fun httpClientCa(value: String): ConfigBuilder =
+        apply { config = config.copy(httpClientCa = value) }
+
+    /**
+     * The origins of web pages that may call the HTTP API (CORS), such as
+     * `https://app.example.com`. By default only the console may.
+     */
+    public fun httpOrigins(value: List<String>): ConfigBuilder =
+        apply { config = config.copy(httpOrigins = value.toList()) }
+
+    /**
+     * Additional host names under which clients reach the HTTP server, such as that of a proxy.
+     */
+    public fun httpHosts(value: List<String>): ConfigBuilder =
+        apply { config = config.copy(httpHosts = value.toList()) }
+
+    /**
+     * Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
+     * stored, instead of converting them as rqlite does.
+     */
+    public fun httpStoredValues(value: Boolean): ConfigBuilder =
+        apply { config = config.copy(httpStoredValues = value) }
+
+    /**
+     * Turns foreign keys off and accepts strings in double quotes, as rqlite does. These
+     * settings belong to the whole cluster, so opening needs a leader if they have to change.
+     * They survive a load, and stay when the node is opened without this option.
+     */
+    public fun rqliteDefaults(value: Boolean): ConfigBuilder =
+        apply { config = config.copy(rqliteDefaults = value) }
 }

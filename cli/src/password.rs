@@ -1,0 +1,25 @@
+//! `quorumlite hash-password`: hashes a password for the users file.
+
+use std::io::{self, IsTerminal, Write};
+
+use serde_json::json;
+
+use crate::failure::Failure;
+
+/// Reads a password and prints its hash. It is not an argument, which other users could see.
+pub fn hash_password(json: bool) -> Result<(), Failure> {
+    let password = read().map_err(|e| Failure::usage(format!("cannot read the password: {e}")))?;
+    if password.is_empty() {
+        return Err(Failure::usage("the password is empty"));
+    }
+    let hash = quorumlite_http::hash_password(&password)?;
+    let text = if json { json!({ "hash": hash }).to_string() } else { hash };
+    Ok(writeln!(io::stdout(), "{text}")?)
+}
+
+fn read() -> io::Result<String> {
+    if io::stdin().is_terminal() {
+        return rpassword::prompt_password("Password: ");
+    }
+    io::stdin().lines().next().transpose().map(Option::unwrap_or_default)
+}
