@@ -13,6 +13,8 @@ from toolchain import metadata, zig_folder
 SHIPPED = {"quorumlite-cli", "quorumlite-node", "quorumlite-python", "quorumlite-uniffi"}
 LICENSE_FILE = re.compile(r"(?i)(un)?licen[cs]e|copying|copyright|notice")
 STANDARD_TEXTS = Path(__file__).parent / "licenses"
+# The console's build writes this file, and accepts only libraries under the MIT licence.
+CONSOLE_LICENSES = project.ROOT / "core/http/console/dist/licenses.txt"
 
 # Linked code other than crates, with the paths of its licences in zig.
 RUNTIMES = {
@@ -53,6 +55,12 @@ def dependencies(targets):
             uses.setdefault(purl(by_id[id_]), set()).update(purl(by_id[used]) for used in linked)
             waiting += linked
     return [(packages[name], sorted(uses[name])) for name in sorted(packages)]
+
+
+def console_libraries():
+    """The name, version and licence text of each npm package in the web console."""
+    parts = re.split(r"(?m)^---- (\S+) (\S+)$", CONSOLE_LICENSES.read_text("utf-8"))
+    return list(zip(parts[1::3], parts[2::3], parts[3::3], strict=True))
 
 
 def purl(package):
@@ -107,6 +115,10 @@ def licenses(targets):
             who = texts.setdefault(" ".join(text.split()), (text.strip(), []))[1]
             if name not in who:
                 who.append(name)
+    for library, version, text in console_libraries():
+        name = f"{library} {version} (npm)"
+        names.append(f"  {name}: MIT")
+        texts.setdefault(" ".join(text.split()), (text.strip(), []))[1].append(name)
     for name, file in RUNTIMES.items():
         names.append(f"  {name}")
         texts[name] = ((zig_folder() / file).read_text().strip(), [name])
@@ -135,6 +147,10 @@ def sbom(targets):
             component["components"] = [sqlite(package)]
         components.append(component)
         edges.append({"ref": purl(package), "dependsOn": used})
+    for name, version, _ in console_libraries():
+        url = f"pkg:npm/{name.replace('@', '%40')}@{version}"
+        component = {"type": "library", "bom-ref": url, "name": name, "version": version}
+        components.append(component | {"purl": url, "licenses": [{"expression": "MIT"}]})
     content = hashlib.sha256(json.dumps(components).encode()).digest()
     time = datetime.fromtimestamp(project.epoch(), timezone.utc)
     document = {

@@ -9,9 +9,6 @@ use crate::failure::Failure;
 /// Reads a password and prints its hash. It is not an argument, which other users could see.
 pub fn hash_password(json: bool) -> Result<(), Failure> {
     let password = read().map_err(|e| Failure::usage(format!("cannot read the password: {e}")))?;
-    if password.is_empty() {
-        return Err(Failure::usage("the password is empty"));
-    }
     let hash = quorumlite_http::hash_password(&password)?;
     let text = if json { json!({ "hash": hash }).to_string() } else { hash };
     Ok(writeln!(io::stdout(), "{text}")?)
