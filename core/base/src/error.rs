@@ -226,6 +226,13 @@ impl Error {
         self.0.leader.as_deref()
     }
 
+    /// Whether the failed write was or may still be applied, so that sending it again without an
+    /// idempotency key could apply it twice.
+    pub fn maybe_applied(&self) -> bool {
+        self.0.effect == Effect::Unknown
+            || matches!(self.code(), "RESULT_DROPPED" | "EXPIRED_IDENTITY" | "PEER_TIMEOUT")
+    }
+
     /// Whether the failed write may have been applied.
     #[doc(hidden)]
     pub fn effect(&self) -> Effect {

@@ -1,0 +1,88 @@
+//! [`ApiError`]: the failure of a whole request.
+
+use std::borrow::Cow;
+
+use axum::http::header::RETRY_AFTER;
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use quorumlite::{Error, ErrorKind};
+
+const CODE: HeaderName = HeaderName::from_static("x-quorumlite-code");
+
+/// An error response. The body is the message in plain text, as in rqlite, and the header
+/// `X-Quorumlite-Code` has the stable code.
+///
+/// Clients resend a request after a 5xx status, so use one only if nothing was applied.
+#[derive(Debug, Clone)]
+pub struct ApiError {
+    pub status: StatusCode,
+    pub code: Cow<'static, str>,
+    pub message: String,
+}
+
+impl ApiError {
+    pub fn new(
+        status: StatusCode,
+        code: impl Into<Cow<'static, str>>,
+        message: impl Into<String>,
+    ) -> ApiError {
+        ApiError { status, code: code.into(), message: message.into() }
+    }
+
+    /// 400: the request is malformed.
+    pub fn bad_request(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::BAD_REQUEST, "HTTP_BAD_REQUEST", message)
+    }
+
+    /// 404: there is no such path or resource.
+    pub fn not_found(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::NOT_FOUND, "HTTP_NOT_FOUND", message)
+    }
+
+    /// 503: nothing was applied, and the client may resend the request.
+    pub fn unavailable(code: &'static str, message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, message)
+    }
+}
+
+impl From<Error> for ApiError {
+    fn from(error: Error) -> ApiError {
+        let status = match error.kind() {
+            _ if error.maybe_applied() => StatusCode::CONFLICT,
+            ErrorKind::Sql | ErrorKind::Config | ErrorKind::Forbidden => StatusCode::BAD_REQUEST,
+            ErrorKind::Constraint | ErrorKind::Conflict => StatusCode::CONFLICT,
+            ErrorKind::Busy if !error.retryable() => StatusCode::BAD_REQUEST,
+            ErrorKind::Corruption => StatusCode::INTERNAL_SERVER_ERROR,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        ApiError::new(status, error.code().to_owned(), error.message())
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let newline = if self.message.is_empty() { "" } else { "\n" };
+        let mut response = (self.status, self.message + newline).into_response();
+        if let Ok(code) = HeaderValue::from_str(&self.code) {
+            response.headers_mut().insert(CODE, code);
+        }
+        if self.status == StatusCode::SERVICE_UNAVAILABLE {
+            response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_timeout_without_an_effect_is_a_server_error() {
+        let status =
+            |code: &'static str| ApiError::from(Error::new(ErrorKind::Timeout, code, "")).status;
+        assert_eq!(status("TIMEOUT"), 503);
+        assert_eq!(status("PEER_TIMEOUT"), 409);
+        assert_eq!(status("RESULT_DROPPED"), 409);
+    }
+}

@@ -1,0 +1,131 @@
+//! Authentication and authorization of requests.
+
+use std::sync::Arc;
+
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use quorumlite::Result;
+use quorumlite::http::HttpOptions;
+use subtle::ConstantTimeEq;
+
+use super::password::HashLock;
+use super::permission::{ALL, Permissions, UI};
+use super::reload::Reloadable;
+use super::users::{User, Users};
+use crate::error::ApiError;
+
+/// How a server identifies its clients.
+pub enum Auth {
+    /// Everyone has every permission.
+    Open,
+    /// The bearer token gives every permission. Without it, only the console's files are served.
+    Token(String),
+    /// Basic authentication.
+    Users(Reloadable<Users>, HashLock),
+}
+
+/// The result of authorizing one request.
+pub struct Grant {
+    /// Whether the client passed all the authentication that the server has.
+    pub trusted: bool,
+    /// The user whose password was verified.
+    pub user: Option<Arc<User>>,
+    required: Permissions,
+}
+
+impl Auth {
+    pub fn load(options: &HttpOptions) -> Result<Auth> {
+        if let Some(token) = &options.token {
+            return Ok(Auth::Token(token.clone()));
+        }
+        let Some(path) = &options.users else { return Ok(Auth::Open) };
+        let users = Reloadable::<Users>::load(vec![("http_users", path.clone())], |json, old| {
+            Users::parse(&json[0], old).map_err(|message| format!("http_users: {message}"))
+        })?;
+        Ok(Auth::Users(users, HashLock::default()))
+    }
+
+    /// As in rqlite, every refusal is an empty 401, and wrong credentials count as none.
+    pub async fn authorize(
+        &self,
+        headers: &HeaderMap,
+        required: Permissions,
+    ) -> Result<Grant, ApiError> {
+        let (trusted, user) = match self {
+            Auth::Open => (true, None),
+            Auth::Token(token) => {
+                let sent = credentials(headers, "Bearer");
+                (sent.is_some_and(|sent| sent.as_bytes().ct_eq(token.as_bytes()).into()), None)
+            }
+            Auth::Users(users, lock) => {
+                let claim = claimed_user(&users.get(), headers);
+                match claim {
+                    Some((user, attempt)) => {
+                        let matches = user.password.verify(&attempt, lock).await?;
+                        (matches, matches.then_some(user))
+                    }
+                    None => (false, None),
+                }
+            }
+        };
+        let grant = Grant { trusted, user, required };
+        if !self.allows(&grant) {
+            return Err(ApiError::new(StatusCode::UNAUTHORIZED, "HTTP_UNAUTHORIZED", ""));
+        }
+        Ok(grant)
+    }
+
+    /// Whether `grant` is valid under the current users file.
+    pub fn allows(&self, grant: &Grant) -> bool {
+        self.permissions(grant).contains(grant.required)
+    }
+
+    /// Everything that the client of `grant` may do now.
+    pub fn permissions(&self, grant: &Grant) -> Permissions {
+        match self {
+            Auth::Token(_) if !grant.trusted => UI,
+            Auth::Token(_) | Auth::Open => ALL,
+            Auth::Users(users, _) => users.get().permissions_of(grant.user.as_deref()),
+        }
+    }
+
+    /// The `WWW-Authenticate` header of a 401 response.
+    pub fn challenge(&self) -> HeaderValue {
+        HeaderValue::from_static(match self {
+            Auth::Token(_) => "Bearer realm=\"Quorumlite\"",
+            _ => "Basic realm=\"Quorumlite\", charset=\"UTF-8\"",
+        })
+    }
+}
+
+fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (name, value) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    name.eq_ignore_ascii_case(scheme).then_some(value.trim_start())
+}
+
+/// The user that the request names, and the unverified password.
+fn claimed_user(users: &Users, headers: &HeaderMap) -> Option<(Arc<User>, Vec<u8>)> {
+    let mut decoded = BASE64_STANDARD.decode(credentials(headers, "Basic")?).ok()?;
+    let colon = decoded.iter().position(|byte| *byte == b':')?;
+    let user = users.by_name.get(std::str::from_utf8(&decoded[..colon]).ok()?)?.clone();
+    decoded.drain(..=colon);
+    Some((user, decoded))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::security::permission::READY;
+
+    #[tokio::test]
+    async fn only_the_console_is_served_without_the_exact_token() {
+        let auth = Auth::Token("abc".to_owned());
+        for sent in ["Bearer abc", "Bearer ab", "Bearer abcd", "Bearer ", "Basic abc", ""] {
+            let mut headers = HeaderMap::new();
+            headers.insert(AUTHORIZATION, HeaderValue::from_static(sent));
+            assert!(auth.authorize(&headers, UI).await.is_ok());
+            assert_eq!(auth.authorize(&headers, READY).await.is_ok(), sent == "Bearer abc");
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! Who may send which request. `docs/http-security.md` describes the rules for operators.
+
+pub mod auth;
+pub mod browser;
+pub mod password;
+pub mod permission;
+pub mod reload;
+pub mod tls;
+pub mod users;

@@ -1,0 +1,38 @@
+//! The HTTP/1.1 server: connections, limits, and the checks that precede every handler.
+
+mod accept;
+mod activity;
+mod body;
+mod connection;
+mod pipeline;
+mod socket;
+mod throttle;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+pub use pipeline::Route;
+use pipeline::{Admission, Pipeline};
+use quorumlite::Result;
+use quorumlite::http::{HttpOptions, Server};
+
+use crate::cluster::EventLog;
+use crate::security::auth::Auth;
+use crate::security::browser::BrowserPolicy;
+use crate::security::tls;
+use crate::state::AppState;
+
+/// Reads the files that `options` name, and returns a server for `routes`.
+pub fn prepare(options: HttpOptions, bound: SocketAddr, routes: Vec<Route>) -> Result<Server> {
+    let auth = Auth::load(&options)?;
+    let browser = BrowserPolicy::new(&options, bound)?;
+    let tls = tls::load(&options)?;
+    let server: Server = Box::new(move |listener, node, shutdown| {
+        let (options, events) = (Arc::new(options), EventLog::start(&node));
+        let state = AppState { node, options, shutdown, started: SystemTime::now(), events };
+        let admission = Admission { state, auth, browser, bodies: body::Budget::default() };
+        Box::pin(accept::serve(listener, tls, Pipeline::new(admission, routes)))
+    });
+    Ok(server)
+}

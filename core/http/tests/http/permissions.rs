@@ -1,0 +1,158 @@
+//! Every route against every permission.
+
+use std::collections::BTreeSet;
+
+use http_body_util::BodyExt;
+use serde_json::{Value, json};
+
+use crate::support::{Server, encode, in_time};
+
+const PERMISSIONS: &str =
+    "query execute status ready ui remove backup load snapshot leader-ops join";
+/// Users who must not be able to change anything.
+const READ_ONLY: [&str; 2] = ["query", "query status ready ui backup"];
+
+/// The required permissions with their routes, written independently of the server's table.
+const EXPECTED: &[(&str, &[&str])] = &[
+    ("", &["GET /", "GET /console"]),
+    ("ui", &["GET /console/", "GET /console/{file}", "GET /api/session"]),
+    ("ready", &["GET /readyz"]),
+    ("query", &["GET /db/query", "POST /db/query", "GET /db/sql", "POST /db/sql"]),
+    ("query", &["GET /api/watch", "POST /api/watch", "GET /api/feeds/{name}/changes"]),
+    ("execute", &["POST /db/execute"]),
+    ("query execute", &["POST /db/request", "POST /api/feeds/{name}/ack"]),
+    ("query execute", &["PUT /api/feeds/{name}", "DELETE /api/feeds/{name}"]),
+    ("status", &["GET /status", "GET /nodes", "GET /metrics", "GET /openapi.json"]),
+    ("status", &["GET /api/status", "GET /api/backups", "GET /api/feeds"]),
+    ("backup", &["GET /db/backup"]),
+    ("load", &["POST /db/load", "POST /boot"]),
+    ("snapshot", &["POST /snapshot", "POST /reap"]),
+    ("leader-ops", &["GET /leader", "POST /leader"]),
+    ("remove", &["DELETE /remove"]),
+    ("all", &["POST /api/members/{id}/promote", "POST /api/members/{id}/demote"]),
+    ("all", &["PUT /api/webhooks/{name}", "DELETE /api/webhooks/{name}"]),
+    ("all", &["POST /api/webhooks/{name}/resume"]),
+];
+
+fn expected() -> impl Iterator<Item = (&'static str, &'static str)> {
+    EXPECTED
+        .iter()
+        .flat_map(|&(required, routes)| routes.iter().map(move |&route| (route, required)))
+}
+
+/// A node with one row, and users whose names are their permissions.
+async fn start(users: &[&str]) -> Server {
+    let users = users.iter().map(|name| {
+        let permissions: Vec<_> = name.split(' ').collect();
+        json!({"username": name, "password": "pw", "perms": permissions})
+    });
+    let server = Server::with_users(&users.collect::<Value>().to_string(), |config| config).await;
+    server.node.execute_batch(["CREATE TABLE t(a)", "INSERT INTO t VALUES (1)"]).await.unwrap();
+    server
+}
+
+/// The rows, and the index of a new empty write. Any other change would also take a log index.
+async fn state(server: &Server) -> (Vec<Vec<quorumlite::Value>>, u64) {
+    let rows = server.node.query("SELECT a FROM t", ()).await.unwrap().into_values();
+    (rows, server.node.execute("DELETE FROM t WHERE 0", ()).await.unwrap().index)
+}
+
+/// Sends `sql`, or another change that suits the route, and returns the status.
+async fn attempt(server: &Server, user: &str, route: &str, sql: &str, flags: &str) -> u16 {
+    let (method, path) = route.split_once(' ').unwrap();
+    let path = path.replace(['{', '}'], "");
+    let mut request = server.request(method, &format!("{path}?{flags}&q={}", encode(sql)));
+    if !user.is_empty() {
+        request = request.user(&format!("{user}:pw"));
+    }
+    let request = match (method, path.as_str()) {
+        ("GET" | "HEAD", _) => request,
+        ("PUT", _) => request.json(json!({})),
+        (_, "/db/load") => request.header("content-type", "text/plain").body(sql),
+        (_, "/remove" | "/leader") => request.json(json!({"id": "n2"})),
+        _ => request.json(json!([sql])),
+    };
+    let (head, body) = request.stream().await.into_parts();
+    if head.headers.get("content-type").is_none_or(|kind| kind != "text/event-stream") {
+        in_time(body.collect()).await.unwrap();
+    }
+    head.status.as_u16()
+}
+
+#[test]
+fn the_route_table_and_the_openapi_document_match_the_expected_routes() {
+    let routes = quorumlite_http::route_list();
+    let served: BTreeSet<_> =
+        routes.iter().map(|(method, path)| format!("{method} {path}")).collect();
+    assert_eq!(served, expected().map(|(route, _)| route.to_owned()).collect::<BTreeSet<_>>());
+
+    let openapi: Value = serde_json::from_str(include_str!("../../src/openapi.json")).unwrap();
+    let mut documented = BTreeSet::new();
+    for (path, operations) in openapi["paths"].as_object().unwrap() {
+        for (method, operation) in operations.as_object().unwrap() {
+            if method != "parameters" {
+                let names: Vec<String> =
+                    serde_json::from_value(operation["x-permission"].clone()).unwrap();
+                documented.insert(format!("{} {path}: {}", method.to_uppercase(), names.join(" ")));
+            }
+        }
+    }
+    let api = expected().filter(|(_, required)| !["", "ui"].contains(required));
+    let api: BTreeSet<_> = api.map(|(route, required)| format!("{route}: {required}")).collect();
+    assert_eq!(documented, api);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_route_requires_exactly_its_permissions() {
+    let mut users: Vec<&str> = PERMISSIONS.split(' ').collect();
+    users.extend(["query execute", PERMISSIONS, "all"]);
+    let server = start(&users).await;
+    users.push("");
+    let cases = users.iter().flat_map(|&user| expected().map(move |route| (user, route)));
+    let (allowed, refused): (Vec<_>, Vec<_>) = cases.partition(|&(user, (_, required))| {
+        let has = |name: &str| user.split(' ').any(|held| held == name || held == "all");
+        required.split_whitespace().all(has)
+    });
+    let sql = "INSERT INTO t VALUES (2)";
+
+    let (rows, index) = state(&server).await;
+    for (user, (route, _)) in refused {
+        assert_eq!(attempt(&server, user, route, sql, "").await, 401, "{user:?}: {route}");
+    }
+    assert_eq!(attempt(&server, "", "HEAD /db/backup", sql, "").await, 401);
+    assert_eq!(state(&server).await, (rows.clone(), index + 1));
+
+    for (user, (route, _)) in allowed {
+        let status = attempt(&server, user, route, sql, "").await;
+        assert!(![401, 403, 405].contains(&status), "{user:?}: {route}: {status}");
+    }
+    assert_ne!(state(&server).await.0, rows);
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_user_changes_nothing_by_any_route() {
+    let server = start(&READ_ONLY).await;
+    let (rows, index) = state(&server).await;
+    for (route, _) in expected() {
+        attempt(&server, READ_ONLY[1], route, "DELETE FROM t", "").await;
+    }
+    for sql in [
+        "DELETE FROM t RETURNING a",
+        "WITH x AS (SELECT 1) DELETE FROM t",
+        "SELECT 1; DROP TABLE t",
+        "BEGIN IMMEDIATE; DELETE FROM t; COMMIT",
+        "PRAGMA query_only = OFF; DELETE FROM t",
+        "PRAGMA user_version = 7",
+        "PRAGMA quorumlite_foreign_keys = OFF",
+        "ANALYZE",
+    ] {
+        for (route, _) in expected().filter(|(_, required)| *required == "query") {
+            for flags in ["level=none", "transaction", "queue&wait", "exact&qualify_columns"] {
+                assert_ne!(attempt(&server, READ_ONLY[0], route, sql, flags).await, 401);
+            }
+        }
+    }
+    assert_eq!(state(&server).await, (rows, index + 1));
+    server.close().await;
+}
