@@ -31,6 +31,7 @@ impl TryFrom<ReadOptions> for quorumlite::ReadOptions {
             max_staleness: seconds("max_staleness", o.max_staleness)?,
             timeout: seconds("timeout", o.timeout)?,
             idle_timeout: seconds("idle_timeout", o.idle_timeout)?,
+            max_bytes: None,
             cancel: None,
         })
     }

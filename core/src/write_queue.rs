@@ -239,13 +239,7 @@ impl State {
 
     /// Takes the next group to send.
     fn take_group(&mut self) -> Vec<Waiting> {
-        let mut bytes = 0;
-        let next = self.waiting.iter().take(self.let_in.min(MAX_COMMANDS));
-        let fits = next.enumerate().take_while(|(i, next)| {
-            bytes += next.size();
-            *i == 0 || bytes <= MAX_BYTES
-        });
-        let count = fits.count();
+        let count = group_len(self.waiting.iter().take(self.let_in).map(|next| &next.write));
         let group: Vec<_> = self.waiting.drain(..count).collect();
         self.let_in -= group.len();
         self.sent = group.first().map(|first| first.number);
@@ -336,13 +330,29 @@ impl WriteQueue {
     }
 }
 
-fn settle(outcome: &watch::Sender<Outcome>, result: CommandResult, session: &AtomicU64) {
+/// How many of the first `writes` fit in one log entry. The first always does.
+pub(crate) fn group_len<'a>(writes: impl Iterator<Item = &'a GroupedWrite>) -> usize {
+    let mut bytes = 0;
+    let fits = writes.take(MAX_COMMANDS).enumerate().take_while(|(i, write)| {
+        bytes += write.statement.size();
+        *i == 0 || bytes <= MAX_BYTES
+    });
+    fits.count()
+}
+
+/// Returns the result of a grouped write, and advances `session` to its log index.
+pub(crate) fn observe(result: CommandResult, session: &AtomicU64) -> Result<ExecuteResult> {
     let result = result.and_then(|mut results| results.pop().ok_or_else(Error::closed));
     let index = match &result {
         Ok(done) => Some(done.index),
         Err(error) => error.index(),
     };
     session.fetch_max(index.unwrap_or(0), Ordering::AcqRel);
+    result
+}
+
+fn settle(outcome: &watch::Sender<Outcome>, result: CommandResult, session: &AtomicU64) {
+    let result = observe(result, session);
     if let Err(error) = &result
         && outcome.receiver_count() == 0
     {

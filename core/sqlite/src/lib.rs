@@ -45,7 +45,7 @@ pub use apply::step::{Observed, Step, StepKind, digest, digest_error};
 pub use apply::writer::Writer;
 pub use build::{fingerprint, version};
 pub use exec::compile::too_complex;
-pub use exec::cursor::{StatementOutcome, lossy_text};
+pub use exec::cursor::{StatementOutcome, limit_results, lossy_text};
 pub use exec::describe::{ColumnInfo, StatementInfo};
 pub use exec::directives::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, last_insert_rowid_directive, location,

@@ -8,7 +8,9 @@ mod text;
 mod url;
 
 pub use insert::MultiRowInsert;
-pub use quorumlite_sqlite::{first_keyword, first_statement, limit};
+pub use quorumlite_sqlite::{
+    Verb, first_keyword, first_statement, limit, location, mentions, offset_in, tokens, unquote,
+};
 pub use relay::{Call, CallbackRelay};
 pub use text::{is_blank, is_complete, split_at_parameters, split_script};
 pub(crate) use text::{is_parameter, numbered};

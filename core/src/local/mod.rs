@@ -1,6 +1,7 @@
 //! [`LocalNode`]: the state of one handle to a node in this process: its lifetime, default options
 //! and write queue. Transactions, sessions, locks and backups are built on it.
 
+mod grouped_writes;
 mod lazy_timers;
 mod open;
 mod options;

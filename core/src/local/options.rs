@@ -21,6 +21,9 @@ pub struct ReadOptions {
     /// How long a stream may go unread; 5 minutes if unset. It then releases its snapshot and fails
     /// with `Busy` (`BUSY_STREAM_IDLE`).
     pub idle_timeout: Option<Duration>,
+    /// Fails with `Busy` (`BUSY_RESULT_TOO_LARGE`) as soon as the result needs more bytes of memory
+    /// than this. The default and the maximum are 64 MiB. Streams ignore it.
+    pub max_bytes: Option<usize>,
 }
 
 /// The options of one write. Unset fields default to the node's configuration.

@@ -15,7 +15,9 @@ use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_cluster::ClusterCore;
 use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_sqlite::{ChangeCounters, ReadKind, StatementInfo, StreamTimeouts, lossy_text};
+use quorumlite_sqlite::{
+    ChangeCounters, ReadKind, StatementInfo, StreamTimeouts, limit_results, lossy_text,
+};
 
 use super::{LocalNode, ReadOptions};
 use crate::row_stream::RowStream;
@@ -73,12 +75,20 @@ impl LocalNode {
                     let after = self.position_upper_bound();
                     return core
                         .reads
-                        .query_leader(&statement, after, deadline, &read.cancel, read_guard)
+                        .query_leader(
+                            &statement,
+                            options.max_bytes,
+                            after,
+                            deadline,
+                            &read.cancel,
+                            read_guard,
+                        )
                         .await;
                 }
                 self.read_consistent(core, &read, &options, |deadline| {
                     core.reads.query_local(
                         statement.clone(),
+                        options.max_bytes,
                         deadline,
                         &read.cancel,
                         read_guard.clone(),
@@ -203,7 +213,14 @@ impl LocalNode {
                 let probe = Arc::new(Statement::from("SELECT 1"));
                 let (_, index) = core
                     .reads
-                    .query_leader(&probe, self.position_upper_bound(), deadline, &read.cancel, ())
+                    .query_leader(
+                        &probe,
+                        None,
+                        self.position_upper_bound(),
+                        deadline,
+                        &read.cancel,
+                        (),
+                    )
                     .await?;
                 index.max(core.replica.replay_target.load(Ordering::Acquire))
             }
@@ -269,6 +286,7 @@ impl LocalNode {
         }
         let readers = core.consensus.database().readers();
         let cancel = options.cancel.as_ref().unwrap_or(&self.handle.closing);
+        let _limit = limit_results(options.max_bytes);
         let answer = match readers.try_read_inline(statement, self.timeout(options.timeout), cancel)
         {
             Some(answer) => Ok(answer),

@@ -83,7 +83,7 @@ impl<'a> LeaseWatcher<'a> {
         let (query, read_guard) = (Arc::new(Lease::query(self.name)), node.reads().token());
         let read = node.begin_read(&ReadOptions::default());
         let (rows, _) =
-            core.reads.query_local(query, read.deadline, &read.cancel, read_guard).await?;
+            core.reads.query_local(query, None, read.deadline, &read.cancel, read_guard).await?;
         Ok(Lease::of(&rows))
     }
 

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorumlite_base::boxed::boxed;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Params, Statement};
@@ -70,6 +71,22 @@ impl Node {
             return bulk::execute_batch(&self.local, statements, options).await;
         }
         self.local.write(statements.into(), options).await
+    }
+
+    /// Runs independent writes in order, each with an optional [idempotency key](WriteOptions::key).
+    /// Groups of up to 512 writes or 1 MiB share one log entry, and `timeout` applies to each group.
+    ///
+    /// Returns the result of each write, with the errors of [`Node::execute`]. If the cluster does
+    /// not answer a group, later groups are not sent and have no results.
+    ///
+    /// # Errors
+    /// `Closed`, `Forbidden`, or `Config` for an invalid key. Nothing was sent then.
+    pub fn execute_each(
+        &self,
+        writes: Vec<(Statement, Option<String>)>,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<Vec<Result<ExecuteResult>>>> + Send {
+        boxed(self.local.write_each(writes, timeout))
     }
 
     /// Queues a write without waiting for its result. [`QueuedWrite::wait`] returns the result, and

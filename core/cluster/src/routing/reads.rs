@@ -14,7 +14,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::{InjectedBug, blocking};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
-use quorumlite_sqlite::{Permit, ReadKind, Readers};
+use quorumlite_sqlite::{Permit, ReadKind, Readers, limit_results};
 
 use super::deadline::{deadline, remaining_ms, within};
 use super::forwarded_reads::ForwardedReads;
@@ -65,6 +65,7 @@ impl Reads {
     pub async fn query_leader(
         &self,
         statement: &Arc<Statement>,
+        max_bytes: Option<usize>,
         after: u64,
         deadline: Instant,
         cancel: &Cancel,
@@ -76,10 +77,19 @@ impl Reads {
             timeout_ms: remaining_ms(deadline),
             read,
             after,
+            max_bytes: max_bytes.map(|max| max as u64),
         });
         let request = Request { read, ..Request::new(Method::Query, body) };
-        let local =
-            || self.query_as_leader(statement.clone(), after, deadline, cancel, guard.clone());
+        let local = || {
+            self.query_as_leader(
+                statement.clone(),
+                max_bytes,
+                after,
+                deadline,
+                cancel,
+                guard.clone(),
+            )
+        };
         self.router
             .on_leader(false, deadline, request, local, |body| {
                 let response: proto::QueryResponse = codec::decode(body, "the result of a read")?;
@@ -94,6 +104,7 @@ impl Reads {
     pub(super) async fn query_as_leader(
         &self,
         statement: Arc<Statement>,
+        max_bytes: Option<usize>,
         after: u64,
         deadline: Instant,
         cancel: &Cancel,
@@ -102,7 +113,7 @@ impl Reads {
         self.replica
             .wait_applied(after.max(self.replica.replay_target.load(Ordering::Acquire)), deadline)
             .await?;
-        self.query_local(statement, deadline, cancel, guard).await
+        self.query_local(statement, max_bytes, deadline, cancel, guard).await
     }
 
     /// Reads locally, on a blocking thread unless the query is quick. Dropping this cancels the
@@ -110,6 +121,7 @@ impl Reads {
     pub async fn query_local(
         &self,
         statement: Arc<Statement>,
+        max_bytes: Option<usize>,
         deadline: Instant,
         cancel: &Cancel,
         guard: impl Send + 'static,
@@ -118,10 +130,15 @@ impl Reads {
         tokio::task::coop::consume_budget().await;
         let readers = self.consensus.database().readers();
         let left = deadline.saturating_duration_since(env::now());
-        if let Some(answer) = readers.try_read_inline(&statement, left, cancel) {
+        let inline = {
+            let _limit = limit_results(max_bytes);
+            readers.try_read_inline(&statement, left, cancel)
+        };
+        if let Some(answer) = inline {
             return Ok(answer);
         }
         let work = move |readers: &Readers, cancel: &Cancel, permit| {
+            let _limit = limit_results(max_bytes);
             readers.read(&statement, deadline, cancel, permit)
         };
         self.on_reader(deadline, cancel, guard, work).await
@@ -324,7 +341,15 @@ impl Reads {
         }
         let (cancel, _registered) = self.forwarded_reads.begin(request.read);
         let deadline = deadline(request.timeout_ms);
-        let read = self.query_as_leader(Arc::new(statement), request.after, deadline, &cancel, ());
+        let max_bytes = request.max_bytes.and_then(|max| max.try_into().ok());
+        let read = self.query_as_leader(
+            Arc::new(statement),
+            max_bytes,
+            request.after,
+            deadline,
+            &cancel,
+            (),
+        );
         let (rows, applied) = read.await?;
         // The caller's session must wait for this index before it next reads locally.
         let visible = self.consensus.database().visible_index();

@@ -302,3 +302,8 @@ fn value(value: ValueRef<'_>, column: usize) -> Result<Value, Failure> {
 pub fn lossy_text() -> Scoped<bool> {
     context::scoped(|c| &c.lossy_text, true)
 }
+
+/// Lowers the size limit of this thread's read results until the guard is dropped.
+pub fn limit_results(max_bytes: Option<usize>) -> Scoped<Option<usize>> {
+    context::scoped(|c| &c.max_result_bytes, max_bytes)
+}

@@ -10,7 +10,7 @@ use crate::runtime::active_read::ActiveRead;
 use crate::runtime::budget::{Budget, too_long};
 use crate::runtime::error::Failure;
 use crate::runtime::limits::{COMMAND_RESULT_LIMIT, RESULT_LIMIT};
-use crate::runtime::{allocator, command_context, error, limits, memory};
+use crate::runtime::{allocator, command_context, context, error, limits, memory};
 use crate::vfs::{disk, disk_full};
 
 /// Finds the actual cause of an SQLite error.
@@ -81,17 +81,22 @@ pub(crate) fn check_not_aborted() -> Result<(), Failure> {
     Err(error::failure(rusqlite::Error::SqliteFailure(interrupt, None)))
 }
 
+/// The maximum size of the current read's result, in bytes.
+pub(crate) fn read_limit() -> usize {
+    context::with(|c| c.max_result_bytes.get()).map_or(RESULT_LIMIT, |max| max.min(RESULT_LIMIT))
+}
+
 pub(crate) fn result_too_large(role: Role) -> Error {
     let (limit, advice) = match role {
         Role::Writer => (COMMAND_RESULT_LIMIT, ""),
-        Role::Reader => (RESULT_LIMIT, ", or read it in batches, with query_stream()"),
+        Role::Reader => (read_limit(), ", or read it in batches, with query_stream()"),
     };
     Error::new(
         ErrorKind::Busy,
         "BUSY_RESULT_TOO_LARGE",
         format!(
             "the result is larger than {} MiB: select fewer rows or columns{advice}",
-            limit >> 20
+            limit as f64 / f64::from(1 << 20)
         ),
     )
     .with_retryable(false)

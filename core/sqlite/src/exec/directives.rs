@@ -56,7 +56,8 @@ pub(crate) fn located(statements: &[Statement], at: usize, error: Error) -> Erro
     error
 }
 
-/// The inverse of [`located`]: the one-based statement number and the remaining message.
+/// Splits the error of a batch into the one-based number of the failed statement and the remaining
+/// message.
 pub fn location(error: &Error) -> Option<(usize, &str)> {
     let (number, message) = error.message().strip_prefix("statement ")?.split_once(": ")?;
     Some((number.parse().ok()?, message))

@@ -7,7 +7,7 @@ use rusqlite::{Connection, ffi};
 use crate::exec::cursor::{
     Columns, EachRow, ReusedStatement, StatementOutcome, step_all, step_each,
 };
-use crate::exec::diagnostics::rowid_exhausted;
+use crate::exec::diagnostics::{read_limit, rowid_exhausted};
 use crate::exec::packed::{Repeats, unpack_into};
 use crate::exec::plain_dml::is_plain_dml;
 use crate::exec::rowids::RowidWatch;
@@ -122,8 +122,8 @@ pub(crate) fn read(conn: &Connection, statement: &Statement) -> Result<Rows, Fai
         Some(Ok(Request::Set(..))) => return Err(Failure::Statement(refusals::write_in_query())),
         Some(Ok(get)) => return settings::run(conn, get).map_err(Failure::Node),
     }
-    let read =
-        || step_all(conn, statement, Role::Reader, RESULT_LIMIT, &mut None).map(|(rows, _)| rows);
+    let limit = read_limit();
+    let read = || step_all(conn, statement, Role::Reader, limit, &mut None).map(|(rows, _)| rows);
     if begins_with(&statement.sql, &["EXPLAIN"]) {
         return with_deep_stack(read).map_err(error::failure)?;
     }

@@ -73,6 +73,8 @@ statement_context! {
     lossy_text: Cell<bool> = Cell::new(false),
 
     // Limits.
+    /// The caller's limit on the size of a read's result, in bytes.
+    max_result_bytes: Cell<Option<usize>> = Cell::new(None),
     budget: Cell<Option<BudgetState>> = Cell::new(None),
     accounts: RefCell<Accounts> = RefCell::new(Accounts::NONE),
     /// The number of active SQLite calls whose allocations count for no statement: those of the
