@@ -1,0 +1,153 @@
+//! Parses a request into its elements: `"SQL"`, `["SQL", value, …]` or `["SQL", {"name": value}]`.
+//!
+//! Values are read from their JSON text, because that alone distinguishes INTEGER from REAL.
+
+use std::collections::BTreeMap;
+
+use axum::body::Bytes;
+use axum::extract::rejection::BytesRejection;
+use axum::extract::{FromRequest, Request};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderValue, Method};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use quorumlite::Value;
+use serde_json::value::RawValue;
+
+use super::parameters::Arguments;
+use crate::error::ApiError;
+use crate::flags::Flags;
+
+/// The most statements in a request. A parsed statement is much larger than its shortest text.
+pub(super) const MAX_STATEMENTS: usize = 1_000_000;
+
+/// The body of a SQL request, and its `Idempotency-Key` header.
+pub struct Input {
+    /// `None` unless the method is POST.
+    body: Option<Source>,
+    pub(super) key: Option<HeaderValue>,
+}
+
+/// SQL text, or a JSON list of elements.
+pub(super) struct Source {
+    pub bytes: Bytes,
+    pub is_text: bool,
+}
+
+/// One item of the list. It has one result, even if it contains several statements.
+pub(super) struct Element {
+    pub sql: String,
+    pub arguments: Arguments,
+}
+
+impl<S: Send + Sync> FromRequest<S> for Input {
+    type Rejection = BytesRejection;
+
+    async fn from_request(request: Request, state: &S) -> Result<Input, BytesRejection> {
+        let key = request.headers().get("idempotency-key").cloned();
+        if request.method() != Method::POST {
+            return Ok(Input { body: None, key });
+        }
+        let is_text = request.headers().get(CONTENT_TYPE).is_some_and(is_plain_text);
+        let bytes = Bytes::from_request(request, state).await?;
+        Ok(Input { body: Some(Source { bytes, is_text }), key })
+    }
+}
+
+impl Input {
+    /// The body, or else the flag `q`.
+    pub(super) fn source(self, flags: &Flags) -> Source {
+        self.body.unwrap_or_else(|| {
+            let sql = flags.get("q").unwrap_or_default();
+            Source { bytes: Bytes::copy_from_slice(sql.as_bytes()), is_text: true }
+        })
+    }
+}
+
+fn is_plain_text(content_type: &HeaderValue) -> bool {
+    let media_type = content_type.as_bytes().split(|byte| *byte == b';').next();
+    media_type.is_some_and(|name| name.trim_ascii().eq_ignore_ascii_case(b"text/plain"))
+}
+
+impl Source {
+    /// With `exact`, values may be tagged with their type, and a string is always TEXT.
+    pub fn parse(&self, exact: bool) -> Result<Vec<Element>, ApiError> {
+        let text = std::str::from_utf8(&self.bytes)
+            .map_err(|_| ApiError::bad_request("the body is not UTF-8"))?;
+        if self.is_text {
+            return Ok(vec![Element { sql: text.to_owned(), arguments: Arguments::default() }]);
+        }
+        let elements: Vec<&RawValue> = serde_json::from_str(text).map_err(invalid_json)?;
+        if elements.len() > MAX_STATEMENTS {
+            return Err(too_large());
+        }
+        elements.into_iter().map(|json| element(json.get(), exact)).collect()
+    }
+}
+
+fn element(json: &str, exact: bool) -> Result<Element, ApiError> {
+    let mut arguments = Arguments::default();
+    if !json.starts_with('[') {
+        return Ok(Element { sql: string(json)?, arguments });
+    }
+    let items: Vec<&RawValue> = serde_json::from_str(json).map_err(invalid_json)?;
+    let mut items = items.into_iter().map(RawValue::get);
+    let sql = string(items.next().ok_or_else(|| ApiError::bad_request("an element has no SQL"))?)?;
+    for item in items {
+        if !item.starts_with('{') || (exact && tagged(item).is_some()) {
+            arguments.positional.push_back(value(item, exact)?);
+            continue;
+        }
+        let named: BTreeMap<String, &RawValue> =
+            serde_json::from_str(item).map_err(invalid_json)?;
+        for (name, json) in named {
+            arguments.named.insert(name, value(json.get(), exact)?);
+        }
+    }
+    Ok(Element { sql, arguments })
+}
+
+fn value(json: &str, exact: bool) -> Result<Value, ApiError> {
+    let value = match json.as_bytes() {
+        b"null" => Some(Value::Null),
+        b"true" => Some(Value::Integer(1)),
+        b"false" => Some(Value::Integer(0)),
+        [b'"', ..] => {
+            let text = string(json)?;
+            Some(hex_literal(&text).filter(|_| !exact).map_or(Value::Text(text), Value::Blob))
+        }
+        [b'[', ..] => serde_json::from_str(json).ok().map(Value::Blob),
+        [b'{', ..] => tagged(json).filter(|_| exact).and_then(|(tag, text)| match tag {
+            "integer" => text.parse().ok().map(Value::Integer),
+            "real" => text.parse().ok().filter(|real: &f64| !real.is_nan()).map(Value::Real),
+            _ => BASE64_STANDARD.decode(text).ok().map(Value::Blob),
+        }),
+        _ => json.parse().map(Value::Integer).or_else(|_| json.parse().map(Value::Real)).ok(),
+    };
+    value.ok_or_else(|| ApiError::bad_request(format!("unsupported parameter value {json:.60}")))
+}
+
+/// The two strings of an object such as `{"integer":"1"}`.
+fn tagged(json: &str) -> Option<(&str, String)> {
+    let mut members: BTreeMap<&str, String> = serde_json::from_str(json).ok()?;
+    let (tag, text) = members.pop_first()?;
+    (members.is_empty() && matches!(tag, "integer" | "real" | "blob")).then_some((tag, text))
+}
+
+/// The bytes of a text such as `x'00ff'`.
+fn hex_literal(text: &str) -> Option<Vec<u8>> {
+    let [b'x' | b'X', b'\'', digits @ .., b'\''] = text.as_bytes() else { return None };
+    let digit = |byte: &u8| char::from(*byte).to_digit(16).map(|digit| digit as u8);
+    digits.chunks(2).map(|pair| Some(digit(&pair[0])? * 16 + digit(pair.get(1)?)?)).collect()
+}
+
+fn string(json: &str) -> Result<String, ApiError> {
+    serde_json::from_str(json).map_err(invalid_json)
+}
+
+fn invalid_json(error: serde_json::Error) -> ApiError {
+    ApiError::bad_request(format!("invalid JSON body: {error}"))
+}
+
+pub(super) fn too_large() -> ApiError {
+    ApiError::bad_request("the request has too many statements or values: split it")
+}

@@ -1,0 +1,110 @@
+//! [`Options`]: the flags and headers of a SQL request.
+
+use std::time::Duration;
+
+use axum::http::HeaderValue;
+use quorumlite::{Consistency, Error, Role};
+
+use super::output::Format;
+use super::values::Encoder;
+use crate::error::ApiError;
+use crate::flags::Flags;
+use crate::state::AppState;
+
+/// The node's limit of 255 bytes, less room for a statement's position.
+const MAX_KEY_BYTES: usize = 240;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Endpoint {
+    Execute,
+    Query,
+    Request,
+}
+
+pub(super) struct Options {
+    pub format: Format,
+    pub transaction: bool,
+    pub queue: bool,
+    pub wait: bool,
+    pub qualify_columns: bool,
+    pub raft_index: bool,
+    pub level: Consistency,
+    pub freshness: Option<Duration>,
+    pub timeout: Option<Duration>,
+    pub read_timeout: Option<Duration>,
+    pub key: Option<String>,
+}
+
+impl Options {
+    pub fn new(
+        endpoint: Endpoint,
+        state: &AppState,
+        flags: &Flags,
+        key: Option<&HeaderValue>,
+    ) -> Result<Options, ApiError> {
+        // Clients send 0 to mean that there is no limit.
+        let limit =
+            |name: &str| flags.duration(name).map(|limit| limit.filter(|limit| !limit.is_zero()));
+        let (timeout, freshness) = (limit("timeout")?, limit("freshness")?);
+        // These two are only validated, because the node retries until `timeout`.
+        limit("linearizable_timeout")?;
+        count(flags, "retries")?;
+        if flags.has("freshness_strict") && !flags.has("freshness") {
+            return Err(ApiError::bad_request("freshness_strict requires freshness"));
+        }
+        Ok(Options {
+            format: Format {
+                encoder: Encoder::new(flags, &state.options),
+                associative: flags.has("associative"),
+                is_query: endpoint == Endpoint::Query,
+                timings: flags.has("timings"),
+                max_rows: count(flags, "max_rows")?,
+            },
+            transaction: flags.has("transaction"),
+            queue: flags.has("queue") && endpoint == Endpoint::Execute,
+            wait: flags.has("wait"),
+            qualify_columns: flags.has("qualify_columns"),
+            raft_index: flags.has("raft_index"),
+            level: level(state, flags.get("level").unwrap_or_default(), freshness)?,
+            freshness,
+            timeout,
+            read_timeout: limit("db_timeout")?.into_iter().chain(timeout).min(),
+            key: key.map(parse_key).transpose()?,
+        })
+    }
+
+    /// The idempotency key of the command that begins with the statement at `position`. No header
+    /// contains a line feed, so it cannot equal the key of another request.
+    pub fn key_at(&self, position: usize) -> Option<String> {
+        self.key.as_ref().map(|key| format!("{key}\n{position}"))
+    }
+}
+
+fn level(state: &AppState, name: &str, freshness: Option<Duration>) -> Result<Consistency, Error> {
+    let level = match name.to_ascii_lowercase().as_str() {
+        "auto" if state.node.status()?.role == Role::Learner => Consistency::None,
+        "" | "auto" => Consistency::Weak,
+        name => name.parse()?,
+    };
+    // In rqlite the leader is never stale. A weak read also checks that it still has a quorum.
+    if level == Consistency::None && freshness.is_some() && state.node.status()?.state == "leader" {
+        return Ok(Consistency::Weak);
+    }
+    Ok(level)
+}
+
+fn count(flags: &Flags, name: &str) -> Result<Option<usize>, ApiError> {
+    let count = flags.get(name).map(str::parse::<usize>).transpose();
+    count.map_err(|_| ApiError::bad_request(format!("{name} is not a valid count")))
+}
+
+fn parse_key(header: &HeaderValue) -> Result<String, Error> {
+    match header.to_str() {
+        Ok(key) if (1..=MAX_KEY_BYTES).contains(&key.len()) => Ok(key.to_owned()),
+        _ => {
+            let message =
+                format!("Idempotency-Key must have 1 to {MAX_KEY_BYTES} ASCII characters");
+            Err(Error::config("CONFIG_KEY", message))
+        }
+    }
+}

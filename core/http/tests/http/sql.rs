@@ -1,0 +1,284 @@
+//! The behavior of the SQL endpoints that the recorded exchanges do not cover.
+
+use std::time::Duration;
+
+use http_body_util::BodyExt;
+use quorumlite::{Consistency, ReadOptions, TransactionMode, TransactionOptions};
+use serde_json::{Value, json};
+
+use crate::support::{Server, encode, eventually, in_time};
+
+const TABLE: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, v)";
+const INSERT: &str = "INSERT INTO t(v) VALUES (0)";
+const COUNT: &str = "SELECT count(*) FROM t";
+const NUMBERS: &str = "WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c)";
+
+async fn start() -> Server {
+    let server = Server::start().await;
+    server.node.execute(TABLE, ()).await.unwrap();
+    server
+}
+
+async fn results(server: &Server, path: &str, body: Value) -> Value {
+    let reply = server.post(path, body).await;
+    assert_eq!(reply.status, 200, "{reply:?}");
+    reply.json()["results"].take()
+}
+
+async fn scalar(server: &Server, sql: &str) -> Value {
+    results(server, "/db/query", json!([sql])).await[0]["values"][0][0].clone()
+}
+
+fn log_index(server: &Server) -> u64 {
+    server.node.status().unwrap().applied_index
+}
+
+async fn wait_for_reads(server: &Server, count: u64) {
+    let what = format!("{count} reads run");
+    eventually(&what, async || server.node.status().unwrap().running_reads == count).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn query_changes_nothing() {
+    let server = start().await;
+    let before = log_index(&server);
+    for sql in [
+        INSERT,
+        "WITH c AS (SELECT 1) INSERT INTO t(v) SELECT * FROM c RETURNING id",
+        "SELECT 1; DROP TABLE t",
+        "CREATE TEMP TABLE u(a)",
+        "BEGIN IMMEDIATE",
+        "PRAGMA user_version = 7",
+        "PRAGMA main.\"application_id\"(7)",
+        "PRAGMA query_only = OFF; PRAGMA user_version = 7",
+        "PRAGMA quorumlite_foreign_keys = OFF",
+        "PRAGMA quorumlite_lock_take",
+    ] {
+        for path in ["/db/query?queue", "/db/query?transaction"] {
+            let results = results(&server, path, json!([sql, "SELECT 1"])).await;
+            assert!(results[0]["code"].is_string(), "{path} {sql}: {results}");
+        }
+    }
+    assert_eq!(log_index(&server), before);
+    assert_eq!(scalar(&server, "PRAGMA user_version").await, 0);
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_state_lasts_for_one_request() {
+    let server = start().await;
+    server.node.execute("CREATE TABLE child(parent REFERENCES t)", ()).await.unwrap();
+    let (orphan, rowid) = ("INSERT INTO child VALUES (9)", "SELECT last_insert_rowid()");
+    let body = json!([
+        "PRAGMA foreign_keys = OFF; CREATE TEMP TABLE u(a)",
+        orphan,
+        rowid,
+        "SELECT * FROM u"
+    ]);
+    let first = results(&server, "/db/request", body).await;
+    assert_eq!(first[2]["values"], json!([[1]]), "{first}");
+    assert_eq!(first[3]["columns"], json!(["a"]), "{first}");
+
+    let second = results(&server, "/db/request", json!([orphan, rowid, "SELECT * FROM u"])).await;
+    assert_eq!(second[0]["code"], "SQLITE_CONSTRAINT_FOREIGNKEY");
+    assert_eq!(second[1]["values"], json!([[0]]));
+    assert_eq!(second[2]["error"], "no such table: u");
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_does_not_commit_applies_nothing_and_ends_with_an_error() {
+    let server = start().await;
+    let child = "CREATE TABLE child(parent REFERENCES t DEFERRABLE INITIALLY DEFERRED)";
+    server.node.execute(child, ()).await.unwrap();
+    let orphan = "INSERT INTO child VALUES (9)";
+    for (flag, body, is_also_at_top) in [
+        ("", json!(["BEGIN", INSERT]), true),
+        ("", json!(["BEGIN", INSERT, orphan, "COMMIT", INSERT]), true),
+        ("", json!(["BEGIN", INSERT, "INSERT OR ROLLBACK INTO t VALUES (1, 0)", INSERT]), true),
+        ("transaction", json!([INSERT, orphan]), true),
+        ("transaction", json!([INSERT, "COMMIT", INSERT]), false),
+        ("transaction&queue", json!([INSERT, "DELETE FROM missing"]), false),
+    ] {
+        let reply = server.post(&format!("/db/execute?{flag}"), body.clone()).await.json();
+        let last = reply["results"].as_array().unwrap().last().unwrap();
+        assert!(last["code"].is_string(), "{body}: {reply}");
+        assert_eq!(reply["code"].is_string(), is_also_at_top, "{body}: {reply}");
+        assert_eq!(scalar(&server, COUNT).await, 0, "{body}");
+    }
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_writes_share_log_entries() {
+    let server = start().await;
+    let mut list = vec![INSERT; 600];
+    let script = list.join(";");
+    list[550] = "INSERT INTO t VALUES (1, 0)";
+    let before = log_index(&server);
+    let each = results(&server, "/db/execute", json!(list)).await;
+    assert_eq!(each[550]["code"], "SQLITE_CONSTRAINT_PRIMARYKEY");
+    assert_eq!(each[599]["last_insert_id"], 599);
+    assert_eq!(results(&server, "/db/execute", json!([script])).await[0]["last_insert_id"], 1199);
+    assert_eq!(log_index(&server) - before, 3);
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_with_an_idempotency_key_is_applied_once() {
+    let server = start().await;
+    let send = |flag: &str, key: &str, body: Value| {
+        let request = server.request("POST", &format!("/db/execute?{flag}"));
+        request.header("idempotency-key", key).json(body).send()
+    };
+    let script = json!([format!("{INSERT}; DELETE FROM later")]);
+    for (flag, key, body, total) in [
+        ("", "single", json!([INSERT]), 1),
+        ("", "list", json!([INSERT, INSERT]), 3),
+        ("transaction", "batch", json!([INSERT, INSERT]), 5),
+        ("queue", "queued", json!([INSERT]), 6),
+        ("", "script", script.clone(), 7),
+    ] {
+        let first = send(flag, key, body.clone()).await.json();
+        assert_eq!(send(flag, key, body).await.json()["results"], first["results"]);
+        results(&server, "/db/execute?queue&wait", json!([])).await;
+        assert_eq!(scalar(&server, COUNT).await, total, "{key}");
+    }
+    server.node.execute("CREATE TABLE later(a)", ()).await.unwrap();
+    assert_eq!(send("", "script", script).await.json()["results"], json!([{}]));
+    let reused = send("", "single", json!(["DELETE FROM t"])).await.json();
+    assert_eq!(reused["results"][0]["code"], "CONFIG_KEY_REUSED");
+    assert_eq!(send("", "session", json!(["BEGIN", INSERT, "COMMIT"])).await.status, 400);
+    assert_eq!(scalar(&server, COUNT).await, 7);
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_is_503_only_if_nothing_was_applied() {
+    let server = start().await;
+    let slow = format!("{NUMBERS} SELECT count(*) FROM c");
+    let options = TransactionOptions {
+        mode: TransactionMode::Immediate,
+        idle_timeout: Duration::from_secs(60),
+        ..TransactionOptions::default()
+    };
+    let holder = server.node.begin(options).unwrap();
+    // The lock is taken while the read between the two writes runs into its timeout.
+    let lock = async {
+        wait_for_reads(&server, 1).await;
+        holder.execute(INSERT, ()).await.unwrap();
+    };
+    let request = server.post("/db/request?timeout=1s", json!([INSERT, slow, INSERT]));
+    let (partial, ()) = tokio::join!(request, lock);
+    assert_eq!(partial.status, 200);
+    assert_eq!(partial.json()["code"], "SQLITE_BUSY");
+    assert_eq!(partial.json()["results"][2]["code"], "SQLITE_BUSY");
+
+    for path in ["/db/execute?timeout=50ms", "/db/execute?timeout=50ms&transaction"] {
+        assert_eq!(server.post(path, json!([INSERT, INSERT])).await.status, 503, "{path}");
+    }
+    holder.rollback().await;
+    assert_eq!(scalar(&server, COUNT).await, 1);
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_results_are_streamed() {
+    let server = Server::start().await;
+    let ending = |last: &str| {
+        json!([
+            format!(
+                "{NUMBERS} SELECT iif(n < 3000, n, {last}), hex(zeroblob(250)) FROM c LIMIT 3000"
+            ),
+            "SELECT 1"
+        ])
+    };
+    let reply = server.post("/db/query", ending("0.5")).await;
+    assert_eq!(reply.header("transfer-encoding"), Some("chunked"));
+    let whole = reply.json()["results"][0].take();
+    assert_eq!(whole["values"].as_array().unwrap().len(), 3000);
+    assert_eq!(whole["types"], json!(["real", "text"]));
+
+    let failed = results(&server, "/db/query", ending("json('{' || n)")).await;
+    assert_eq!(failed[0]["values"][0][0], 1);
+    assert_eq!(failed[0]["error"], "malformed JSON");
+    assert_eq!(failed[1]["values"], json!([[1]]));
+
+    let cut = results(&server, "/db/query?max_rows=1", ending("0")).await;
+    assert_eq!(cut[0]["values"].as_array().unwrap().len(), 1);
+    assert_eq!((&cut[0]["truncated"], &cut[1]["truncated"]), (&json!(true), &Value::Null));
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_ends_when_its_client_disconnects() {
+    let server = Server::start().await;
+    let path = |columns: &str| {
+        format!("/db/query?timeout=1h&q={}", encode(&format!("{NUMBERS} SELECT {columns} FROM c")))
+    };
+    let request =
+        format!("GET {} HTTP/1.1\r\nHost: {}\r\n\r\n", path("count(*)"), server.address());
+    let connection = server.connect(request).await;
+    wait_for_reads(&server, 1).await;
+    drop(connection);
+    wait_for_reads(&server, 0).await;
+
+    let mut endless = server.request("GET", &path("n")).stream().await.into_body();
+    in_time(endless.frame()).await.unwrap().unwrap();
+    wait_for_reads(&server, 1).await;
+    drop(endless);
+    wait_for_reads(&server, 0).await;
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn exact_returns_stored_values_for_each_statement() {
+    let server = Server::start().await;
+    let row = json!([{"integer": "1"}, "2031-03-04", {"real": "1.0"}, {"blob": "AP8="}, "x'00'"]);
+    let sql = "CREATE TABLE u(a BOOLEAN, b DATE, c, d, e); \
+               INSERT INTO u VALUES (?, ?, ?, ?, ?); SELECT * FROM u";
+    let body = json!([[sql, row[0], row[1], row[2], row[3], row[4]]]);
+    let results = results(&server, "/db/request?exact", body).await;
+    assert_eq!(results[1]["rows_affected"], 1);
+    assert_eq!(results[2]["values"][0], row);
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sql_returns_statements_unchanged() {
+    let server = Server::start().await;
+    let unchanged = json!({"original": INSERT, "rewritten": INSERT});
+    assert_eq!(
+        results(&server, "/db/sql", json!([INSERT, [INSERT, 1]])).await,
+        json!([unchanged, unchanged])
+    );
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_forwards_redirects_or_reads_locally() {
+    let servers = Server::cluster(2).await;
+    let follower = &servers[1];
+    let own = results(follower, "/db/request?level=none", json!([TABLE, INSERT, COUNT])).await;
+    assert_eq!(own[2]["values"], json!([[1]]));
+    assert_eq!(follower.post("/db/query?redirect", json!([COUNT])).await.status, 301);
+    let local =
+        results(follower, "/db/query?redirect&level=none&freshness=0", json!([COUNT])).await;
+    assert_eq!(local[0]["values"], json!([[1]]));
+    for body in [json!([COUNT]), json!([COUNT, COUNT])] {
+        let stale = follower.post("/db/query?level=none&freshness=1ns&transaction", body).await;
+        assert_eq!(stale.json()["error"], "stale read");
+    }
+
+    // The leader must not buffer a result that the follower will stream.
+    let options = ReadOptions {
+        consistency: Some(Consistency::Weak),
+        max_bytes: Some(1000),
+        ..ReadOptions::default()
+    };
+    let large = follower.node.query_with("SELECT zeroblob(2000)".into(), options).await;
+    assert_eq!(large.unwrap_err().code(), "BUSY_RESULT_TOO_LARGE");
+    for server in servers {
+        server.close().await;
+    }
+}
