@@ -13,6 +13,7 @@ mod parameters;
 mod plan;
 mod response;
 mod run;
+pub mod single;
 pub mod values;
 
 use axum::extract::State;

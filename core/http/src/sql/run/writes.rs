@@ -99,6 +99,6 @@ fn statements(steps: &[(Step, Statement)]) -> Vec<Statement> {
 
 /// Whether a command was certainly not applied, because of its own content.
 fn is_rejection(error: &Error) -> bool {
-    let was_applied = matches!(error.code(), "RESULT_DROPPED" | "CONFIG_KEY_COMMITTED");
+    let was_applied = error.code() == "CONFIG_KEY_COMMITTED";
     !(was_applied || error.maybe_applied() || is_fatal(Step::WRITES, error))
 }
