@@ -181,6 +181,10 @@ def cli():
     yield from outputs(reports, "#[derive(serde::Serialize)] pub", PLAIN)
 
 
+def http():
+    yield from outputs(STATUS, "#[derive(serde::Serialize)] pub", PLAIN)
+
+
 def ipc():
     def attribute(f: Field) -> str:
         types = {"bool": "bool", "u32": "uint32", "u64": "uint64", "i64": "sint64"}
@@ -219,5 +223,6 @@ FILES = {
     "bindings-node/src/generated.rs": node,
     "bindings-python/src/generated.rs": python,
     "cli/src/generated.rs": cli,
+    "core/http/src/cluster/generated.rs": http,
     "core/src/ipc/generated.rs": ipc,
 }

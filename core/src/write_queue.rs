@@ -263,13 +263,15 @@ impl WriteQueue {
             let size: usize = group.iter().map(Waiting::size).sum();
             let (writes, outcomes): (Vec<_>, Vec<_>) =
                 group.into_iter().map(|waiting| (waiting.write, waiting.outcome)).unzip();
+            let started = env::now();
             let results = tokio::select! {
                 biased;
-                results = core.writes.execute_group(&writes, env::now() + FOREVER) => results,
+                results = core.writes.execute_group(&writes, started + FOREVER) => results,
                 () = self.abandoned.cancelled() => {
                     vec![Err(stopped_maybe_applied(&Error::closed())); writes.len()]
                 }
             };
+            core.counters.write_latency.record(env::since(started));
             for (outcome, result) in outcomes.iter().zip(results) {
                 core.counters.wrote(&result);
                 settle(outcome, result, session);

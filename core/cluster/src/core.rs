@@ -62,7 +62,7 @@ pub struct ClusterCore {
     pub observer: Arc<Observer>,
     pub reporter: Arc<Reporter>,
     pub counters: Arc<Counters>,
-    backups: Arc<BackupService>,
+    pub backups: Arc<BackupService>,
     bootstrap: Arc<Bootstrap>,
     /// The dispatcher holds only a weak reference.
     _services: Arc<Services>,

@@ -8,6 +8,7 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files::File;
+use quorumlite_cluster::backup_file::AutoDecompress;
 use quorumlite_cluster::backup_file::gzip::{next_chunk, with_file_name};
 use quorumlite_cluster::backup_file::target::ThrottledFile;
 use tokio::sync::Mutex;
@@ -70,8 +71,25 @@ impl Upload {
         loaded.map_err(|e| with_file_name(e, &received.path, "the stream"))
     }
 
-    /// Runs the received file as a script.
-    pub(crate) async fn run(&self, options: WriteOptions) -> Result<ScriptSummary> {
+    /// Whether the received file begins like a SQLite database, possibly compressed with gzip.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_LOAD`) for damaged gzip data; `Unavailable` (`BACKUP_FAILED`) if the disk
+    /// fails.
+    pub async fn is_database(&self) -> Result<bool> {
+        const MAGIC: &[u8] = b"SQLite format 3\0";
+        let state = self.state.lock().await;
+        let State::Open(Received { path, .. }) = &*state else { return Ok(false) };
+        let file = File::open(path).map_err(|e| backup_failed("read", path, e))?;
+        let head = AutoDecompress::new(Box::new(file)).take(MAGIC.len() as u64);
+        Ok(Chunks(Some(Box::new(head))).next().await?.is_some_and(|head| head == MAGIC))
+    }
+
+    /// Runs the received file as a script, which may be compressed with gzip.
+    ///
+    /// # Errors
+    /// As [`Node::execute_script`](crate::Node::execute_script).
+    pub async fn run(&self, options: WriteOptions) -> Result<ScriptSummary> {
         let Received { path, _folder, .. } = self.take().await?;
         let script = File::open(&path).map_err(|e| backup_failed("read", &path, e))?;
         run_script(&self.node, Box::new(script), options).await

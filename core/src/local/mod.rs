@@ -217,7 +217,9 @@ impl LocalNode {
             return Ok(Vec::new());
         }
         let key = key.as_deref().map(|key| Key::of_write(key, &statements)).transpose()?;
+        let started = env::now();
         let results = core.writes.execute(&statements, key.as_ref(), limits).await;
+        core.counters.write_latency.record(env::since(started));
         core.counters.wrote(&results);
         let seen = match &results {
             Ok(results) => results.last().map(|last| last.index),

@@ -7,6 +7,7 @@ use quorumlite_base::boxed::boxed;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
+use quorumlite_cluster::archive::StoredBackup;
 
 use super::Node;
 use crate::backup::{
@@ -74,6 +75,32 @@ impl Node {
     /// `path`, the steps carry the bytes, which are staged in the data directory.
     pub fn begin_backup(&self, path: Option<PathBuf>, options: BackupOptions) -> Backup {
         Backup::new(&self.local, path, options)
+    }
+
+    /// Lists this cluster's full backups in the store of [`Config::backups`](crate::Config::backups),
+    /// oldest first. Returns `None` if this node lacks that option.
+    ///
+    /// # Errors
+    /// `Forbidden` (`FORBIDDEN_STORE`) or `Unavailable` (`STORE_FAILED`) if the store cannot be
+    /// listed; `Closed`.
+    pub fn stored_backups(&self) -> impl Future<Output = Result<Option<Vec<StoredBackup>>>> + Send {
+        boxed(async move { self.local.closing().unless(self.local.core()?.backups.list()).await })
+    }
+
+    /// Syncs this node's database file, which raises [`Status::durable_index`](crate::Status) to
+    /// the applied index. Writes are durable without it: it only shortens the replay of the log
+    /// after a power failure.
+    ///
+    /// # Errors
+    /// `Closed`, or a disk failure, which stops the node.
+    pub async fn sync_database(&self) -> Result<()> {
+        let database = self.local.core()?.consensus.database().clone();
+        let read_guard = self.local.reads().token();
+        let synced = blocking::run(move || {
+            let _read_guard = read_guard;
+            database.barrier().map(drop)
+        });
+        synced.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
     }
 
     /// Returns the bytes that [`Node::backup`] would write. It uses no disk, and memory for twice

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use quorumlite_base::boxed::boxed;
-use quorumlite_base::env::{InjectedBug, blocking};
+use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_cluster::ClusterCore;
 
@@ -85,10 +85,12 @@ impl Inner {
         {
             self.lock(&mut progress).await?;
         }
+        let started = env::now();
         let result = match progress.lock {
             Some(_) => self.commit_locked(progress).await,
             None => boxed(self.commit_optimistic(core, progress)).await,
         };
+        core.counters.write_latency.record(env::since(started));
         core.counters.wrote(&result);
         self.node
             .advance_to(result.as_ref().map_or_else(|e| e.index().unwrap_or(0), |index| *index));

@@ -247,6 +247,7 @@ async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
     for (name, value) in [
         ("quorumlite_writes_total", 2.0),
         ("quorumlite_write_errors_total", 1.0),
+        ("quorumlite_write_seconds_count", 3.0),
         ("quorumlite_reads_total", 3.0),
         ("quorumlite_read_errors_total", 1.0),
         ("quorumlite_elections_total", 1.0),

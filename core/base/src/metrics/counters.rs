@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::Histogram;
 use crate::error::{ErrorKind, Result};
 
 /// The calls of one open node, since it was opened.
@@ -10,6 +11,8 @@ pub struct Counters {
     pub(super) writes: AtomicU64,
     pub(super) write_errors: AtomicU64,
     pub(super) conflicts: AtomicU64,
+    /// How long writes, commits and groups of queued writes took, whatever their outcome.
+    pub write_latency: Histogram,
     pub(super) reads: AtomicU64,
     pub(super) read_errors: AtomicU64,
     pub(super) elections: AtomicU64,

@@ -1,7 +1,7 @@
 //! Node metrics: [`samples`] collects them, [`text`] formats them for Prometheus, and [`Exporter`]
 //! passes them to the application's recorder for the `metrics` crate.
 //!
-//! Each component keeps its own counters. The cost to a call is one atomic addition.
+//! Each component keeps its own counters. A read costs one atomic addition; a write is also timed.
 
 mod counters;
 mod histogram;

@@ -96,6 +96,11 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         "Transactions that failed with a conflict.",
         counter(&calls.conflicts),
     );
+    add(
+        "quorumlite_write_seconds",
+        "How long writes, commits and groups of queued writes took.",
+        Value::Histogram(calls.write_latency.buckets()),
+    );
     add("quorumlite_reads_total", "Reads that were answered.", counter(&calls.reads));
     add(
         "quorumlite_read_errors_total",

@@ -189,7 +189,7 @@ impl Catalog {
     }
 
     /// The full backups, oldest first.
-    pub(super) fn describe(&self) -> Vec<StoredBackup> {
+    pub(crate) fn describe(&self) -> Vec<StoredBackup> {
         let described = self.reaches().into_iter().map(|(base, end)| {
             let made = base.name.made().unwrap_or(0);
             StoredBackup {

@@ -11,7 +11,7 @@ use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::sync::Mutex;
 use tokio_util::task::TaskTracker;
 
-use crate::archive::{Archive, Backups};
+use crate::archive::{Archive, Backups, StoredBackup};
 use crate::consensus::Consensus;
 use crate::replica::Replica;
 
@@ -21,10 +21,12 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The state that a node's backup tasks share.
-pub(crate) struct BackupService {
+pub struct BackupService {
     pub(super) consensus: Arc<Consensus>,
     pub(super) replica: Arc<Replica>,
     pub(super) events: Events,
+    /// The store, from the start of automatic backups until shutdown.
+    pub(super) archive: Mutex<Option<Arc<Archive>>>,
     progress: Mutex<Progress>,
     /// Requests a final upload.
     pub(super) closing: Cancel,
@@ -96,6 +98,7 @@ impl BackupService {
             consensus: replica.consensus.clone(),
             replica: replica.clone(),
             events,
+            archive: Mutex::default(),
             progress: Mutex::default(),
             closing: Cancel::default(),
             cancel: Cancel::default(),
@@ -107,6 +110,13 @@ impl BackupService {
     pub(super) fn status(&self) -> (u64, Option<String>) {
         let progress = self.progress.lock();
         (progress.index, progress.errors.iter().flatten().next().cloned())
+    }
+
+    /// See `Node::stored_backups`.
+    pub async fn list(&self) -> Result<Option<Vec<StoredBackup>>> {
+        let Some(archive) = self.archive.lock().clone() else { return Ok(None) };
+        let catalog = archive.catalog(&self.replica.identity.cluster_hex()).await?;
+        Ok(Some(catalog.describe()))
     }
 
     pub(super) fn reaches(&self, index: u64) {
@@ -122,6 +132,7 @@ impl BackupService {
         }
         self.cancel.close();
         self.tasks.wait().await;
+        *self.archive.lock() = None;
     }
 }
 

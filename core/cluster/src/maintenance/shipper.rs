@@ -463,6 +463,7 @@ pub(super) fn task_failed() -> Error {
 pub(crate) fn start(backups: &Arc<BackupService>, prepared: Option<(Archive, Backups)>) {
     let Some((archive, options)) = prepared else { return };
     let (backups, archive, options) = (backups.clone(), Arc::new(archive), Arc::new(options));
+    *backups.archive.lock() = Some(archive.clone());
     let tasks = backups.tasks.clone();
     let task = async move {
         let mut panics = Backoff::new(Work::Log);

@@ -1,0 +1,86 @@
+//! Changes of leadership and membership. A follower forwards them to the leader.
+
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use quorumlite::{Error, Member, Role};
+use serde::Deserialize;
+
+use super::json::parse;
+use crate::error::ApiError;
+use crate::flags::Flags;
+use crate::redirect;
+use crate::state::AppState;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Target {
+    #[serde(default)]
+    id: String,
+}
+
+/// `POST /leader`. It always waits until the new leader is elected.
+pub async fn transfer(
+    State(state): State<AppState>,
+    flags: Flags,
+    body: Bytes,
+) -> Result<Response, ApiError> {
+    if let Some(redirect) = redirect::to_leader(&state, &flags)? {
+        return Ok(redirect);
+    }
+    let Target { mut id } = parse(&body)?;
+    let timeout = flags.duration("timeout")?;
+    if id.is_empty() {
+        let leader = state.node.wait_for_leader(timeout).await?;
+        id = successor(state.node.members().await?, &leader)?;
+    }
+    state.node.transfer_leadership(&id, timeout).await?;
+    Ok(().into_response())
+}
+
+/// The most up-to-date voter other than the leader.
+fn successor(members: Vec<Member>, leader: &str) -> Result<String, Error> {
+    members
+        .into_iter()
+        .filter(|m| m.node_id != leader && m.role == Role::Voter && m.reachable == Some(true))
+        .max_by_key(|member| member.applied_index)
+        .map(|member| member.node_id)
+        .ok_or_else(|| Error::config("CONFIG_TRANSFER", "no other voter is reachable"))
+}
+
+/// `DELETE /remove`. As in rqlite, it succeeds for a node that is not a member, so it can be resent.
+pub async fn remove(
+    State(state): State<AppState>,
+    flags: Flags,
+    body: Bytes,
+) -> Result<Response, ApiError> {
+    if let Some(redirect) = redirect::to_leader(&state, &flags)? {
+        return Ok(redirect);
+    }
+    let Target { id } = parse(&body)?;
+    if id.is_empty() {
+        return Err(ApiError::bad_request(r#"the body must name a member: {"id": "..."}"#));
+    }
+    match state.node.remove_member(&id, flags.has("force"), flags.duration("timeout")?).await {
+        Err(error) if error.code() != "CONFIG_MEMBER" => Err(error.into()),
+        _ => Ok(().into_response()),
+    }
+}
+
+/// `POST /api/members/{id}/promote`.
+pub async fn promote(
+    State(state): State<AppState>,
+    Path(id): Path<String>,
+    flags: Flags,
+) -> Result<(), ApiError> {
+    Ok(state.node.promote(&id, flags.duration("timeout")?).await?)
+}
+
+/// `POST /api/members/{id}/demote`.
+pub async fn demote(
+    State(state): State<AppState>,
+    Path(id): Path<String>,
+    flags: Flags,
+) -> Result<(), ApiError> {
+    Ok(state.node.demote(&id, flags.has("force"), flags.duration("timeout")?).await?)
+}

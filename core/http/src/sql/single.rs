@@ -1,0 +1,23 @@
+//! Parses a request that has exactly one read, such as a live query.
+
+use quorumlite::Statement;
+
+pub use super::body::Input;
+use super::offload;
+use super::plan::Plan;
+use crate::error::ApiError;
+use crate::flags::Flags;
+
+/// The statement of a request in any form that `/db/query` accepts.
+pub async fn single_statement(input: Input, flags: &Flags) -> Result<Statement, ApiError> {
+    let (source, exact) = (input.source(flags), flags.has("exact"));
+    offload(source.bytes.len(), move || {
+        let mut plan = Plan::new(source.parse(exact)?, true)?;
+        match (plan.refusal, plan.steps.pop()) {
+            (Some(refusal), _) => Err(refusal.into()),
+            (None, Some((_, statement))) if plan.steps.is_empty() => Ok(statement),
+            _ => Err(ApiError::bad_request("the request must have exactly one statement")),
+        }
+    })
+    .await
+}

@@ -1,0 +1,129 @@
+//! Listing, creating, acknowledging and dropping feeds.
+//!
+//! A webhook makes the leader send data to any URL. Feeds with one therefore have their own routes,
+//! which need the permission `all`.
+
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use quorumlite::{Error, FeedInfo, FeedOptions, Node, Webhook, WebhookFormat};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::cluster::json::{parse, respond};
+use crate::cluster::{catch_up, generated};
+use crate::error::ApiError;
+use crate::flags::Flags;
+use crate::state::AppState;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FeedBody {
+    tables: Option<Vec<String>>,
+    #[serde(default)]
+    snapshot: bool,
+    max_bytes: Option<u64>,
+    webhook: Option<WebhookBody>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WebhookBody {
+    url: String,
+    credential: Option<String>,
+    format: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct AckBody {
+    position: u64,
+}
+
+/// `GET /api/feeds`.
+pub async fn list_feeds(State(state): State<AppState>, flags: Flags) -> Result<Response, ApiError> {
+    let feeds = state.node.feeds().await?.into_iter().map(generated::FeedInfo::from);
+    Ok(respond(&flags, &json!({ "feeds": feeds.collect::<Vec<_>>() })))
+}
+
+/// `PUT /api/feeds/{name}`.
+pub async fn create_feed(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<(), ApiError> {
+    let options = feed_options(&body)?;
+    check_route(options.webhook.is_none())?;
+    Ok(state.node.create_feed(&name, options).await?)
+}
+
+/// `PUT /api/webhooks/{name}`.
+pub async fn create_webhook(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<(), ApiError> {
+    let options = feed_options(&body)?;
+    check_route(options.webhook.is_some())?;
+    Ok(state.node.create_feed(&name, options).await?)
+}
+
+/// `DELETE /api/feeds/{name}`.
+pub async fn drop_feed(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    flags: Flags,
+) -> Result<(), ApiError> {
+    catch_up(&state.node, &flags).await?;
+    check_route(find(&state.node, &name)?.webhook_url.is_none())?;
+    Ok(state.node.drop_feed(&name).await?)
+}
+
+/// `DELETE /api/webhooks/{name}`.
+pub async fn drop_webhook(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    flags: Flags,
+) -> Result<(), ApiError> {
+    catch_up(&state.node, &flags).await?;
+    check_route(find(&state.node, &name)?.webhook_url.is_some())?;
+    Ok(state.node.drop_feed(&name).await?)
+}
+
+/// `POST /api/feeds/{name}/ack`. The node rejects a feed that has a webhook.
+pub async fn ack_feed(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<(), ApiError> {
+    let AckBody { position } = parse(&body)?;
+    Ok(state.node.ack_feed(&name, position).await?)
+}
+
+/// `POST /api/webhooks/{name}/resume`.
+pub async fn resume_webhook(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+) -> Result<(), ApiError> {
+    Ok(state.node.resume_feed(&name).await?)
+}
+
+/// The feed `name` on the local replica.
+pub(super) fn find(node: &Node, name: &str) -> Result<FeedInfo, Error> {
+    let feed = node.status()?.feeds.into_iter().find(|feed| feed.name == name);
+    feed.ok_or_else(|| Error::config("CONFIG_FEED_UNKNOWN", format!("there is no feed {name:?}")))
+}
+
+fn feed_options(body: &[u8]) -> Result<FeedOptions, ApiError> {
+    let FeedBody { tables, snapshot, max_bytes, webhook } = parse(body)?;
+    let mut options = FeedOptions { tables, snapshot, max_bytes, webhook: None };
+    if let Some(WebhookBody { url, credential, format }) = webhook {
+        let format = format.map(|name| name.parse::<WebhookFormat>()).transpose()?;
+        options.webhook = Some(Webhook { url, credential, format: format.unwrap_or_default() });
+    }
+    Ok(options)
+}
+
+fn check_route(suits_feed: bool) -> Result<(), ApiError> {
+    let message = "use /api/webhooks for a feed with a webhook, and /api/feeds for any other";
+    if suits_feed { Ok(()) } else { Err(ApiError::bad_request(message)) }
+}

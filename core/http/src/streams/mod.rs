@@ -1,0 +1,12 @@
+//! Handlers for change feeds and live queries, which are delivered as server-sent events.
+
+mod commits;
+mod feeds;
+mod live_query;
+mod sse;
+
+pub use commits::changes;
+pub use feeds::{
+    ack_feed, create_feed, create_webhook, drop_feed, drop_webhook, list_feeds, resume_webhook,
+};
+pub use live_query::watch;
