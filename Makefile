@@ -50,7 +50,7 @@ endif
 MAKEFLAGS += --no-print-directory
 .DELETE_ON_ERROR:
 # Every target with a plain name is a command, not a file.
-.PHONY: $(shell sed -n 's/^\([a-z][a-z -]*\):.*/\1/p' Makefile */targets.mk)
+.PHONY: $(shell sed -n 's/^\([a-z][a-z -]*\):.*/\1/p' Makefile */targets.mk core/http/targets.mk)
 
 # ---- Entry points
 
@@ -68,7 +68,7 @@ demo-build: $(STAMPS)/venv
 # The two sides of a + run at the same time. Among tests, each side needs about one core.
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
 	python-test,docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test)
-SLOW_STAGES = rust-slow-test instructions example-test django-test $(call with,NODE,node-example-test) \
+SLOW_STAGES = rust-slow-test instructions example-test django-test $(call with,NODE,node-example-test console-test) \
 	$(call with,KOTLIN,kotlin-slow-test kotlin-example-test $(call with,NODE,demo-mixed)) \
 	$(call with,SWIFT,swift-lint swift-test swift-example-test swift-docs-test) \
 	python-release-test $(call with,NODE,node-release-test) \
@@ -80,7 +80,7 @@ test: $(STAMPS)/venv
 test-full: $(STAMPS)/venv
 	@MAKE=$(MAKE) .ci/stages $(STAGES) $(SLOW_STAGES)
 
-lint: rust-lint bindings-lint
+lint: rust-lint bindings-lint $(call with,NODE,console-check)
 
 generate: $(STAMPS)/python-tools
 	$(BIN)/python core/codegen
@@ -355,4 +355,4 @@ swift-leak-test:
 	$(MAKE) swift-test SWIFT_TEST_FLAGS='--filter LeakTests' \
 		SWIFT_TEST_ENV='MALLOC_ARENA_MAX=1 QUORUMLITE_LEAK_OPENS=10000 QUORUMLITE_LEAK_CALLS=100000'
 
-include core/targets.mk benchmarks/targets.mk packaging/targets.mk
+include core/targets.mk core/http/targets.mk benchmarks/targets.mk packaging/targets.mk

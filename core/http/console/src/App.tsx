@@ -1,0 +1,97 @@
+import { useEffect } from "preact/hooks";
+import { Alerts } from "./Alerts";
+import { get } from "./api/http";
+import { BackupsPage } from "./backups/BackupsPage";
+import { ChangesPage } from "./changes/ChangesPage";
+import { ClusterPage } from "./cluster/ClusterPage";
+import { DataPage } from "./data/DataPage";
+import { useAction } from "./hooks";
+import { NodeContext, usePolling } from "./node";
+import { QueryPage } from "./query/QueryPage";
+import { link, useRoute } from "./route";
+import { DarkContext, useTheme } from "./theme";
+import { Badge, ErrorNotice, NeedsPermission } from "./ui/basics";
+
+/** A user needs one of a page's permissions to open it. */
+const PAGES = [
+  { id: "cluster", title: "Cluster", View: ClusterPage, permissions: ["status"] },
+  { id: "data", title: "Data", View: DataPage, permissions: ["query"] },
+  { id: "query", title: "Query", View: QueryPage, permissions: ["query", "execute"] },
+  { id: "changes", title: "Changes", View: ChangesPage, permissions: ["status"] },
+  { id: "backups", title: "Backups", View: BackupsPage, permissions: ["status", "backup", "load"] },
+] as const;
+
+export function App() {
+  const route = useRoute();
+  const theme = useTheme();
+  const signIn = useAction();
+  const { data: node, error } = usePolling();
+  const status = node?.overview?.status;
+  const allowed = PAGES.filter(({ permissions }) => permissions.some((name) => node?.can(name)));
+  const page = PAGES.find(({ id }) => id === route.page) ?? allowed[0] ?? PAGES[0];
+  const title = [page.title, status?.node_id, "Quorumlite"].filter(Boolean).join(" · ");
+  useEffect(() => {
+    document.title = title;
+  }, [title]);
+
+  return (
+    <NodeContext.Provider value={node}>
+      <header class="masthead">
+        <a class="brand" href="#/">
+          <img src="icon.svg" alt="" width={24} height={24} />
+          Quorumlite
+        </a>
+        <nav class="tabs" aria-label="Pages">
+          {allowed.map(({ id, title }) => (
+            <a href={link(id)} aria-current={id === page.id && "page"}>
+              {title}
+            </a>
+          ))}
+        </nav>
+        <div class="row end">
+          {status && (
+            <Badge tone={error || status.not_serving ? "bad" : "good"}>
+              {status.node_id} · {error ? "offline" : status.state}
+            </Badge>
+          )}
+          {node?.session.user && <span class="muted">{node.session.user}</span>}
+          {node && !node.session.user && !node.can("all") && (
+            <button onClick={() => signIn.run(() => get("/api/session?login"))}>Sign in</button>
+          )}
+          <button
+            class="quiet"
+            aria-label="Dark theme"
+            title="Switch the theme"
+            aria-pressed={theme.dark}
+            onClick={theme.toggle}
+          >
+            <span class="theme-icon" />
+          </button>
+        </div>
+      </header>
+      <main class={error ? "stack offline" : "stack"}>
+        <h1 class="visually-hidden">{page.title}</h1>
+        <Alerts node={node} error={error} />
+        {!node?.session.user && <ErrorNotice error={signIn.error} />}
+        <DarkContext.Provider value={theme.dark}>
+          {node &&
+            (allowed.includes(page) ? (
+              <page.View params={route.params} />
+            ) : (
+              <NeedsPermission name={page.permissions[0]} />
+            ))}
+        </DarkContext.Provider>
+      </main>
+      <footer class="colophon row muted">
+        {status && (
+          <span>
+            Quorumlite {status.version} · SQLite {status.sqlite_version}
+          </span>
+        )}
+        <a class="end" href="licenses.txt">
+          Licences
+        </a>
+      </footer>
+    </NodeContext.Provider>
+  );
+}

@@ -1,0 +1,74 @@
+// Requests to the node. The browser handles Basic authentication, so the console sees no password.
+
+const TOKEN_KEY = "quorumlite.token";
+
+/** Moves the token of `quorumlite console` from the address bar to this tab's storage. */
+export function takeToken() {
+  const token = /^#token=(.+)/.exec(location.hash)?.[1];
+  if (!token) return;
+  sessionStorage.setItem(TOKEN_KEY, token);
+  history.replaceState(null, "", "#/");
+}
+
+export function authorization(): { Authorization?: string } {
+  const token = sessionStorage.getItem(TOKEN_KEY);
+  return token ? { Authorization: `Bearer ${token}` } : {};
+}
+
+/** Resolves `path` beside /console/, which keeps a reverse proxy's prefix. */
+export const url = (path: string) => new URL(`..${path}`, location.origin + location.pathname).href;
+
+export class ApiError extends Error {
+  constructor(
+    message: string,
+    readonly code?: string | null,
+    readonly status?: number,
+  ) {
+    super(message);
+  }
+}
+
+export const isUnauthorized = (error?: Error) => error instanceof ApiError && error.status === 401;
+
+export function httpError(status: number, body: string, code: string | null): ApiError {
+  const fallback =
+    status === 401
+      ? "The node refused your credentials."
+      : `The node answered with status ${status}.`;
+  return new ApiError(body.trim() || fallback, code, status);
+}
+
+export interface Options {
+  body?: unknown;
+  signal?: AbortSignal;
+  headers?: Record<string, string>;
+}
+
+export async function request(
+  method: string,
+  path: string,
+  { body, signal, headers }: Options = {},
+): Promise<Response> {
+  const response = await fetch(url(path), {
+    method,
+    signal,
+    cache: "no-store",
+    body: JSON.stringify(body),
+    headers: { "Content-Type": "application/json", ...authorization(), ...headers },
+  }).catch(() => {
+    const reads = method === "GET" || /^\/(db\/query|api\/watch)/.test(path);
+    throw new Error(
+      `The node did not respond.${reads ? "" : " The request may have been applied."}`,
+    );
+  });
+  if (response.ok) return response;
+  throw httpError(
+    response.status,
+    await response.text(),
+    response.headers.get("X-Quorumlite-Code"),
+  );
+}
+
+export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
+  return (await request("GET", path, { signal })).json();
+}

@@ -1,0 +1,112 @@
+// The parts of openapi.json that the console uses.
+
+import type { Value } from "../values";
+
+export type Permission =
+  "all" | "status" | "query" | "execute" | "backup" | "load" | "remove" | "leader-ops";
+
+export interface Session {
+  user: string | null;
+  permissions: Permission[];
+  serving: boolean;
+}
+
+export interface Failure {
+  error?: string;
+  code?: string;
+}
+
+export interface Result extends Failure {
+  columns?: string[];
+  values?: Value[][];
+  truncated?: boolean;
+  rows_affected?: number;
+}
+
+export interface Results extends Failure {
+  results?: Result[];
+  warnings?: string[];
+}
+
+export interface Overview {
+  time_ms: number;
+  status: Status;
+  metrics: Record<string, number>;
+  events: { id: number; time_ms: number; kind: string; message: string }[];
+}
+
+export interface Status {
+  node_id: string;
+  cluster_id: string;
+  state: string;
+  leader_id: string | null;
+  term: number;
+  not_serving: string | null;
+  commit_index: number;
+  applied_index: number;
+  log_bytes: number;
+  version: string;
+  sqlite_version: string;
+  divergence: string | null;
+  clock_warning: string | null;
+  backup_error: string | null;
+  write_lock_holder: string | null;
+  write_lock_held_us: number | null;
+  write_lock_waiters: number;
+  members: Member[];
+  feeds: Feed[];
+}
+
+export interface Member {
+  node_id: string;
+  address: string;
+  http_url: string | null;
+  role: "voter" | "learner";
+  reachable: boolean | null;
+  applied_index: number | null;
+  lag: number | null;
+  round_trip_us: number | null;
+  version: string | null;
+}
+
+export interface Feed {
+  name: string;
+  tables: string[];
+  position: number;
+  acknowledged: number;
+  lag: number;
+  lag_bytes: number;
+  max_bytes: number;
+  lost: boolean;
+  webhook_url: string | null;
+  paused: boolean;
+  error: string | null;
+}
+
+export interface Commit {
+  position: number;
+  time_ms: number;
+  changes: Change[];
+}
+
+export interface Change {
+  op: "insert" | "update" | "delete" | "schema" | "reset";
+  table: string;
+  columns: string[];
+  before: Value[] | null;
+  after: Value[] | null;
+  sql: string | null;
+}
+
+export interface Backups {
+  enabled: boolean;
+  error: string | null;
+  applied_index: number;
+  backups: {
+    name: string;
+    bytes: number;
+    time_ms: number;
+    last_index: number;
+    last_time_ms: number;
+  }[];
+}

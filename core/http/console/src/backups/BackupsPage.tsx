@@ -1,0 +1,22 @@
+import { useNode } from "../node";
+import { Card, NeedsPermission } from "../ui/basics";
+import { Automatic } from "./Automatic";
+import { Download } from "./Download";
+import { Restore } from "./Restore";
+
+export function BackupsPage() {
+  const { can } = useNode();
+  return (
+    <>
+      <Card title="Automatic backups">
+        {can("status") ? <Automatic /> : <NeedsPermission name="status" />}
+      </Card>
+      <div class="columns">
+        <Card title="Download">
+          {can("backup") ? <Download /> : <NeedsPermission name="backup" />}
+        </Card>
+        <Card title="Restore">{can("load") ? <Restore /> : <NeedsPermission name="load" />}</Card>
+      </div>
+    </>
+  );
+}

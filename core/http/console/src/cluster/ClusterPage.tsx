@@ -1,0 +1,92 @@
+import type { Overview, Status } from "../api/types";
+import { bytes, count, dateTime, duration, plural } from "../format";
+import { useNode } from "../node";
+import { Badge, Card, Empty, Stat, Table } from "../ui/basics";
+import { Chart } from "./Chart";
+import { quorum } from "./health";
+import { Members } from "./Members";
+
+export function ClusterPage() {
+  const { status, events } = useNode().overview!;
+  return (
+    <>
+      <Summary status={status} />
+      <Members status={status} />
+      <div class="columns">
+        <Chart
+          title={`Writes on ${status.node_id}`}
+          unit="per second"
+          measure={(increase, seconds) => increase("writes_total") / seconds}
+        />
+        <Chart
+          title={`Reads on ${status.node_id}`}
+          unit="per second"
+          measure={(increase, seconds) => increase("reads_total") / seconds}
+        />
+        <Chart
+          title="Mean write latency"
+          unit="ms"
+          measure={(increase) =>
+            (1000 * increase("write_seconds_sum")) / increase("write_seconds_count")
+          }
+        />
+      </div>
+      <Events events={events} />
+    </>
+  );
+}
+
+function Summary({ status }: { status: Status }) {
+  const { voters, reachable, spare } = quorum(status);
+  const health =
+    status.not_serving || spare < 0 ? "Unavailable" : reachable < voters ? "Degraded" : "Healthy";
+  return (
+    <div class="card stats">
+      <Stat title="Health" value={health}>
+        {reachable} of {plural(voters, "voter")} reachable
+        {spare > 0 && ` · tolerates ${plural(spare, "failure")}`}
+      </Stat>
+      <Stat title="Leader" value={status.leader_id ?? "None"}>
+        Term {count(status.term)}
+      </Stat>
+      <Stat title="Commit index" value={count(status.commit_index)}>
+        {bytes(status.log_bytes)} of log
+      </Stat>
+      <Stat title="Write lock" value={status.write_lock_holder ?? "Free"}>
+        {status.write_lock_held_us !== null &&
+          `Held for ${duration(status.write_lock_held_us / 1000)} · `}
+        {plural(status.write_lock_waiters, "writer")} waiting
+      </Stat>
+    </div>
+  );
+}
+
+function Events({ events }: Pick<Overview, "events">) {
+  return (
+    <Card title="Recent events">
+      {events.length ? (
+        <Table title="Events" headings={["Time", "Event", "Details"]}>
+          {events.toReversed().map(({ id, time_ms, kind, message }) => (
+            <tr key={id}>
+              <td class="muted">{dateTime(time_ms)}</td>
+              <td>
+                <Badge
+                  tone={
+                    /unreachable|stopped|halted|diverged|failed|voided/.test(kind)
+                      ? "bad"
+                      : "neutral"
+                  }
+                >
+                  {kind.replaceAll("_", " ")}
+                </Badge>
+              </td>
+              <td class="wrap">{message}</td>
+            </tr>
+          ))}
+        </Table>
+      ) : (
+        <Empty title="No events yet" />
+      )}
+    </Card>
+  );
+}

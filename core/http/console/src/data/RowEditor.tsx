@@ -1,0 +1,144 @@
+import { useState } from "preact/hooks";
+import type { Column, SchemaObject } from "../api/schema";
+import { execute, type Statement } from "../api/sql";
+import { Select } from "../ui/controls";
+import { Dialog } from "../ui/Dialog";
+import { parse, toText, typeOf, TYPES, usualType, type Value, type ValueType } from "../values";
+import { deleteRow, insertRow, updateRow, type Field } from "./statements";
+
+export interface StoredRow {
+  key: Field[];
+  values: Value[];
+}
+
+interface Draft {
+  type: ValueType | "default";
+  text: string;
+}
+
+interface Props {
+  table: SchemaObject;
+  /** Absent for a new row. */
+  row?: StoredRow;
+  onChange(): void;
+  onClose(): void;
+}
+
+/** Writes only the edited columns, and only if they still have the values that the user saw. */
+export function RowEditor({ table, row, onChange, onClose }: Props) {
+  const [initial] = useState(
+    () =>
+      row?.values.map((value): Draft => ({ type: typeOf(value), text: toText(value) })) ??
+      table.columns.map((): Draft => ({ type: "default", text: "" })),
+  );
+  const [drafts, setDrafts] = useState(initial);
+  const [deleting, setDeleting] = useState(false);
+  const stored = row?.values.map((value, i): Field => [table.columns[i]!.name, value]) ?? [];
+
+  async function write(statement: Statement) {
+    const changed = await execute(statement).finally(onChange);
+    if (changed) return;
+    throw new Error(
+      row
+        ? "Nothing was written. The row may have changed since you opened it."
+        : "The table ignored this row.",
+    );
+  }
+
+  async function save() {
+    const edited = (i: number) =>
+      drafts[i]!.type !== initial[i]!.type || drafts[i]!.text !== initial[i]!.text;
+    const fields = table.columns.flatMap(({ name }, i): Field[] => {
+      const { type, text } = drafts[i]!;
+      try {
+        return edited(i) && type !== "default" ? [[name, parse(type, text)]] : [];
+      } catch (error) {
+        throw new Error(`${name}: ${(error as Error).message}`);
+      }
+    });
+    if (!row) return write(insertRow(table, fields));
+    const expected = [...row.key, ...stored.filter((_, i) => edited(i))];
+    if (fields.length) await write(updateRow(table, fields, expected));
+  }
+
+  return (
+    <>
+      <Dialog
+        title={row ? "Edit row" : "Add row"}
+        verb="Save"
+        onSubmit={save}
+        onClose={onClose}
+        actions={
+          row && (
+            <button type="button" class="danger" onClick={() => setDeleting(true)}>
+              Delete
+            </button>
+          )
+        }
+      >
+        {table.columns.map((column, i) => (
+          <FieldEditor
+            column={column}
+            isNew={!row}
+            draft={drafts[i]!}
+            onChange={(draft) => setDrafts((old) => old.with(i, draft))}
+          />
+        ))}
+      </Dialog>
+      {row && deleting && (
+        <Dialog
+          title="Delete this row?"
+          verb="Delete"
+          danger
+          onSubmit={() => write(deleteRow(table, [...row.key, ...stored])).then(onClose)}
+          onClose={() => setDeleting(false)}
+        >
+          <p>This cannot be undone. Foreign keys and triggers may change other rows too.</p>
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+interface FieldProps {
+  column: Column;
+  isNew: boolean;
+  draft: Draft;
+  onChange(draft: Draft): void;
+}
+
+function FieldEditor({ column, isNew, draft: { type, text }, onChange }: FieldProps) {
+  const blank = type === "null" || type === "default";
+  const hints: Record<string, string> = {
+    null: "NULL",
+    default: column.default,
+    blob: "Hexadecimal",
+  };
+  return (
+    <div class="field">
+      <span>
+        <strong>{column.name}</strong>{" "}
+        <span class="muted">{column.generated ? "generated" : column.type}</span>
+      </span>
+      <textarea
+        aria-label={column.name}
+        rows={Math.min(8, text.split("\n").length)}
+        spellcheck={false}
+        readOnly={column.generated}
+        placeholder={hints[type]}
+        value={blank ? "" : text}
+        onInput={(event) =>
+          onChange({ type: blank ? usualType(column.type) : type, text: event.currentTarget.value })
+        }
+      />
+      <Select<Draft["type"]>
+        label={`Type of ${column.name}`}
+        hideLabel
+        disabled={column.generated}
+        options={isNew ? ["default", ...TYPES] : TYPES}
+        value={type}
+        onChange={(type) => onChange({ type, text })}
+      />
+    </div>
+  );
+}

@@ -1,0 +1,126 @@
+// The SQL for browsing and editing a table.
+
+import type { SchemaObject } from "../api/schema";
+import type { Statement } from "../api/sql";
+import type { Sort } from "../ui/Grid";
+import { NUMBER, type Value } from "../values";
+
+export const OPERATORS = [
+  "=",
+  "!=",
+  "<",
+  "<=",
+  ">",
+  ">=",
+  "contains",
+  "is null",
+  "is not null",
+] as const;
+
+export interface Filter {
+  column: string;
+  operator: (typeof OPERATORS)[number];
+  value: string;
+}
+
+export interface View {
+  filters: Filter[];
+  sort?: Sort;
+  offset: number;
+}
+
+export type Field = [column: string, value: Value];
+
+/** More than a cell displays, so a shortened value always ends with an ellipsis. */
+const FETCHED_LENGTH = 200;
+
+const quote = (name: string) => `"${name.replaceAll('"', '""')}"`;
+const literal = (text: string) => `'${text.replaceAll("'", "''")}'`;
+
+/** The columns that identify a row. A table without any cannot be edited. */
+export function keyColumns({ type, columns, withoutRowid }: SchemaObject): string[] {
+  if (type !== "table" || !columns.length) return [];
+  if (withoutRowid) {
+    return columns
+      .filter((column) => column.primaryKey)
+      .sort((a, b) => a.primaryKey - b.primaryKey)
+      .map(({ name }) => name);
+  }
+  // Other primary keys may be NULL in several rows. A column can hide each name of the rowid.
+  return ["rowid", "_rowid_", "oid"]
+    .filter((alias) => !columns.some(({ name }) => name.toLowerCase() === alias))
+    .slice(0, 1);
+}
+
+function condition(table: SchemaObject, { column, operator, value }: Filter): string {
+  const name = quote(column);
+  if (operator.startsWith("is")) return `${name} ${operator.toUpperCase()}`;
+  if (operator === "contains") return `instr(lower(${name}), lower(${literal(value)}))`;
+  const textual = table.columns.some(
+    ({ name, type }) => name === column && /CHAR|CLOB|TEXT/i.test(type),
+  );
+  const bare = !textual && (NUMBER.test(value) || /^x'([\da-f]{2})*'$/i.test(value));
+  return `${name} ${operator} ${bare ? value : literal(value)}`;
+}
+
+function from(table: SchemaObject, filters: Filter[]): string {
+  const where = filters.map((filter) => condition(table, filter)).join(" AND ");
+  return `FROM ${quote(table.name)}${where && `\nWHERE ${where}`}`;
+}
+
+function orderBy(sort: Sort | undefined, key: string[]): string {
+  const terms = (sort ? [sort.column, ...key] : key).map(
+    (name) => quote(name) + (sort?.descending ? " DESC" : ""),
+  );
+  return terms.length ? `\nORDER BY ${terms.join(", ")}` : "";
+}
+
+export const selectAll = (table: SchemaObject, { filters, sort }: View) =>
+  `SELECT * ${from(table, filters)}${orderBy(sort, [])}`;
+
+export const selectCount = (table: SchemaObject, { filters }: View) =>
+  `SELECT count(*) ${from(table, filters)}`;
+
+/** Selects the columns and then the key. Long values are shortened if the key can fetch them later. */
+export function selectPage(
+  table: SchemaObject,
+  { filters, sort, offset }: View,
+  limit: number,
+): string {
+  const key = keyColumns(table);
+  const previews = table.columns
+    .map(({ name }) => quote(name))
+    .map(
+      (name) =>
+        `iif(length(${name}) > ${FETCHED_LENGTH}, substr(${name}, 1, ${FETCHED_LENGTH}), ${name})`,
+    );
+  const list = key.length ? [...previews, ...key.map(quote)].join(", ") : "*";
+  return `SELECT ${list} ${from(table, filters)}${orderBy(sort, key)} LIMIT ${limit} OFFSET ${offset}`;
+}
+
+const matches = (fields: Field[]) => fields.map(([name]) => `${quote(name)} IS ?`).join(" AND ");
+const values = (fields: Field[]) => fields.map(([, value]) => value);
+
+export function selectRow(table: SchemaObject, key: Field[]): Statement {
+  const list = table.columns.map(({ name }) => quote(name)).join(", ");
+  return [`SELECT ${list} FROM ${quote(table.name)} WHERE ${matches(key)}`, ...values(key)];
+}
+
+export function insertRow(table: SchemaObject, fields: Field[]): Statement {
+  const content = fields.length
+    ? `(${fields.map(([name]) => quote(name))}) VALUES (${fields.map(() => "?")})`
+    : "DEFAULT VALUES";
+  return [`INSERT INTO ${quote(table.name)} ${content}`, ...values(fields)];
+}
+
+export function updateRow(table: SchemaObject, fields: Field[], expected: Field[]): Statement {
+  const assignments = fields.map(([name]) => `${quote(name)} = ?`).join(", ");
+  return [
+    `UPDATE ${quote(table.name)} SET ${assignments} WHERE ${matches(expected)}`,
+    ...values([...fields, ...expected]),
+  ];
+}
+
+export function deleteRow(table: SchemaObject, expected: Field[]): Statement {
+  return [`DELETE FROM ${quote(table.name)} WHERE ${matches(expected)}`, ...values(expected)];
+}

@@ -1,0 +1,79 @@
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { save } from "../api/files";
+import { errorOf } from "../api/sql";
+import type { Result } from "../api/types";
+import { plural } from "../format";
+import { Card, ErrorNotice, Notice } from "../ui/basics";
+import { Grid, PAGE_SIZE, Pager } from "../ui/Grid";
+import { toCsv, toJson } from "./export";
+
+export function ResultCard({
+  title,
+  result,
+  badge,
+}: {
+  title: string;
+  result: Result;
+  badge?: ComponentChildren;
+}) {
+  const [wanted, setOffset] = useState(0);
+  const { columns, values = [], rows_affected: changed } = result;
+  if (result.error)
+    return (
+      <Card title={title}>
+        <ErrorNotice error={errorOf(result)} />
+      </Card>
+    );
+  if (!columns?.length)
+    return (
+      <Card
+        title={title}
+        actions={
+          <span class="muted">{changed ? `${plural(changed, "row")} changed` : "Done"}</span>
+        }
+      />
+    );
+
+  // A live result can shrink.
+  const offset = wanted < values.length ? wanted : 0;
+  const rows = values.slice(offset, offset + PAGE_SIZE);
+  const size = plural(values.length, "row");
+  const actions = (
+    <>
+      {badge}
+      <span class="muted">{size}</span>
+      <button
+        aria-label="Export CSV"
+        onClick={() => save("result.csv", new Blob([toCsv(columns, values)]))}
+      >
+        CSV
+      </button>
+      <button
+        aria-label="Export JSON"
+        onClick={() => save("result.json", new Blob([toJson(columns, values)]))}
+      >
+        JSON
+      </button>
+    </>
+  );
+  return (
+    <Card title={title} actions={actions}>
+      {result.truncated && (
+        <Notice tone="warn" title={`Only the first ${size} were fetched`}>
+          Raise the row limit to see or export more.
+        </Notice>
+      )}
+      <Grid columns={columns} rows={rows} offset={offset} />
+      {values.length > PAGE_SIZE && (
+        <Pager
+          offset={offset}
+          shown={rows.length}
+          total={values.length}
+          more={offset + PAGE_SIZE < values.length}
+          onMove={setOffset}
+        />
+      )}
+    </Card>
+  );
+}

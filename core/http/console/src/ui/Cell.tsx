@@ -1,0 +1,20 @@
+import { toText, typeOf, type Value } from "../values";
+
+const PREVIEW_LENGTH = 120;
+
+/** A value, styled by its type, so that NULL and 1 differ from the texts 'NULL' and '1'. */
+export function Cell({ value, full }: { value: Value; full?: boolean }) {
+  if (value === null) return <span class="value null">NULL</span>;
+  const type = typeOf(value);
+  let text = toText(value);
+  if (!full && text.length > PREVIEW_LENGTH) text = `${text.slice(0, PREVIEW_LENGTH)}…`;
+  // Unicode has a visible symbol for each control character at U+2400.
+  text = text.replace(full ? /[\0-\b\v-\x1f]/g : /[\0-\x1f]/g, (control) =>
+    control === "\n" ? "↵" : String.fromCharCode(0x2400 + control.charCodeAt(0)),
+  );
+  return (
+    <span class={`value ${type}`} title={type}>
+      {type === "blob" ? `x'${text}'` : text}
+    </span>
+  );
+}

@@ -1,0 +1,120 @@
+import assert from "node:assert/strict";
+import { ADD_100_000_READINGS, HTML, READINGS } from "./data";
+import { cluster, scenario } from "./harness";
+
+scenario("browses, sorts and filters", "admin", async (tab) => {
+  await tab.open("data");
+  await tab.sees("1–100 of 250");
+  await tab.review("data");
+  await tab.button("Next").click();
+  await tab.sees("101–200 of 250");
+  await tab.button("city").click();
+  await tab.sees("1–100 of 250");
+  await tab.sees("Accra", tab.page.locator("tbody tr").first());
+  await tab.labelled("Column").selectOption("city");
+  await tab.labelled("Value").fill("Oslo");
+  await tab.button("Filter").click();
+  await tab.sees("1–62 of 62");
+  await tab.page.reload();
+  await tab.sees("1–62 of 62");
+
+  await tab.link("customer_city").click();
+  await tab.sees("CREATE INDEX customer_city");
+  await tab.sees("CREATE TRIGGER keep_first");
+  await tab.review("structure");
+  await tab.link("city_totals").click();
+  await tab.sees("1–4 of 4");
+  assert.equal(await tab.button("Add row").count(), 0);
+});
+
+scenario("shows exact values, and HTML as text", "admin", async (tab) => {
+  await tab.open("data?table=sample");
+  await tab.sees("9007199254740993");
+  const cells = await tab.page
+    .locator("td:last-child .value")
+    .evaluateAll((cells: HTMLElement[]) =>
+      cells.map((cell) => `${cell.classList[1]}:${cell.innerText}`),
+    );
+  assert.deepEqual(cells.slice(0, 7), [
+    "integer:-9223372036854775808",
+    "real:1.0",
+    "null:NULL",
+    "text:NULL",
+    "text:",
+    "blob:x'00ff'",
+    `text:${HTML}`,
+  ]);
+  assert.equal(await tab.page.locator("#stored, main img").count(), 0);
+  await tab.review("values");
+  await tab.button("Open row 8").press("Enter");
+  assert.equal(await tab.labelled("value").inputValue(), "0".repeat(1000));
+  await tab.page.keyboard.press("Escape");
+  await tab.button("Open row 8").and(tab.page.locator(":focus")).waitFor();
+});
+
+scenario("edits exactly the chosen row", "admin", async (tab) => {
+  await tab.open("data?table=sample");
+  await tab.button("Open row 10").click();
+  await tab.labelled("Type of value").selectOption("integer");
+  await tab.labelled("value").fill("9223372036854775808");
+  await tab.button("Save").click();
+  await tab.sees("fits into 64 bits");
+  await tab.labelled("value").fill("9223372036854775807");
+  await tab.confirm("Save");
+  assert.equal(
+    await cluster.sql("SELECT group_concat(quote(value)) FROM sample WHERE id > 8"),
+    "'even',9223372036854775807",
+  );
+
+  await tab.link('odd "name"').click();
+  await tab.sees("1–2 of 2");
+  await tab.button("Open row 2").click();
+  await tab.labelled("order").fill("x'00'");
+  await tab.confirm("Save");
+  assert.equal(
+    await cluster.sql('SELECT group_concat("order") FROM "odd ""name"""'),
+    "first,x'00'",
+  );
+});
+
+scenario("adds and deletes a row, and keeps a concurrent change", "admin", async (tab) => {
+  await tab.open("data?table=customer&column=id&value=251");
+  await tab.button("Add row").click();
+  await tab.labelled("name").fill("Hana Novak");
+  await tab.confirm("Save");
+  await tab.sees("Lisbon");
+  await tab.button("Open row 1").click();
+  await tab.labelled("city").fill("Porto");
+  await tab.review("edit");
+  await cluster.sql("UPDATE customer SET city = 'Brno' WHERE id = 251");
+  await tab.button("Save").click();
+  await tab.sees("Nothing was written");
+  await tab.confirm("Cancel");
+  await tab.sees("Brno");
+  await tab.button("Open row 1").click();
+  await tab.button("Delete").click();
+  await tab.sees("Delete this row?");
+  await tab.confirm("Delete");
+  await tab.sees("No rows");
+  assert.equal(await cluster.sql("SELECT count(*) FROM customer"), 250);
+});
+
+scenario("stays fast with a million rows", "admin", async (tab) => {
+  await cluster.sql(READINGS);
+  for (let i = 0; i < 10; i++) await cluster.sql(ADD_100_000_READINGS);
+  await tab.open("data");
+  tab.page.setDefaultTimeout(5000);
+  await tab.link("reading").click();
+  await tab.sees("1–100 of 1,000,000");
+  assert.equal(await tab.page.locator("tbody tr").count(), 100);
+  await tab.open("data?table=reading&sort=id&desc=1");
+  await tab.sees(/^1000000$/);
+  await tab.open("data?table=reading&offset=999900");
+  await tab.sees("999,901–1,000,000 of 1,000,000");
+  assert(await tab.button("Next").isDisabled());
+  await tab.open("data?table=reading&column=sensor&value=7");
+  await tab.sees(/^1–100 of 1,000$/);
+  await tab.link("Query").click();
+  await tab.run("SELECT * FROM reading");
+  await tab.sees("Only the first 1,000 rows");
+});

@@ -1,0 +1,91 @@
+import assert from "node:assert/strict";
+import { HTML } from "./data";
+import { cluster, scenario } from "./harness";
+
+scenario("tails a feed without acknowledging it", "admin", async (tab) => {
+  await tab.open("changes");
+  await tab.button("New feed").click();
+  await tab.labelled("Name").fill("search");
+  await tab.confirm("Create");
+  await tab.sees("Waiting for changes");
+  await cluster.sql("UPDATE customer SET city = 'Tartu' WHERE id = 1");
+  await tab.sees("Kyoto → Tartu");
+  await tab.button("Pause").click();
+  await cluster.sql("INSERT INTO sample VALUES (9007199254740995, x'cafe')");
+  await cluster.sql("DELETE FROM sample WHERE id = 7");
+  await tab.button("Continue").click();
+  await tab.sees("9007199254740995");
+  await tab.sees(HTML);
+  assert.equal(await tab.labelled("Changes").locator("tbody tr").count(), 3);
+  await tab.sees("3 commits", tab.row("search"));
+  await tab.review("changes");
+  await tab.button("Drop").click();
+  await tab.confirm("Drop");
+  await tab.sees("No feeds");
+});
+
+scenario("downloads and restores a backup", "admin", async (tab) => {
+  async function restore(name: string, buffer: Buffer) {
+    await tab
+      .labelled("File to restore")
+      .setInputFiles({ name, buffer, mimeType: "application/octet-stream" });
+    await tab.button("Restore").click();
+    await tab.button("Restore", tab.page.getByRole("dialog")).click();
+  }
+  await tab.open("backups");
+  await tab.sees("Restorable up to");
+  await tab.review("backups");
+  const backup = await tab.download("Download");
+  await cluster.sql("DELETE FROM customer WHERE id > 1");
+  await restore("wrong.sql", Buffer.from("INSERT INTO missing VALUES (1);"));
+  await tab.sees("no such table");
+  await tab.confirm("Cancel");
+  await restore("shop.db", backup);
+  await tab.sees("Restored shop.db");
+  assert.equal(await cluster.sql("SELECT count(*) FROM customer"), 250);
+});
+
+scenario("a reader can only read", "reader", async (tab) => {
+  await tab.open("");
+  await tab.button("Open row 1").click();
+  await tab.confirm("Close");
+  assert.deepEqual(await tab.labelled("Pages").getByRole("link").allInnerTexts(), [
+    "Data",
+    "Query",
+  ]);
+  assert.equal(await tab.button("Add row").count(), 0);
+  await tab.link("Query").click();
+  await tab.run("SELECT * FROM city_totals; DELETE FROM sample;");
+  await tab.sees("Oslo");
+  await tab.labelled("Result 2").getByRole("alert").waitFor();
+  await tab.open("cluster");
+  await tab.sees("needs the status permission");
+});
+
+scenario("a monitor sees neither data nor actions", "monitor", async (tab) => {
+  await tab.open("");
+  await tab.sees("Healthy");
+  assert.equal(await tab.labelled("Members").getByRole("button").count(), 0);
+  await tab.link("Backups").click();
+  await tab.sees("needs the load permission");
+  await tab.open("data");
+  await tab.sees("needs the query permission");
+});
+
+scenario("`quorumlite console` works with its token only", null, async (tab) => {
+  const url = await cluster.spawn("console", ["console", "n2"]);
+  await tab.page.goto(url.split("#")[0]!);
+  await tab.sees("You are not signed in");
+  assert.deepEqual(tab.problems.splice(0), ["401 for /api/session"]);
+  await tab.page.goto("about:blank");
+  await tab.page.goto(url);
+  await tab.sees("Healthy");
+  assert.doesNotMatch(tab.page.url(), /token/);
+  await tab.page.reload();
+  await tab.link("Query").click();
+  await tab.write("SELECT * FROM city_totals;");
+  await tab.labelled("Live").click();
+  await tab.sees("Oslo");
+  await tab.link("Backups").click();
+  assert.equal((await tab.download("Download")).toString("ascii", 0, 15), "SQLite format 3");
+});

@@ -1,0 +1,17 @@
+# The web console (docs/console.md). Its build is committed, so only these targets need Node.js.
+
+CONSOLE := core/http/console
+CONSOLE_TOOLS := $(CONSOLE)/node_modules/.package-lock.json
+
+$(CONSOLE_TOOLS): $(CONSOLE)/package-lock.json
+	cd $(CONSOLE) && npm ci --silent --ignore-scripts
+
+console: $(CONSOLE_TOOLS)
+	cd $(CONSOLE) && npm run --silent format && npm run --silent build
+
+console-check: $(CONSOLE_TOOLS)
+	cd $(CONSOLE) && npm run --silent check
+
+# Needs `chromium` on PATH.
+console-test: $(CONSOLE_TOOLS) rust-build
+	cd $(CONSOLE) && CARGO_TARGET_DIR=$(TARGET) npm test --silent
