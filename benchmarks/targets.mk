@@ -44,6 +44,13 @@ bench-report:
 bench-changes: bench-build
 	$(BENCH_ENV) $(BENCH) changes --dir $(TARGET)/benchmarks $(if $(PREVIOUS),--previous $(PREVIOUS)) $(BENCH_FLAGS)
 
+# Compares the HTTP API with RQLITED's. Needs wrk. PROGRAM names a quorumlite program instead of a release build.
+bench-http: $(BENCH_SHIM)
+	$(if $(RQLITED),,$(error Set RQLITED to the path of rqlited))
+	$(if $(PROGRAM),mkdir -p $(TARGET),cargo build $(CARGO_FLAGS) --release -p quorumlite-cli)
+	$(BENCH_ENV) PYTHONPATH=conformance $(PYTHON) benchmarks/http_api.py --dir $(TARGET) \
+		--quorumlite $(or $(PROGRAM),$(TARGET)/release/quorumlite) --rqlite $(RQLITED) $(BENCH_FLAGS)
+
 bench-apply: cargo-nextest
 	cargo nextest run $(CARGO_FLAGS) --release --profile long --no-capture -p quorumlite-sqlite apply_cost
 
