@@ -33,3 +33,46 @@ release-check:
 # Copies the version in Cargo.toml to every file that repeats it.
 release-version:
 	$(PYTHON) packaging/release_check.py --write
+
+# ---- rqlite's clients (docs/moving-from-rqlite.md)
+
+CLIENTS := $(TARGET)/rqlite-clients
+CLIENT_SOURCES := conformance/rqlite_clients
+
+$(CLIENTS)/stamp: $(CLIENT_SOURCES)/requirements.txt
+	$(PYTHON) -m venv $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --requirement $<
+	touch $@
+
+$(CLIENT_SOURCES)/node_modules: $(CLIENT_SOURCES)/package.json
+	cd $(@D) && npm install --silent --ignore-scripts --no-package-lock
+	touch $@
+
+$(CLIENTS)/gorqlite: $(CLIENT_SOURCES)/client.go $(CLIENT_SOURCES)/go.mod
+	cd $(CLIENT_SOURCES) && go build -buildvcs=false -o $@
+
+# Needs Node.js and Go. PROGRAM names a quorumlite program to test instead of the debug build.
+http-clients-test: $(CLIENTS)/stamp $(CLIENTS)/gorqlite $(CLIENT_SOURCES)/node_modules $(if $(PROGRAM),,rust-build)
+	PYTHONPATH=conformance $(CLIENTS)/bin/python $(CLIENT_SOURCES)/run.py \
+		$(or $(PROGRAM),$(TARGET)/debug/quorumlite) $(CLIENTS) $(CLIENTS_FLAGS)
+
+# ---- The container image (docs/containers.md)
+
+IMAGE := $(TARGET)/quorumlite-image.tar
+IMAGE_TOOLS := $(TARGET)/packaging/image-tools
+
+$(IMAGE_TOOLS)/stamp: packaging/container/requirements.txt
+	$(PYTHON) -m venv $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --requirement $<
+	touch $@
+
+# Needs buildah. PROGRAM names a static quorumlite program to use instead of a release build.
+image: $(PACKAGING)/stamp
+	$(PACKAGING)/bin/python packaging/image.py $(IMAGE) $(PROGRAM)
+
+# Also needs root, iproute2 and procps.
+image-test: image $(IMAGE_TOOLS)/stamp
+	$(IMAGE_TOOLS)/bin/check-jsonschema --builtin-schema compose-spec packaging/container/compose.yaml
+	$(IMAGE_TOOLS)/bin/kubernetes-validate --strict packaging/container/kubernetes.yaml
+	PYTHONPATH=conformance unshare --net --pid --kill-child --mount-proc \
+		$(IMAGE_TOOLS)/bin/python packaging/image_check.py $(IMAGE)
