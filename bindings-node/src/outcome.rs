@@ -169,6 +169,9 @@ fn success<'e>(env: &'e Env, s: Success, bigint: bool) -> Result<Object<'e>> {
             let mut s = Object::new(env)?;
             s.set("index", summary.index as f64)?;
             s.set("bytes", summary.bytes as f64)?;
+            if !summary.warnings.is_empty() {
+                s.set("warnings", summary.warnings)?;
+            }
             given(env, s)
         }
         Success::Script(summary) => {

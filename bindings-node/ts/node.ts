@@ -397,11 +397,15 @@ export class Node {
     options?: SignalOptions,
   ): Promise<BackupSummary> {
     const signal = signalOption(options, "load");
+    let summary: BackupSummary;
     if (typeof path === "object" && path !== null && Symbol.asyncIterator in path) {
-      return upload(this.#native, path, signal);
+      summary = await upload(this.#native, path, signal);
+    } else {
+      const file = check.path(path, "path");
+      summary = await call(signal, (cancel) => this.#native.load(file, cancel));
     }
-    const file = check.path(path, "path");
-    return call(signal, (cancel) => this.#native.load(file, cancel));
+    for (const warning of summary.warnings ?? []) process.emitWarning(warning, "QuorumliteWarning");
+    return summary;
   }
 
   /** Returns this node's view of itself and its cluster, without waiting. */

@@ -176,6 +176,8 @@ export interface BackupSummary {
   index: number;
   /** The file size. */
   bytes: number;
+  /** After a load: how the schema behaves differently here than with the defaults of SQLite. */
+  warnings?: string[];
 }
 
 /** How much is logged. */

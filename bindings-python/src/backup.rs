@@ -81,7 +81,7 @@ fn step_to_py(py: Python<'_>, step: BackupStep) -> PyResult<Py<PyAny>> {
 
 /// The result of a load: its log index and its size in bytes.
 pub(crate) fn load_summary(summary: quorumlite::BackupSummary) -> Success {
-    Success::new((summary.index, summary.bytes))
+    Success::new((summary.index, summary.bytes, summary.warnings))
 }
 
 /// A file that is uploaded in chunks.

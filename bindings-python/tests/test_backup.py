@@ -122,3 +122,11 @@ def test_a_failing_file_object_changes_nothing(node: quorumlite.Node, tmp_path: 
         node.backup(io.StringIO())  # type: ignore[arg-type]
     assert len(node.query("SELECT * FROM t")) == 0
     assert not list((tmp_path / "node" / "quorumlite.load").iterdir())
+
+
+def test_load_warns_about_foreign_keys(node: quorumlite.Node, tmp_path: Path) -> None:
+    node.execute("CREATE TABLE child(parent REFERENCES t ON DELETE CASCADE)")
+    node.backup(tmp_path / "copy.db")
+    with pytest.warns(UserWarning, match="foreign keys of child .* rqlite_defaults") as warned:
+        node.load(tmp_path / "copy.db")
+    assert warned[0].filename == __file__

@@ -34,11 +34,13 @@ pub struct BackupSummary {
     pub index: u64,
     /// The file size.
     pub bytes: u64,
+    /// After a load: how the schema behaves differently here than with the defaults of SQLite.
+    pub warnings: Vec<String>,
 }
 
 impl From<quorumlite::BackupSummary> for BackupSummary {
     fn from(s: quorumlite::BackupSummary) -> Self {
-        BackupSummary { index: s.index, bytes: s.bytes }
+        BackupSummary { index: s.index, bytes: s.bytes, warnings: s.warnings }
     }
 }
 

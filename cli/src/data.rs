@@ -73,7 +73,7 @@ fn report(
     json: bool,
     mut out: impl Write,
 ) -> Result<(), Failure> {
-    let BackupSummary { index, bytes } = done;
+    let BackupSummary { index, bytes, .. } = done;
     if json {
         return Ok(writeln!(out, "{}", json!({ "index": index, "bytes": bytes }))?);
     }
@@ -197,7 +197,12 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
         };
         let index = with_node(&args.dir, &args.node, opened)?;
         let bytes = std::fs::metadata(&args.file).map_or(0, |file| file.len());
-        return report(&args.file, BackupSummary { index, bytes }, json, io::stdout());
+        return report(
+            &args.file,
+            BackupSummary { index, bytes, warnings: Vec::new() },
+            json,
+            io::stdout(),
+        );
     }
     let LoadArgs { dir, file, replace, node } = &args;
     if !replace && !is_new {

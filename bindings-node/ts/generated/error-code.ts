@@ -2,7 +2,10 @@
 
 /** The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as well. */
 export const ErrorCode = {
-  /** Six or more columns share a name, so SQLite would rename them at random. */
+  /**
+   * Six or more columns share a name, so SQLite would rename them at random; or two do in an
+   * associative HTTP result.
+   */
   SQL_DUPLICATE_COLUMNS: "SQL_DUPLICATE_COLUMNS",
   /** The text, or every item of the batch, has no statement. */
   SQL_EMPTY: "SQL_EMPTY",
@@ -10,7 +13,7 @@ export const ErrorCode = {
   SQL_MULTIPLE_STATEMENTS: "SQL_MULTIPLE_STATEMENTS",
   /**
    * A script ends inside a transaction, uses savepoints or is not text; the message names the
-   * line.
+   * line. An HTTP request that ends inside a transaction has this code too.
    */
   SQL_SCRIPT: "SQL_SCRIPT",
   /** The statement contains a NUL character, at which SQLite would stop reading. */
@@ -39,6 +42,8 @@ export const ErrorCode = {
    * in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
    */
   SQL_TOO_MUCH_MEMORY: "SQL_TOO_MUCH_MEMORY",
+  /** `/readyz` found that the node does not serve writes. */
+  HTTP_NOT_READY: "HTTP_NOT_READY",
   /**
    * No leader was elected before the deadline; a majority of the voters must be running and
    * connected.
@@ -365,7 +370,7 @@ export const ErrorCode = {
   CONFIG_CONSISTENCY: "CONFIG_CONSISTENCY",
   /** The role is unknown. */
   CONFIG_ROLE: "CONFIG_ROLE",
-  /** An idempotency key is empty or longer than 255 bytes. */
+  /** An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it. */
   CONFIG_KEY: "CONFIG_KEY",
   /**
    * The idempotency key belongs to an applied write with different SQL or parameters; this
@@ -586,6 +591,22 @@ export const ErrorCode = {
    * error.
    */
   IMAGE_TOO_OLD: "IMAGE_TOO_OLD",
+  /** The query string or the body of an HTTP request is malformed. */
+  HTTP_BAD_REQUEST: "HTTP_BAD_REQUEST",
+  /** The HTTP credentials are missing or wrong, or the user lacks a permission. */
+  HTTP_UNAUTHORIZED: "HTTP_UNAUTHORIZED",
+  /** A page of another web site made the HTTP request. */
+  HTTP_ORIGIN: "HTTP_ORIGIN",
+  /** The HTTP server does not know the name in the `Host` header. */
+  HTTP_HOST: "HTTP_HOST",
+  /** The HTTP server has no such path or resource. */
+  HTTP_NOT_FOUND: "HTTP_NOT_FOUND",
+  /** The body of an HTTP request arrived too slowly. */
+  HTTP_TOO_SLOW: "HTTP_TOO_SLOW",
+  /** The body of an HTTP request exceeds its limit. */
+  HTTP_TOO_LARGE: "HTTP_TOO_LARGE",
+  /** The HTTP server has reached a limit, and did not run the request. */
+  HTTP_OVERLOADED: "HTTP_OVERLOADED",
   /** The process was forked after `open`. */
   FORKED: "FORKED",
   /** `quorumlite.aio` was called outside asyncio and trio; nothing was done. */

@@ -9,14 +9,15 @@ class ErrorCode:
     """The values of an error's ``code``. SQLite's own ``SQLITE_...`` codes occur as well."""
 
     SQL_DUPLICATE_COLUMNS: Final = "SQL_DUPLICATE_COLUMNS"
-    """Six or more columns share a name, so SQLite would rename them at random."""
+    """Six or more columns share a name, so SQLite would rename them at random; or two do in an
+    associative HTTP result."""
     SQL_EMPTY: Final = "SQL_EMPTY"
     """The text, or every item of the batch, has no statement."""
     SQL_MULTIPLE_STATEMENTS: Final = "SQL_MULTIPLE_STATEMENTS"
     """The text has more than one statement."""
     SQL_SCRIPT: Final = "SQL_SCRIPT"
     """A script ends inside a transaction, uses savepoints or is not text; the message names the
-    line."""
+    line. An HTTP request that ends inside a transaction has this code too."""
     SQL_NUL: Final = "SQL_NUL"
     """The statement contains a NUL character, at which SQLite would stop reading."""
     SQL_PARAMETERS: Final = "SQL_PARAMETERS"
@@ -39,6 +40,8 @@ class ErrorCode:
     SQL_TOO_MUCH_MEMORY: Final = "SQL_TOO_MUCH_MEMORY"
     """The statement builds more than 256 MiB of values or expands deeply nested views; or, on
     an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process)."""
+    HTTP_NOT_READY: Final = "HTTP_NOT_READY"
+    """``/readyz`` found that the node does not serve writes."""
     NO_LEADER: Final = "NO_LEADER"
     """No leader was elected before the deadline; a majority of the voters must be running and
     connected."""
@@ -305,7 +308,8 @@ class ErrorCode:
     CONFIG_ROLE: Final = "CONFIG_ROLE"
     """The role is unknown."""
     CONFIG_KEY: Final = "CONFIG_KEY"
-    """An idempotency key is empty or longer than 255 bytes."""
+    """An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use
+    it."""
     CONFIG_KEY_REUSED: Final = "CONFIG_KEY_REUSED"
     """The idempotency key belongs to an applied write with different SQL or parameters; this
     write was not applied."""
@@ -476,6 +480,22 @@ class ErrorCode:
     IMAGE_TOO_OLD: Final = "IMAGE_TOO_OLD"
     """A snapshot was offered to a node that is already ahead of it; only other nodes see this
     error."""
+    HTTP_BAD_REQUEST: Final = "HTTP_BAD_REQUEST"
+    """The query string or the body of an HTTP request is malformed."""
+    HTTP_UNAUTHORIZED: Final = "HTTP_UNAUTHORIZED"
+    """The HTTP credentials are missing or wrong, or the user lacks a permission."""
+    HTTP_ORIGIN: Final = "HTTP_ORIGIN"
+    """A page of another web site made the HTTP request."""
+    HTTP_HOST: Final = "HTTP_HOST"
+    """The HTTP server does not know the name in the ``Host`` header."""
+    HTTP_NOT_FOUND: Final = "HTTP_NOT_FOUND"
+    """The HTTP server has no such path or resource."""
+    HTTP_TOO_SLOW: Final = "HTTP_TOO_SLOW"
+    """The body of an HTTP request arrived too slowly."""
+    HTTP_TOO_LARGE: Final = "HTTP_TOO_LARGE"
+    """The body of an HTTP request exceeds its limit."""
+    HTTP_OVERLOADED: Final = "HTTP_OVERLOADED"
+    """The HTTP server has reached a limit, and did not run the request."""
     FORKED: Final = "FORKED"
     """The process was forked after ``open``."""
     NO_EVENT_LOOP: Final = "NO_EVENT_LOOP"

@@ -646,6 +646,9 @@ pub struct QueryRequest {
     /// The log index that its session has seen; 0 from older versions.
     #[prost(uint64, tag = "4")]
     pub after: u64,
+    /// The caller's limit on the size of the result. Older versions ignore it.
+    #[prost(uint64, optional, tag = "5")]
+    pub max_bytes: ::core::option::Option<u64>,
 }
 /// Cancels a forwarded read.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -836,6 +839,9 @@ pub struct PingResponse {
     /// Free disk space; 0 if unknown.
     #[prost(uint64, tag = "9")]
     pub free_bytes: u64,
+    /// The URL of its HTTP server; empty if it has none.
+    #[prost(string, tag = "10")]
+    pub http_url: ::prost::alloc::string::String,
 }
 /// Requests the content hash at an applied index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

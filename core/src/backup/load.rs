@@ -74,8 +74,8 @@ pub(crate) fn load_file(
         load.completed = true;
         node.advance_to(index);
         core.replica.wait_applied(index, deadline).await?;
-        log_load_warnings(node).await;
-        Ok(BackupSummary { index, bytes: prepared.bytes })
+        let warnings = log_load_warnings(node).await;
+        Ok(BackupSummary { index, bytes: prepared.bytes, warnings })
     })
 }
 

@@ -66,12 +66,14 @@ pub struct BackupOptions {
 }
 
 /// The result of a backup or load.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct BackupSummary {
     /// The log index of the content: it includes every write up to this index and none after it.
     pub index: u64,
     /// The file size in bytes.
     pub bytes: u64,
+    /// After a load, the [warnings about settings](crate::Node::load_warnings).
+    pub warnings: Vec<String>,
 }
 
 /// The progress of a backup.
@@ -145,7 +147,7 @@ pub(super) fn make(
     let target = Target::prepare(path, options.overwrite)?;
     let (file, index) = produce(database, target.folder(), path, options, cancel, on_progress)?;
     let bytes = target.publish(&file, cancel)?;
-    Ok(BackupSummary { index, bytes })
+    Ok(BackupSummary { index, bytes, warnings: Vec::new() })
 }
 
 /// Builds the backup in `folder` and returns its path and log index. Errors call it `name`.

@@ -66,7 +66,8 @@ impl Backup {
                 // The file is unlinked with the folder, so it cannot outlive the process.
                 let failed = |e| backup_failed("read", &path, e);
                 let file = File::open_before_removal(&path).map_err(failed)?;
-                Ok((BackupSummary { index, bytes: file.len().map_err(failed)? }, Some(file)))
+                let bytes = file.len().map_err(failed)?;
+                Ok((BackupSummary { index, bytes, warnings: Vec::new() }, Some(file)))
             })
             .await
         });

@@ -49,12 +49,13 @@ pub(crate) async fn load_warnings(node: &LocalNode) -> Result<Vec<String>> {
     Ok(warnings)
 }
 
-/// Logs the warnings after a load, which has succeeded even if this fails.
-pub(crate) async fn log_load_warnings(node: &LocalNode) {
-    match load_warnings(node).await {
-        Ok(warnings) => warnings.iter().for_each(|warning| tracing::warn!("{warning}")),
-        Err(error) => tracing::warn!(%error, "cannot compare the loaded schema with the settings"),
-    }
+/// Logs and returns the warnings after a load, which has succeeded even if this fails.
+pub(crate) async fn log_load_warnings(node: &LocalNode) -> Vec<String> {
+    let warnings = load_warnings(node).await.unwrap_or_else(|error| {
+        vec![format!("cannot compare the loaded schema with the settings: {error}")]
+    });
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    warnings
 }
 
 /// Compiles each kind of statement on a table or view, which compiles its triggers too.

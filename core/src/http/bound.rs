@@ -64,7 +64,7 @@ impl BoundServer {
                 () = expired => tracing::warn!("timed out waiting for HTTP requests while closing"),
             }
             if let Err(error) = node.close().await {
-                tracing::warn!(%error, "writes queued over HTTP did not finish");
+                tracing::warn!(%error, "cannot close the HTTP server's handle");
             }
         };
         let span = tracing::info_span!("http", node = core.replica.node_id());

@@ -30,7 +30,7 @@ pub type Prepare = fn(HttpOptions, SocketAddr) -> Result<Server>;
 /// been answered. The future is dropped if that takes longer than [`DRAIN_TIMEOUT`].
 ///
 /// The handle belongs to this server, and does not keep the node open. It works until the future
-/// ends. The caller then closes it, which writes what is left in its queue.
+/// ends.
 pub type Server = Box<dyn FnOnce(Listener, Node, CancellationToken) -> Boxed<'static, ()> + Send>;
 
 /// How long closing a node waits for the requests in progress. It is less than the five seconds

@@ -265,5 +265,5 @@ fn summary(replied: Option<ReplyBody>) -> Result<Summary> {
 }
 
 fn backup_summary(summary: Summary) -> BackupSummary {
-    BackupSummary { index: summary.index, bytes: summary.bytes }
+    BackupSummary { index: summary.index, bytes: summary.bytes, warnings: Vec::new() }
 }

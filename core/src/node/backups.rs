@@ -56,9 +56,10 @@ impl Node {
                 BackupStep::Bytes(bytes) => (bytes, None),
                 BackupStep::Done(summary) => (Vec::new(), Some(summary)),
             };
+            let is_last = summary.is_some();
             let written = blocking::run(move || {
                 to.write_all(&bytes)?;
-                if summary.is_some() {
+                if is_last {
                     to.flush()?;
                 }
                 Ok(to)
@@ -120,7 +121,7 @@ impl Node {
     /// rejected before anything changes. The file goes through the log, so each node temporarily
     /// needs about four times its size in free space. At the end, writes pause for about the time
     /// of two copies. Members, settings and idempotency keys are kept. Any
-    /// [warnings about the settings](Node::load_warnings) are logged.
+    /// [warnings about the settings](Node::load_warnings) are logged and returned.
     ///
     /// # Errors
     /// `Config` (`CONFIG_LOAD`) if the file is unreadable or damaged; the statement's error for a

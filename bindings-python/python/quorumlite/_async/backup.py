@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import warnings
 from collections.abc import Callable
 from typing import Any
 
@@ -68,15 +69,21 @@ async def write_backup(
         backup.close()
 
 
+def _loaded(index: int, size: int, messages: list[str]) -> BackupSummary:
+    for message in messages:
+        warnings.warn(message, stacklevel=4)
+    return BackupSummary(index, size)
+
+
 async def load_backup(node: NativeNode, source: object) -> BackupSummary:
     """Implement ``AsyncNode.load``."""
     file = _file_object(source, "read")
     if file is None:
-        return BackupSummary(*await run(node.load, source))
+        return _loaded(*await run(node.load, source))
     upload = node.upload()
     try:
         while chunk := await _read_chunk(file):
             await run(upload.write, chunk)
-        return BackupSummary(*await run(upload.finish))
+        return _loaded(*await run(upload.finish))
     finally:
         upload.close()

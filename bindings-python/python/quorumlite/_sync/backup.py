@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import io
 import os
+import warnings
 from collections.abc import Callable
 from typing import Any
 
@@ -63,15 +64,21 @@ def write_backup(
         backup.close()
 
 
+def _loaded(index: int, size: int, messages: list[str]) -> BackupSummary:
+    for message in messages:
+        warnings.warn(message, stacklevel=4)
+    return BackupSummary(index, size)
+
+
 def load_backup(node: NativeNode, source: object) -> BackupSummary:
     """Implement ``Node.load``."""
     file = _file_object(source, "read")
     if file is None:
-        return BackupSummary(*node.load(source).wait())
+        return _loaded(*node.load(source).wait())
     upload = node.upload()
     try:
         while chunk := (_read_chunk(file)):
             upload.write(chunk).wait()
-        return BackupSummary(*upload.finish().wait())
+        return _loaded(*upload.finish().wait())
     finally:
         upload.close()

@@ -15,6 +15,8 @@ public struct BackupSummary: Sendable, Hashable {
     public let index: UInt64
     /// The file size.
     public let bytes: Int
+    /// After a load: how the schema behaves differently here than with the defaults of SQLite.
+    public let warnings: [String]
 }
 
 /// The progress of a backup.
@@ -69,6 +71,7 @@ extension BackupFormat {
 
 extension BackupSummary {
     init(_ summary: QuorumliteFFI.BackupSummary) {
-        self.init(index: summary.index, bytes: Int(clamping: summary.bytes))
+        self.init(
+            index: summary.index, bytes: Int(clamping: summary.bytes), warnings: summary.warnings)
     }
 }

@@ -3,14 +3,15 @@
 
 /// The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as well.
 public enum ErrorCode {
-    /// Six or more columns share a name, so SQLite would rename them at random.
+    /// Six or more columns share a name, so SQLite would rename them at random; or two do in an
+    /// associative HTTP result.
     public static let `sqlDuplicateColumns` = "SQL_DUPLICATE_COLUMNS"
     /// The text, or every item of the batch, has no statement.
     public static let `sqlEmpty` = "SQL_EMPTY"
     /// The text has more than one statement.
     public static let `sqlMultipleStatements` = "SQL_MULTIPLE_STATEMENTS"
     /// A script ends inside a transaction, uses savepoints or is not text; the message names
-    /// the line.
+    /// the line. An HTTP request that ends inside a transaction has this code too.
     public static let `sqlScript` = "SQL_SCRIPT"
     /// The statement contains a NUL character, at which SQLite would stop reading.
     public static let `sqlNul` = "SQL_NUL"
@@ -34,6 +35,8 @@ public enum ErrorCode {
     /// The statement builds more than 256 MiB of values or expands deeply nested views; or, on
     /// an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
     public static let `sqlTooMuchMemory` = "SQL_TOO_MUCH_MEMORY"
+    /// `/readyz` found that the node does not serve writes.
+    public static let `httpNotReady` = "HTTP_NOT_READY"
     /// No leader was elected before the deadline; a majority of the voters must be running and
     /// connected.
     public static let `noLeader` = "NO_LEADER"
@@ -291,7 +294,7 @@ public enum ErrorCode {
     public static let `configConsistency` = "CONFIG_CONSISTENCY"
     /// The role is unknown.
     public static let `configRole` = "CONFIG_ROLE"
-    /// An idempotency key is empty or longer than 255 bytes.
+    /// An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it.
     public static let `configKey` = "CONFIG_KEY"
     /// The idempotency key belongs to an applied write with different SQL or parameters; this
     /// write was not applied.
@@ -462,6 +465,22 @@ public enum ErrorCode {
     /// A snapshot was offered to a node that is already ahead of it; only other nodes see this
     /// error.
     public static let `imageTooOld` = "IMAGE_TOO_OLD"
+    /// The query string or the body of an HTTP request is malformed.
+    public static let `httpBadRequest` = "HTTP_BAD_REQUEST"
+    /// The HTTP credentials are missing or wrong, or the user lacks a permission.
+    public static let `httpUnauthorized` = "HTTP_UNAUTHORIZED"
+    /// A page of another web site made the HTTP request.
+    public static let `httpOrigin` = "HTTP_ORIGIN"
+    /// The HTTP server does not know the name in the `Host` header.
+    public static let `httpHost` = "HTTP_HOST"
+    /// The HTTP server has no such path or resource.
+    public static let `httpNotFound` = "HTTP_NOT_FOUND"
+    /// The body of an HTTP request arrived too slowly.
+    public static let `httpTooSlow` = "HTTP_TOO_SLOW"
+    /// The body of an HTTP request exceeds its limit.
+    public static let `httpTooLarge` = "HTTP_TOO_LARGE"
+    /// The HTTP server has reached a limit, and did not run the request.
+    public static let `httpOverloaded` = "HTTP_OVERLOADED"
     /// The process was forked after `open`.
     public static let `forked` = "FORKED"
     /// `quorumlite.aio` was called outside asyncio and trio; nothing was done.

@@ -39,6 +39,7 @@ pub struct Status {
     pub write_lock_held_us: Option<u64>,
     pub write_lock_waiters: u64,
     pub feeds: Vec<FeedInfo>,
+    pub http_url: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -81,6 +82,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_held_us: from.write_lock_held_us,
             write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
+            http_url: from.http_url,
         }
     }
 }
@@ -97,6 +99,7 @@ pub struct Member {
     pub clock_offset_us: Option<i64>,
     pub version: Option<String>,
     pub snapshot: Option<SnapshotProgress>,
+    pub http_url: Option<String>,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -112,6 +115,7 @@ impl From<quorumlite::Member> for Member {
             clock_offset_us: from.clock_offset_us,
             version: from.version,
             snapshot: from.snapshot.map(Into::into),
+            http_url: from.http_url,
         }
     }
 }

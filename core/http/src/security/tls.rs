@@ -22,6 +22,7 @@ pub fn load(options: &HttpOptions) -> Result<Option<Reloadable<ServerConfig>>> {
 }
 
 fn configure(cert: &[u8], key: &[u8], client_ca: Option<&[u8]>) -> Result<ServerConfig, String> {
+    #[allow(deprecated, reason = "the node uses ring too; aws-lc-rs is far larger to build")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = match client_ca {
         None => WebPkiClientVerifier::no_client_auth(),

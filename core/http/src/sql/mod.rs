@@ -91,8 +91,8 @@ async fn serve(
 ) -> Result<Response, ApiError> {
     let options = Options::new(endpoint, &state, &flags, input.key.as_ref())?;
     let (source, exact) = (input.source(&flags), options.format.encoder.exact);
-    // An empty list is a way to wait for earlier queued writes.
-    let may_be_empty = options.queue && options.wait;
+    // rqlite's clients send an empty list to wait for earlier queued writes.
+    let may_be_empty = options.queue && flags.has("wait");
     let plan = offload(source.bytes.len(), move || match source.parse(exact)? {
         elements if elements.is_empty() && !may_be_empty => {
             Err(ApiError::bad_request("no statements"))
@@ -106,9 +106,6 @@ async fn serve(
         && let Some(redirect) = redirect::to_leader(&state, &flags)?
     {
         return Ok(redirect);
-    }
-    if options.queue && !flags.has("noleader") && state.node.status()?.leader_id.is_none() {
-        return Err(ApiError::unavailable("NO_LEADER", "leader not found"));
     }
     let (pretty, node) = (flags.has("pretty"), state.node);
     response::streamed(pretty, move |chunks| run::run(node, options, plan, chunks)).await

@@ -24,8 +24,8 @@ pub(super) enum Endpoint {
 pub(super) struct Options {
     pub format: Format,
     pub transaction: bool,
+    /// Changes only the form of the response, since a write is never acknowledged before it is durable.
     pub queue: bool,
-    pub wait: bool,
     pub qualify_columns: bool,
     pub raft_index: bool,
     pub level: Consistency,
@@ -62,7 +62,6 @@ impl Options {
             },
             transaction: flags.has("transaction"),
             queue: flags.has("queue") && endpoint == Endpoint::Execute,
-            wait: flags.has("wait"),
             qualify_columns: flags.has("qualify_columns"),
             raft_index: flags.has("raft_index"),
             level: level(state, flags.get("level").unwrap_or_default(), freshness)?,

@@ -15,6 +15,7 @@ use crate::support::{Server, eventually};
 async fn query(server: &Server, trusted: &Authority, client: Option<[PathBuf; 2]>) -> Option<u16> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(trusted.ca()).unwrap()).unwrap();
+    #[allow(deprecated, reason = "the node uses ring too; aws-lc-rs is far larger to build")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

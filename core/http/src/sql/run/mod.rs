@@ -1,8 +1,7 @@
-//! Executes a plan in one of four ways:
+//! Executes a plan in one of three ways:
 //!
 //! - as a list of reads and independent writes, which is the default;
 //! - as one command, for a `transaction` that writes;
-//! - through the node's write queue;
 //! - in a session that ends with the request, if statements need the state of a connection.
 
 mod reads;
@@ -77,17 +76,9 @@ impl Run {
             self.abort(refusal).await;
             return Ok(());
         }
-        let Options { transaction, queue, wait, timeout, .. } = self.options;
-        let (writes, is_atomic) = (plan.may_write(), transaction && plan.steps.len() > 1);
+        let (writes, is_atomic) =
+            (plan.may_write(), self.options.transaction && plan.steps.len() > 1);
         let needs_session = writes && plan.needs_session(&self.options);
-        if queue {
-            let fits_queue = plan.steps.iter().all(|(step, _)| step.is_independent_write());
-            if fits_queue && !(wait || is_atomic || needs_session) {
-                Box::pin(self.enqueue(plan.steps)).await;
-                return Ok(());
-            }
-            self.node.flush(timeout).await?;
-        }
         if writes && self.options.level == Consistency::None {
             // A request must see its own writes.
             (self.options.level, self.options.freshness) = (Consistency::Session, None);
@@ -144,6 +135,8 @@ impl Run {
 
     /// Adds a statement's outcome to the response if the client is to see it, and returns its error.
     async fn report(&mut self, step: Step, outcome: Result<Outcome>) -> Result<()> {
+        // A list of inline reads would never yield.
+        tokio::task::coop::consume_budget().await;
         let (may_be_applied, index) = match &outcome {
             Ok(outcome) => (!self.output.in_transaction, outcome.result.index),
             Err(error) => (

@@ -32,17 +32,6 @@ impl Run {
         }
     }
 
-    /// Queues independent writes, and does not wait for their results.
-    pub(super) async fn enqueue(&mut self, steps: Steps) {
-        for (step, statement) in steps {
-            let queued = self.node.enqueue_with(statement, self.write_options(step)).await;
-            match queued {
-                Ok(_) => self.may_have_written = true,
-                Err(error) => return self.abort(error).await,
-            }
-        }
-    }
-
     /// Runs several statements as one transaction.
     pub(super) async fn write_atomically(&mut self, steps: Steps) {
         let Err(error) = self.write_batch(&steps).await else { return };

@@ -23,8 +23,9 @@ public enum class BackupFormat {
  *
  * @property index the log index that the content corresponds to exactly.
  * @property bytes the file size.
+ * @property warnings after a load: how the schema behaves differently here than with the defaults of SQLite.
  */
-public data class BackupSummary(val index: Long, val bytes: Long)
+public data class BackupSummary(val index: Long, val bytes: Long, val warnings: List<String> = emptyList())
 
 /**
  * The progress of a backup.
@@ -38,7 +39,8 @@ public data class BackupProgress(val stage: String, val done: Long, val total: L
 /** The read buffer size, in bytes. */
 private const val CHUNK_BYTES = 1 shl 20
 
-internal fun summary(s: io.quorumlite.ffi.BackupSummary): BackupSummary = BackupSummary(s.index.toLong(), s.bytes.toLong())
+internal fun summary(s: io.quorumlite.ffi.BackupSummary): BackupSummary =
+    BackupSummary(s.index.toLong(), s.bytes.toLong(), s.warnings)
 
 internal fun backupOptions(
     format: BackupFormat,

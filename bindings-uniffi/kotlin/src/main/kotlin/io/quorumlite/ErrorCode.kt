@@ -4,7 +4,10 @@ package io.quorumlite
 
 /** The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as well. */
 public object ErrorCode {
-    /** Six or more columns share a name, so SQLite would rename them at random. */
+    /**
+     * Six or more columns share a name, so SQLite would rename them at random; or two do in an
+     * associative HTTP result.
+     */
     public const val SQL_DUPLICATE_COLUMNS: String = "SQL_DUPLICATE_COLUMNS"
     /** The text, or every item of the batch, has no statement. */
     public const val SQL_EMPTY: String = "SQL_EMPTY"
@@ -12,7 +15,7 @@ public object ErrorCode {
     public const val SQL_MULTIPLE_STATEMENTS: String = "SQL_MULTIPLE_STATEMENTS"
     /**
      * A script ends inside a transaction, uses savepoints or is not text; the message names the
-     * line.
+     * line. An HTTP request that ends inside a transaction has this code too.
      */
     public const val SQL_SCRIPT: String = "SQL_SCRIPT"
     /** The statement contains a NUL character, at which SQLite would stop reading. */
@@ -41,6 +44,8 @@ public object ErrorCode {
      * an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
      */
     public const val SQL_TOO_MUCH_MEMORY: String = "SQL_TOO_MUCH_MEMORY"
+    /** `/readyz` found that the node does not serve writes. */
+    public const val HTTP_NOT_READY: String = "HTTP_NOT_READY"
     /**
      * No leader was elected before the deadline; a majority of the voters must be running and
      * connected.
@@ -375,7 +380,7 @@ public object ErrorCode {
     public const val CONFIG_CONSISTENCY: String = "CONFIG_CONSISTENCY"
     /** The role is unknown. */
     public const val CONFIG_ROLE: String = "CONFIG_ROLE"
-    /** An idempotency key is empty or longer than 255 bytes. */
+    /** An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it. */
     public const val CONFIG_KEY: String = "CONFIG_KEY"
     /**
      * The idempotency key belongs to an applied write with different SQL or parameters; this
@@ -599,6 +604,22 @@ public object ErrorCode {
      * error.
      */
     public const val IMAGE_TOO_OLD: String = "IMAGE_TOO_OLD"
+    /** The query string or the body of an HTTP request is malformed. */
+    public const val HTTP_BAD_REQUEST: String = "HTTP_BAD_REQUEST"
+    /** The HTTP credentials are missing or wrong, or the user lacks a permission. */
+    public const val HTTP_UNAUTHORIZED: String = "HTTP_UNAUTHORIZED"
+    /** A page of another web site made the HTTP request. */
+    public const val HTTP_ORIGIN: String = "HTTP_ORIGIN"
+    /** The HTTP server does not know the name in the `Host` header. */
+    public const val HTTP_HOST: String = "HTTP_HOST"
+    /** The HTTP server has no such path or resource. */
+    public const val HTTP_NOT_FOUND: String = "HTTP_NOT_FOUND"
+    /** The body of an HTTP request arrived too slowly. */
+    public const val HTTP_TOO_SLOW: String = "HTTP_TOO_SLOW"
+    /** The body of an HTTP request exceeds its limit. */
+    public const val HTTP_TOO_LARGE: String = "HTTP_TOO_LARGE"
+    /** The HTTP server has reached a limit, and did not run the request. */
+    public const val HTTP_OVERLOADED: String = "HTTP_OVERLOADED"
     /** The process was forked after `open`. */
     public const val FORKED: String = "FORKED"
     /** `quorumlite.aio` was called outside asyncio and trio; nothing was done. */
