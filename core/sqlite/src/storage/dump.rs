@@ -129,7 +129,8 @@ impl<W: Write> Dump<'_, W> {
             }
         }
         if writes_schema {
-            self.write("PRAGMA writable_schema=OFF;\n")?;
+            // Unlike OFF, this makes the connection that runs the dump see its virtual tables.
+            self.write("PRAGMA writable_schema=RESET;\n")?;
         }
         let has = |name: &str| schema.iter().any(|object| object.name == name);
         if has("sqlite_stat1") {
