@@ -129,7 +129,7 @@ class Container:
         return self.root / path.lstrip("/")
 
     def _mount(self, files, writable):
-        shared = ["/etc/hosts", "/dev/null", "/dev/urandom"]
+        shared = ["/etc/hosts", "/dev/null", "/dev/random", "/dev/urandom"]
         for path, content in (files | dict.fromkeys(shared, "")).items():
             self._path(path).parent.mkdir(parents=True, exist_ok=True)
             self._path(path).write_text(content)
