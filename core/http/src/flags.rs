@@ -46,10 +46,17 @@ impl Flags {
     }
 
     /// The flag as a duration in Go's notation, such as `0`, `250ms` or `1m1.5s`. Any other value,
-    /// including a negative one, is a 400 error.
+    /// including a negative one, is a 400 error. Zero gives `None`: clients send it for an unset limit.
     pub fn duration(&self, name: &str) -> Result<Option<Duration>, ApiError> {
         let invalid = || ApiError::bad_request(format!("{name} is not a valid duration"));
-        self.get(name).map(|text| parse_duration(text).ok_or_else(invalid)).transpose()
+        let duration = self.get(name).map(|text| parse_duration(text).ok_or_else(invalid));
+        Ok(duration.transpose()?.filter(|duration| !duration.is_zero()))
+    }
+
+    /// The flag as a non-negative integer. Any other value is a 400 error.
+    pub fn count(&self, name: &str) -> Result<Option<usize>, ApiError> {
+        let count = self.get(name).map(str::parse::<usize>).transpose();
+        count.map_err(|_| ApiError::bad_request(format!("{name} is not a valid count")))
     }
 
     /// The request's path and query string, as the client encoded them.
@@ -121,6 +128,11 @@ mod tests {
         assert!(flags.has("pretty") && flags.has("wait") && !flags.has("queue"));
         assert_eq!(flags.get("q"), Some("1 + é=2"));
         assert!(Flags::parse("q=%FF").is_err());
+    }
+
+    #[test]
+    fn a_zero_duration_selects_the_default() {
+        assert_eq!(Flags::parse("timeout=0s").unwrap().duration("timeout").unwrap(), None);
     }
 
     #[test]

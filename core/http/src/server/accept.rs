@@ -1,10 +1,11 @@
 //! The accept loop, which limits the number of connections and closes those that time out.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorumlite::http::Listener;
+use quorumlite::http::{DRAIN_TIMEOUT, Listener};
 use rustls::ServerConfig;
 use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::MissedTickBehavior;
@@ -22,6 +23,8 @@ const MAX_CONNECTIONS: u64 = 1024;
 const MAX_CLOSING: usize = 16;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+/// How long requests may run after shutdown. The last second is for answering the interrupted ones.
+const GRACE_PERIOD: Duration = DRAIN_TIMEOUT.saturating_sub(Duration::from_secs(1));
 
 struct Shared {
     pipeline: Pipeline,
@@ -110,7 +113,11 @@ async fn accept(listener: Listener, shared: Arc<Shared>) {
     }
     listener.stop();
     drop(listener);
-    while tasks.join_next().await.is_some() {}
+    let mut drained = pin!(async { while tasks.join_next().await.is_some() {} });
+    if tokio::time::timeout(GRACE_PERIOD, drained.as_mut()).await.is_err() {
+        admission.interrupt.cancel();
+        drained.await;
+    }
 }
 
 /// Leaves most descriptors to the application and the node, which stops if it cannot open a file.

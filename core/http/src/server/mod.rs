@@ -16,6 +16,7 @@ pub use pipeline::Route;
 use pipeline::{Admission, Pipeline};
 use quorumlite::Result;
 use quorumlite::http::{HttpOptions, Server};
+use tokio_util::sync::CancellationToken;
 
 use crate::cluster::EventLog;
 use crate::security::auth::Auth;
@@ -31,7 +32,8 @@ pub fn prepare(options: HttpOptions, bound: SocketAddr, routes: Vec<Route>) -> R
     let server: Server = Box::new(move |listener, node, shutdown| {
         let (options, events) = (Arc::new(options), EventLog::start(&node));
         let state = AppState { node, options, shutdown, started: SystemTime::now(), events };
-        let admission = Admission { state, auth, browser, bodies: body::Budget::default() };
+        let (bodies, interrupt) = (body::Budget::default(), CancellationToken::new());
+        let admission = Admission { state, auth, browser, bodies, interrupt };
         Box::pin(accept::serve(listener, tls, Pipeline::new(admission, routes)))
     });
     Ok(server)

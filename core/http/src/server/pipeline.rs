@@ -12,12 +12,17 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
+use quorumlite::Error;
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
 use tower_service::Service;
 
 use super::activity::{Activity, Admitted};
 use super::body::{self, Budget, MAX_BODY_BYTES, SMALL_BODY_BYTES};
+use crate::cluster::json::respond;
 use crate::console::Caller;
 use crate::error::ApiError;
+use crate::flags::Flags;
 use crate::security::auth::Auth;
 use crate::security::browser::BrowserPolicy;
 use crate::security::permission::{LOAD, Permissions, QUERY, UI};
@@ -57,6 +62,8 @@ pub struct Admission {
     pub auth: Auth,
     pub browser: BrowserPolicy,
     pub bodies: Budget,
+    /// Cancelled when the closing node cannot wait any longer for running handlers.
+    pub interrupt: CancellationToken,
 }
 
 impl Admission {
@@ -64,7 +71,7 @@ impl Admission {
     async fn handle(&self, route: &Route, request: Request) -> Result<Response, ApiError> {
         let (head, body) = request.into_parts();
         // Other sites may link to the console, whose files contain no data.
-        if route.path != "/" && !route.path.starts_with("/console") {
+        if !is_console(route.path) {
             self.browser.check_origin(&head.headers)?;
         }
         let grant = self.auth.authorize(&head.headers, route.required).await?;
@@ -96,8 +103,29 @@ impl Admission {
         if !activity.is_some_and(|activity| activity.admit(admitted)) {
             return Err(ApiError::unavailable("HTTP_OVERLOADED", "the connection is closing"));
         }
-        Ok((route.handler)(request, self.state.clone()).await)
+        let handler = (route.handler)(request, self.state.clone());
+        match self.interrupt.run_until_cancelled(handler).await {
+            Some(response) => Ok(response),
+            None if may_write => Ok(interrupted_write(route.path)),
+            None => Err(Error::closed().into()),
+        }
     }
+}
+
+/// Clients would repeat the write after a closed connection or a 5xx status.
+fn interrupted_write(path: &str) -> Response {
+    let code = "TIMEOUT_MAYBE_APPLIED";
+    let message =
+        "the node closed during the request, which may have been applied in whole or in part";
+    if !matches!(path, "/db/execute" | "/db/request") {
+        return ApiError::new(StatusCode::CONFLICT, code, message).into_response();
+    }
+    let result = json!({ "error": message, "code": code });
+    respond(&Flags::default(), &json!({ "results": [result], "error": message, "code": code }))
+}
+
+fn is_console(path: &str) -> bool {
+    path == "/" || path.starts_with("/console")
 }
 
 /// Routes requests, and adds the headers that all responses have. Cloning is cheap.
@@ -117,6 +145,10 @@ impl Pipeline {
             let handler = move |State(admission): State<Arc<Admission>>, request: Request| async move {
                 admission.handle(&route, request).await
             };
+            // rqlite accepts a trailing slash. The console's relative URLs depend on it instead.
+            if !is_console(path) {
+                router = router.route(&format!("{path}/"), on(method, handler.clone()));
+            }
             router = router.route(path, on(method, handler));
         }
         let router = router.fallback(|| async { ApiError::not_found("there is no such path") });

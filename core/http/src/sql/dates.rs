@@ -1,6 +1,6 @@
 //! Converts the values of DATE, DATETIME and TIMESTAMP columns to RFC 3339, as rqlite does.
 
-use jiff::Timestamp;
+use jiff::SignedDuration;
 use jiff::civil::DateTime;
 use quorumlite::Value;
 
@@ -12,15 +12,17 @@ const LOCAL_PATTERN: &str = "9999-19-39T29:59:59.999999999";
 
 /// `None` if `value` is not a date, or RFC 3339 cannot represent it.
 pub(super) fn to_rfc3339(value: &Value) -> Option<String> {
-    let time = match value {
+    let elapsed = match value {
         Value::Text(text) => return from_text(text),
         Value::Integer(unix) if unix.unsigned_abs() > MAX_SECONDS => {
-            Timestamp::from_millisecond(*unix)
+            SignedDuration::from_millis(*unix)
         }
-        Value::Integer(unix) => Timestamp::from_second(*unix),
+        Value::Integer(unix) => SignedDuration::from_secs(*unix),
         _ => return None,
     };
-    Some(time.ok()?.to_string()).filter(|text| !text.starts_with('-'))
+    // `jiff::Timestamp` excludes 9999-12-31, which applications store to mean "never".
+    let time = DateTime::constant(1970, 1, 1, 0, 0, 0, 0).checked_add(elapsed).ok()?;
+    Some(format!("{time}Z")).filter(|text| !text.starts_with('-'))
 }
 
 fn from_text(text: &str) -> Option<String> {
@@ -60,6 +62,7 @@ mod tests {
             (Value::from("2031-03-04 05:06:07+00:00"), "2031-03-04T05:06:07Z"),
             (Value::from("2031-03-04 05:06:07.50-03:30"), "2031-03-04T05:06:07.5-03:30"),
             (Value::Integer(-1), "1969-12-31T23:59:59Z"),
+            (Value::Integer(253_402_300_799), "9999-12-31T23:59:59Z"),
         ] {
             assert_eq!(to_rfc3339(&value).as_deref(), Some(expected));
         }

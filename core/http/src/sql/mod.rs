@@ -89,6 +89,9 @@ async fn serve(
     flags: Flags,
     input: Input,
 ) -> Result<Response, ApiError> {
+    if flags.get("q") == Some("") {
+        return Err(ApiError::bad_request("query parameter not set"));
+    }
     let options = Options::new(endpoint, &state, &flags, input.key.as_ref())?;
     let (source, exact) = (input.source(&flags), options.format.encoder.exact);
     // rqlite's clients send an empty list to wait for earlier queued writes.

@@ -42,13 +42,10 @@ impl Options {
         flags: &Flags,
         key: Option<&HeaderValue>,
     ) -> Result<Options, ApiError> {
-        // Clients send 0 to mean that there is no limit.
-        let limit =
-            |name: &str| flags.duration(name).map(|limit| limit.filter(|limit| !limit.is_zero()));
-        let (timeout, freshness) = (limit("timeout")?, limit("freshness")?);
+        let (timeout, freshness) = (flags.duration("timeout")?, flags.duration("freshness")?);
         // These two are only validated, because the node retries until `timeout`.
-        limit("linearizable_timeout")?;
-        count(flags, "retries")?;
+        flags.duration("linearizable_timeout")?;
+        flags.count("retries")?;
         if flags.has("freshness_strict") && !flags.has("freshness") {
             return Err(ApiError::bad_request("freshness_strict requires freshness"));
         }
@@ -58,7 +55,7 @@ impl Options {
                 associative: flags.has("associative"),
                 is_query: endpoint == Endpoint::Query,
                 timings: flags.has("timings"),
-                max_rows: count(flags, "max_rows")?,
+                max_rows: flags.count("max_rows")?,
             },
             transaction: flags.has("transaction"),
             queue: flags.has("queue") && endpoint == Endpoint::Execute,
@@ -67,7 +64,7 @@ impl Options {
             level: level(state, flags.get("level").unwrap_or_default(), freshness)?,
             freshness,
             timeout,
-            read_timeout: limit("db_timeout")?.into_iter().chain(timeout).min(),
+            read_timeout: flags.duration("db_timeout")?.into_iter().chain(timeout).min(),
             key: key.map(parse_key).transpose()?,
         })
     }
@@ -90,11 +87,6 @@ fn level(state: &AppState, name: &str, freshness: Option<Duration>) -> Result<Co
         return Ok(Consistency::Weak);
     }
     Ok(level)
-}
-
-fn count(flags: &Flags, name: &str) -> Result<Option<usize>, ApiError> {
-    let count = flags.get(name).map(str::parse::<usize>).transpose();
-    count.map_err(|_| ApiError::bad_request(format!("{name} is not a valid count")))
 }
 
 fn parse_key(header: &HeaderValue) -> Result<String, Error> {

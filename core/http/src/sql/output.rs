@@ -21,7 +21,7 @@ const MAX_HELD_BYTES: usize = 64 << 20;
 pub(super) struct Format {
     pub encoder: Encoder,
     pub associative: bool,
-    /// The endpoint is `/db/query`, whose associative results never have `"rows":null`.
+    /// The endpoint is `/db/query`, whose associative results always have a list as `rows`.
     pub is_query: bool,
     pub timings: bool,
     pub max_rows: Option<usize>,
@@ -122,7 +122,7 @@ impl Output {
         let written = match outcome {
             Ok(outcome) => self.outcome(&outcome).await,
             Err(error) => {
-                if self.format.associative {
+                if self.format.associative && self.format.is_query {
                     self.json.key("rows").raw("[]");
                 }
                 Err(error)

@@ -28,8 +28,7 @@ pub async fn watch(
     input: Input,
 ) -> Result<Response, ApiError> {
     let encoder = Encoder::new(&flags, &state.options);
-    let max_rows = flags.get("max_rows").map_or(Ok(usize::MAX), str::parse::<usize>);
-    let max_rows = max_rows.map_err(|_| ApiError::bad_request("max_rows is not a valid number"))?;
+    let max_rows = flags.count("max_rows")?.unwrap_or(usize::MAX);
     let mut known_id = sse::last_event_id(&headers)?.map(str::to_owned);
     let statement = single_statement(input, &flags).await?;
 

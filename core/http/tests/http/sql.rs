@@ -282,3 +282,37 @@ async fn a_follower_forwards_redirects_or_reads_locally() {
         server.close().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unusual_requests_are_answered_as_by_rqlite() {
+    let server = start().await;
+    let request = server.request("POST", "/db/request").json(json!([INSERT]));
+    let as_text = request.header("content-type", "text/plain;charset=UTF-8").send().await;
+    assert_eq!(as_text.json()["results"][0]["rows_affected"], 1);
+    assert_eq!(results(&server, "/db/query/", json!([COUNT])).await[0]["values"], json!([[1]]));
+    assert_eq!(server.get("/db/query?q=").await.status, 400);
+    let failed = results(&server, "/db/execute?associative", json!(["DELETE FROM u"])).await;
+    assert_eq!(failed, json!([{"error": "no such table: u", "code": "SQLITE_ERROR"}]));
+    server.close().await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn close_answers_an_unfinished_request_with_503_only_if_it_cannot_write() {
+        let endless = format!("{NUMBERS} SELECT count(*) FROM c");
+        for (path, status) in [("/db/request", 200), ("/db/query", 503)] {
+            let server = start().await;
+            let body = if status == 200 { json!([INSERT, endless]) } else { json!([endless]) };
+            let running = tokio::spawn(server.request("POST", path).json(body).send());
+            wait_for_reads(&server, 1).await;
+            server.close().await;
+            let reply = running.await.unwrap();
+            assert_eq!(reply.status, status, "{reply:?}");
+            if status == 200 {
+                assert_eq!(reply.json()["results"][0]["code"], "TIMEOUT_MAYBE_APPLIED");
+            }
+        }
+    }
+}
