@@ -54,6 +54,9 @@ def test_a_dbapi_transaction_acknowledges_exactly_once(node: quorumlite.Node) ->
     node.execute(INSERT)
     with node.feed("f") as feed, closing(dbapi2.connect(node)) as connection:
         position = next(feed).position
+        connection.execute(f"/* first */ {feed.ack_statement(position)} /*trace='1'*/;")
+        connection.rollback()
+        assert node.feeds()[0].lag == 1
 
         def process() -> None:
             with connection:

@@ -15,8 +15,9 @@ use crate::failure::Failure;
 use crate::feeds::CaptureArgs;
 use crate::node_options::NodeOptions;
 use crate::output::Output;
-use crate::run::{require_database, unless_interrupted};
+use crate::run::require_database;
 use crate::shell::json_value;
+use crate::system::shutdown_signal;
 
 #[derive(Debug, Args)]
 pub struct ChangesArgs {
@@ -42,11 +43,12 @@ pub fn changes(args: ChangesArgs) -> Result<(), Failure> {
     done.and(connection.close())
 }
 
-/// Closes the feed even after Ctrl-C or an error.
+/// Closes the feed even after Ctrl-C, SIGTERM or an error.
 async fn consume(client: &Client, args: ChangesArgs) -> Result<(), Failure> {
     let mut feed = client.feed().await?;
     let mut temporary = None;
-    let printed = unless_interrupted(async {
+    let signal = shutdown_signal()?;
+    let printing = async {
         let name = match args.feed {
             Some(name) => name,
             None => {
@@ -57,8 +59,11 @@ async fn consume(client: &Client, args: ChangesArgs) -> Result<(), Failure> {
         };
         feed.open(&name).await?;
         print_changes(&mut feed, args.idle_timeout).await
-    })
-    .await;
+    };
+    let printed = tokio::select! {
+        printed = printing => printed,
+        () = signal => Err(Failure::Interrupted),
+    };
     match (feed.close().await, temporary) {
         (Err(error), Some(name)) => {
             let advice =

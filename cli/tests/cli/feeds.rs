@@ -76,3 +76,13 @@ fn a_temporary_feed_is_dropped_even_if_the_tool_is_killed() {
         wait_for_feeds(dir, |feeds| feeds == json!([]));
     }
 }
+
+#[test]
+fn sigterm_drops_the_temporary_feed_of_a_node_that_the_tool_opened() {
+    let home = tempfile::tempdir().unwrap();
+    ask(home.path(), "CREATE TABLE t(a)");
+    let (mut child, lines) = changes(home.path(), "--snapshot");
+    assert_eq!(next(&lines, &["snapshot"]), json!([true]));
+    assert_eq!(end(&mut child, Signal::SIGTERM), Some(130));
+    assert_eq!(feeds(home.path(), ""), json!([]));
+}

@@ -1,6 +1,7 @@
 //! Creates, drops, resumes and lists feeds. [`Node`](crate::Node) documents these calls.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use quorumlite_base::changes::FeedOptions;
 use quorumlite_base::consistency::Consistency;
@@ -13,26 +14,35 @@ use quorumlite_sqlite::{FEEDS_FEATURE_VERSION, feeds};
 
 use crate::local::{LocalNode, ReadOptions, WriteOptions};
 
+/// How long copying the existing rows may take.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
+
 pub(crate) async fn create(node: &LocalNode, name: &str, options: &FeedOptions) -> Result<()> {
     let statement = feeds::create(name, options, &node.core()?.replica.identity.cluster_hex())?;
     if let Some(webhook) = &options.webhook {
         webhook::validate(webhook)?;
     }
-    execute(node, statement).await
+    let mut timeout = None;
+    if options.snapshot {
+        // Without a quorum, fail after the usual timeout.
+        catch_up(node, Consistency::Acknowledged).await?;
+        timeout = Some(node.timeout(None).max(SNAPSHOT_TIMEOUT));
+    }
+    execute(node, statement, timeout).await
 }
 
 pub(crate) async fn remove(node: &LocalNode, name: &str) -> Result<()> {
-    execute(node, feeds::drop(name)).await
+    execute(node, feeds::drop(name), None).await
 }
 
 pub(crate) async fn resume(node: &LocalNode, name: &str) -> Result<()> {
     let cluster_id = node.core()?.replica.identity.cluster_hex();
-    execute(node, feeds::resume(name, &cluster_id)).await
+    execute(node, feeds::resume(name, &cluster_id), None).await
 }
 
 pub(crate) async fn acknowledge(node: &LocalNode, name: &str, position: u64) -> Result<()> {
     find_without_webhook(node, name).await?;
-    execute(node, feeds::acknowledge(name, position, None)).await
+    execute(node, feeds::acknowledge(name, position, None), None).await
 }
 
 pub(crate) async fn list(node: &LocalNode) -> Result<Vec<FeedInfo>> {
@@ -63,7 +73,7 @@ async fn catch_up(node: &LocalNode, consistency: Consistency) -> Result<()> {
     read.cancel.unless(node.catch_up(core, &read, &options)).await.map(drop)
 }
 
-async fn execute(node: &LocalNode, statement: Statement) -> Result<()> {
+async fn execute(node: &LocalNode, statement: Statement, timeout: Option<Duration>) -> Result<()> {
     let version = node.core()?.consensus.database().feature_version().load(Ordering::Acquire);
     if version < FEEDS_FEATURE_VERSION {
         let message = format!(
@@ -72,5 +82,5 @@ async fn execute(node: &LocalNode, statement: Statement) -> Result<()> {
         );
         return Err(Error::config("CONFIG_FEATURE", message));
     }
-    node.write([statement].into(), WriteOptions::default()).await.map(drop)
+    node.write([statement].into(), WriteOptions { timeout, key: None }).await.map(drop)
 }

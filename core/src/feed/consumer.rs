@@ -21,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::catalog;
 use super::fetcher::{Batch, Fetcher, LOCK_TTL};
-use super::reader::FeedReader;
+use super::reader::{FeedReader, RETRY_DELAY};
 use crate::local::{LocalNode, WriteOptions};
-use crate::lock::{LockOptions, Queues, release_abandoned, try_lock};
+use crate::lock::{Lock, LockOptions, Queues, release_abandoned, try_lock};
 
 /// A consumer from [`Node::feed`](crate::Node::feed). One consumer of a feed is active in the
 /// cluster, and the others are standbys.
@@ -67,6 +67,13 @@ struct Delivery {
 }
 
 impl Delivery {
+    /// Whether the batch has commits that the next renewal of its lock will release.
+    fn is_paused(&self) -> bool {
+        self.batch
+            .as_ref()
+            .is_some_and(|batch| !batch.commits.is_empty() && !batch.lock.has_ended())
+    }
+
     fn pop(&mut self, name: &str) -> Result<Option<Commit>> {
         let Some(batch) = self.batch.as_mut().filter(|batch| batch.lock.is_held()) else {
             return Ok(None);
@@ -91,7 +98,8 @@ impl Feed {
         release_abandoned(&node, &feeds::lock_name(&name)).await?;
         // Try before returning, so that the consumer that opens first is the active one.
         let options = LockOptions { ttl: Some(LOCK_TTL), timeout: None };
-        let lock = try_lock(&node, &feeds::lock_name(&name), options).await?.map(Arc::new);
+        let lock = try_lock(&node, &feeds::lock_name(&name), options).await?;
+        let lock = lock.map(Lock::accepting_late_renewals);
         let token = lock.as_ref().map(|lock| lock.token());
         let feed = FeedReader::new(&node, state)?;
         let (batches, receiver) = mpsc::channel(1);
@@ -153,6 +161,10 @@ impl Feed {
         loop {
             if let Some(commit) = self.pop()? {
                 return Ok(commit);
+            }
+            if self.0.delivery.lock().is_paused() {
+                env::sleep(RETRY_DELAY).await;
+                continue;
             }
             let Some(batch) = batches.recv().await else {
                 return Err(self.0.stop.reason().unwrap_or_else(Error::closed));

@@ -62,7 +62,7 @@ impl Fetcher {
         loop {
             let lock = match self.lock.clone() {
                 Some(lock) => lock,
-                None => Arc::new(self.acquire().await?),
+                None => self.acquire().await?.accepting_late_renewals(),
             };
             self.lock = Some(lock.clone());
             tokio::select! {

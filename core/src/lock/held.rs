@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
@@ -41,6 +42,18 @@ impl Lock {
     /// allows for clock drift and for stopping work.
     pub fn is_held(&self) -> bool {
         self.state.left().is_some()
+    }
+
+    /// Makes late renewals count: [`Lock::is_held`] is false while one is overdue, and the lock is
+    /// lost only if the log refuses one. It then survives a long write or the loss of the quorum.
+    pub(crate) fn accepting_late_renewals(self) -> Arc<Lock> {
+        self.state.accepts_late_renewals.store(true, Ordering::Relaxed);
+        Arc::new(self)
+    }
+
+    /// Whether the lock will never be held again.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.state.ended.is_cancelled()
     }
 
     /// Waits until the lock is no longer [held](Lock::is_held): lost, released, or its node closed.
@@ -98,6 +111,7 @@ pub(super) struct LeaseState {
     /// When the last confirmed request was sent. The lease in the log starts later.
     requested: Mutex<BootInstant>,
     valid_for: Duration,
+    accepts_late_renewals: AtomicBool,
     /// Cancelled when the lock is no longer held.
     pub(super) ended: CancellationToken,
     /// Cancelled when the holder releases or drops the lock.
@@ -112,29 +126,36 @@ impl LeaseState {
         LeaseState {
             requested: Mutex::new(requested),
             valid_for: ttl * 4 / 5,
+            accepts_late_renewals: AtomicBool::new(false),
             ended,
             release_requested,
             released,
         }
     }
 
-    /// How long the lock is certain to stay held. Once `None`, always `None`.
+    /// How long the lock is certain to stay held.
     pub(super) fn left(&self) -> Option<Duration> {
         self.left_since(*self.requested.lock())
     }
 
+    /// How long to wait for a renewal, or `None` if the lock is lost.
+    pub(super) fn renewal_timeout(&self) -> Option<Duration> {
+        let left = self.left();
+        (!self.ended.is_cancelled()).then(|| left.unwrap_or(self.valid_for))
+    }
+
     fn left_since(&self, requested: BootInstant) -> Option<Duration> {
         let left = self.valid_for.checked_sub(requested.elapsed());
-        if left.is_none() {
+        if left.is_none() && !self.accepts_late_renewals.load(Ordering::Relaxed) {
             self.ended.cancel();
         }
         left.filter(|_| !self.ended.is_cancelled())
     }
 
-    /// Records a confirmed renewal, unless the lease has already expired.
+    /// Records a confirmed renewal, unless the lock is already lost.
     pub(super) fn renewed(&self, requested: BootInstant) {
         let mut last = self.requested.lock();
-        if self.left_since(*last).is_some() {
+        if self.left_since(*last).is_some() || !self.ended.is_cancelled() {
             *last = requested;
         }
     }

@@ -106,9 +106,9 @@ impl RenewalTask {
     async fn renew(&self, state: &LeaseState, taken: BootInstant) {
         let every = self.ttl / 4;
         let mut pause = every.saturating_sub(taken.elapsed());
-        while let Some(left) = state.left() {
+        while let Some(left) = state.renewal_timeout() {
             env::sleep(pause.min(left)).await;
-            let Some(left) = state.left() else { break };
+            let Some(left) = state.renewal_timeout() else { break };
             let requested = BootInstant::now();
             let renewal = self.send(self.claim.renew(), env::now() + left);
             pause = match env::timeout(left, renewal).await {

@@ -232,26 +232,45 @@ async fn a_feed_can_be_read_without_consuming_it() {
 
 /// These wait for the consumer's lock to expire.
 mod slow {
+    use quorumlite_sqlite::feeds::lock_name;
+    use quorumlite_sqlite::leases::Lease;
+
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_consumer_that_lost_its_lock_is_told_and_starts_again() {
+    async fn a_consumer_pauses_without_a_quorum_and_then_continues() {
         let mut cluster = Cluster::start().await;
         let node = cluster.nodes[0].clone();
         create(&node).await;
         insert(&node, 1).await;
+        insert(&node, 2).await;
         let feed = node.feed("f").await.unwrap();
         let commit = next(&feed).await;
         for i in [1, 2] {
             cluster.nodes[i].close().await.unwrap();
         }
-        assert_eq!(feed.next(Some(Duration::from_secs(9))).await.unwrap(), None);
+        tokio::time::sleep(Duration::from_secs(11)).await;
+        assert_eq!(feed.next(BRIEFLY).await.unwrap(), None);
         cluster.nodes[1] = cluster.open(1).await.unwrap();
+        assert_eq!(inserted(&next(&feed).await), [2]);
+        feed.ack(commit.position).await.unwrap();
+        cluster.close().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_consumer_that_lost_its_lock_is_told_and_starts_again() {
+        let node = standalone().await;
+        insert(&node, 1).await;
+        let feed = node.feed("f").await.unwrap();
+        let commit = next(&feed).await;
+        // The state after another consumer has taken over and closed.
+        let name = lock_name("f");
+        let rows = node.query_with(Lease::query(&name), Default::default()).await.unwrap();
+        node.execute_batch([Lease::of(&rows).unwrap().into_claim(&name).release()]).await.unwrap();
         assert_eq!(code(feed.next(Some(TEST_TIMEOUT)).await), "CONFLICT_FEED");
         assert_eq!(code(feed.ack(commit.position).await), "CONFLICT_FEED");
         assert_eq!(next(&feed).await, commit);
         feed.ack(commit.position).await.unwrap();
-        cluster.close().await;
     }
 
     #[cfg(unix)]

@@ -39,6 +39,8 @@ Describe: TypeAlias = Callable[[str], StatementInfo]
 
 _CHANGES = frozenset(("INSERT", "UPDATE", "DELETE", "REPLACE"))
 _READS = frozenset(("SELECT", "VALUES", "EXPLAIN", "PRAGMA"))
+# A lock's guard and a feed's acknowledgement must commit together with the writes after them.
+_GUARD = re.compile(r"PRAGMA quorumlite_(lock_held|feed_ack_once)")
 _TO = re.compile(r"\bTO\b", re.IGNORECASE)
 
 
@@ -78,8 +80,7 @@ class Statement:
         statement.keyword = keyword or ""
         statement.is_blank = keyword is None
         statement.changes_rows = keyword in _CHANGES
-        # The guard of a lock has no effect outside a transaction.
-        statement.begins = keyword in _CHANGES or sql.startswith("PRAGMA quorumlite_lock_held")
+        statement.begins = keyword in _CHANGES or (keyword == "PRAGMA" and bool(_GUARD.search(sql)))
         statement.commits = keyword in ("COMMIT", "END")
         statement._names = None
         return statement

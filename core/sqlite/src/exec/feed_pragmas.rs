@@ -7,6 +7,8 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 
+use crate::sql::after_blanks;
+
 const PREFIX: &str = "PRAGMA quorumlite_feed_";
 
 const DEFAULT_MAX_BYTES: u64 = 1 << 30;
@@ -68,7 +70,8 @@ impl<'a> FeedPragma<'a> {
     /// `None` for other and malformed statements, which go to SQLite.
     pub(crate) fn parse(statement: &'a Statement) -> Option<Self> {
         use Value::{Blob, Integer, Text};
-        let verb = statement.sql.strip_prefix(PREFIX)?;
+        // Tracing libraries add comments to the statements of an ORM.
+        let verb = after_blanks(&statement.sql).strip_prefix(PREFIX)?;
         let values: &[Value] = match &statement.params {
             _ if statement.size() > MAX_STATEMENT_BYTES => return None,
             Params::Positional(values) => values,
@@ -88,8 +91,8 @@ impl<'a> FeedPragma<'a> {
                 FeedPragma::Acknowledge(Acknowledgement { name, position, token, once: false })
             }
             (_, []) => {
-                let value = verb.strip_prefix("ack_once = '")?.trim_end_matches([';', ' ', '\n']);
-                let mut fields = value.strip_suffix('\'')?.splitn(3, ' ');
+                let (value, rest) = verb.strip_prefix("ack_once = '")?.split_once('\'')?;
+                let mut fields = after_blanks(rest).is_empty().then_some(value)?.splitn(3, ' ');
                 let position = fields.next()?.parse().ok()?;
                 let token = Some(fields.next()?.parse().ok()?);
                 let name = fields.next()?;
