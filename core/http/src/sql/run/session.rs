@@ -97,6 +97,6 @@ impl Run {
 
 fn left_open() -> Error {
     let message = "the request ended inside a transaction, which was rolled back: send BEGIN and \
-                   COMMIT in one request";
+                   COMMIT in one request, and correct any statement that failed between them";
     Error::new(ErrorKind::Sql, "SQL_SCRIPT", message)
 }
