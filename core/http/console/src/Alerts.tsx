@@ -47,7 +47,7 @@ export function Alerts({ node, error }: { node?: NodeState; error?: Error }) {
             Writes fail for now. The Data page and the read level “none” use this node’s copy, which
             may be out of date.
           </p>
-          <p>
+          <p class="sentence">
             {status ? status.not_serving : "The cluster may have lost its leader or its majority."}
           </p>
         </Notice>

@@ -1,5 +1,5 @@
 import { createContext } from "preact";
-import { useEffect, useLayoutEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { useStored } from "./hooks";
 
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
@@ -9,10 +9,11 @@ export const DarkContext = createContext(false);
 
 /** Follows the system's theme, unless the user has chosen the other one. */
 export function useTheme() {
-  const [system, setSystem] = useState(prefersDark.matches);
+  // Reading `matches` on each render can make Chromium skip the change event.
+  const [system, setSystem] = useState(() => prefersDark.matches);
   const [chosen, setChosen] = useStored<boolean | null>("localStorage", "dark", null);
   const dark = chosen ?? system;
-  useEffect(() => {
+  useLayoutEffect(() => {
     prefersDark.onchange = () => setSystem(prefersDark.matches);
   }, []);
   useLayoutEffect(() => {

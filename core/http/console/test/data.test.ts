@@ -8,6 +8,8 @@ scenario("browses, sorts and filters", "admin", async (tab) => {
   await tab.review("data");
   await tab.button("Next").click();
   await tab.sees("101–200 of 250");
+  await tab.button("Last").click();
+  await tab.sees("201–250 of 250");
   await tab.button("city").click();
   await tab.sees("1–100 of 250");
   await tab.sees("Accra", tab.page.locator("tbody tr").first());
@@ -98,6 +100,28 @@ scenario("adds and deletes a row, and keeps a concurrent change", "admin", async
   await tab.sees("No rows");
   assert.equal(await cluster.sql("SELECT count(*) FROM customer"), 250);
 });
+
+scenario(
+  "filters by a common value, follows a foreign key and edits a cell",
+  "admin",
+  async (tab) => {
+    await cluster.sql(`CREATE TABLE purchase (buyer INTEGER REFERENCES Customer, code);
+    INSERT INTO purchase VALUES (41, 7), (42, '7'), (43, '7'), (NULL, NULL)`);
+    await tab.open("data?table=purchase");
+    await tab.labelled("Column").selectOption("code");
+    await tab.button("Common values").click();
+    await tab.button("NULL 1").waitFor();
+    await tab.review("common-values");
+    await tab.confirm("7 2");
+    await tab.sees("1–2 of 2");
+    await tab.link("42").click();
+    await tab.page.getByRole("cell", { name: "Quito" }).dblclick();
+    await tab.sees("Edit row");
+    await tab.page.keyboard.type("Lima\n");
+    await tab.page.getByRole("cell", { name: "Lima" }).waitFor();
+    assert.equal(await cluster.sql("SELECT city FROM customer WHERE id = 42"), "Lima");
+  },
+);
 
 scenario("stays fast with a million rows", "admin", async (tab) => {
   await cluster.sql(READINGS);

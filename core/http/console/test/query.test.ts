@@ -10,6 +10,9 @@ scenario("gives a result for each statement, and keeps a history", "admin", asyn
   await tab.sees("3 rows changed", tab.labelled("Result 1"));
   await tab.sees("Kyoto", tab.labelled("Result 2"));
   await tab.sees("no such table", tab.labelled("Result 3"));
+  await tab.sees("FROM missing", tab.labelled("Result 3"));
+  await tab.labelled("Tables").getByText("customer", { exact: true }).click();
+  await tab.sees("joined", tab.labelled("Tables"));
   await tab.review("query");
   await tab.write("SELECT 1");
   await tab.page.reload();
@@ -76,6 +79,11 @@ scenario("follows a live query", "admin", async (tab) => {
   await tab.sees("Kyoto");
   await cluster.sql("UPDATE customer SET city = 'Tartu' WHERE id = 1");
   await tab.sees("Tartu");
+  await tab.run("DELETE FROM sample WHERE id = 0;");
+  await tab.sees("A live query cannot write");
+  await tab.labelled("Live").click();
+  await tab.button("Run").click();
+  await tab.sees("0 rows changed");
 });
 
 scenario("does not run SQL from a link", "admin", async (tab) => {

@@ -9,6 +9,8 @@ export interface Column {
   generated: boolean;
   /** The position in the primary key, from 1; or 0. */
   primaryKey: number;
+  /** The parent of a foreign key on this column alone. An empty `column` means its primary key. */
+  references?: { table: string; column: string };
 }
 
 export interface SchemaObject {
@@ -31,7 +33,9 @@ const OBJECTS = `
   ORDER BY s.name COLLATE NOCASE`;
 
 const COLUMNS = `
-  SELECT name, type, "notnull", dflt_value, hidden, pk FROM pragma_table_xinfo(?) WHERE hidden <> 1`;
+  SELECT name, type, "notnull", dflt_value, hidden, pk, "table", "to" FROM pragma_table_xinfo(?1)
+  LEFT JOIN (SELECT * FROM pragma_foreign_key_list(?1) GROUP BY id HAVING count(*) = 1) ON "from" = name
+  WHERE hidden <> 1 GROUP BY cid ORDER BY cid`;
 
 export async function loadSchema(level: string, signal: AbortSignal): Promise<SchemaObject[]> {
   const objects = (await query([OBJECTS], level, signal)).map((row): SchemaObject => {
@@ -56,7 +60,8 @@ export async function loadSchema(level: string, signal: AbortSignal): Promise<Sc
   );
   tables.forEach((table, i) => {
     table.columns = (results[i]?.values ?? []).map((row) => {
-      const [name = "", type = "", notNull, fallback = "", hidden, key] = row.map(toText);
+      const [name = "", type = "", notNull, fallback = "", hidden, key, parent, column = ""] =
+        row.map(toText);
       return {
         name,
         type,
@@ -64,6 +69,7 @@ export async function loadSchema(level: string, signal: AbortSignal): Promise<Sc
         default: fallback,
         generated: hidden !== "0",
         primaryKey: Number(key),
+        references: parent ? { table: parent, column } : undefined,
       };
     });
   });

@@ -58,8 +58,8 @@ export function Automatic() {
               <tr title={backup.name}>
                 <td>{dateTime(backup.time_ms)}</td>
                 <td>{bytes(backup.bytes)}</td>
-                <td>{dateTime(backup.last_time_ms)}</td>
-                <td>{count(backup.last_index)}</td>
+                <td data-label="Up to">{dateTime(backup.last_time_ms)}</td>
+                <td data-label="Log index">{count(backup.last_index)}</td>
               </tr>
             ))}
           </Table>

@@ -77,10 +77,10 @@ function FeedRow({ feed, current }: { feed: Feed; current: boolean }) {
       <td>
         <Badge tone={feed.lost ? "bad" : problem ? "warn" : "good"}>{problem || "Recording"}</Badge>
       </td>
-      <td>{feed.tables.join(", ") || "All"}</td>
-      <td>{feed.webhook_url ?? "Application"}</td>
-      <td>{plural(feed.lag, "commit")}</td>
-      <td>
+      <td data-label="Tables">{feed.tables.join(", ") || "All"}</td>
+      <td data-label="Consumer">{feed.webhook_url ?? "Application"}</td>
+      <td data-label="Lag">{plural(feed.lag, "commit")}</td>
+      <td data-label="Size">
         {bytes(feed.lag_bytes)} <span class="muted">of {bytes(feed.max_bytes)}</span>
       </td>
       <td class="actions">

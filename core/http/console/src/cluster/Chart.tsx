@@ -50,6 +50,7 @@ export function Chart({ title, unit, measure }: { title: string; unit: string; m
           {
             ...axis,
             size: 48,
+            space: 20,
             grid: { stroke: outlineColor, width: 1 },
             values: (_, ticks) => ticks.map(compact),
           },

@@ -6,6 +6,8 @@ import { Chart } from "./Chart";
 import { quorum } from "./health";
 import { Members } from "./Members";
 
+const TONES = { Healthy: "good", Degraded: "warn", Unavailable: "bad" } as const;
+
 export function ClusterPage() {
   const { status, events } = useNode().overview!;
   return (
@@ -42,7 +44,7 @@ function Summary({ status }: { status: Status }) {
     status.not_serving || spare < 0 ? "Unavailable" : reachable < voters ? "Degraded" : "Healthy";
   return (
     <div class="card stats">
-      <Stat title="Health" value={health}>
+      <Stat title="Health" value={health} tone={TONES[health]}>
         {reachable} of {plural(voters, "voter")} reachable
         {spare > 0 && ` · tolerates ${plural(spare, "failure")}`}
       </Stat>

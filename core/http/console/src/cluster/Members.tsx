@@ -1,29 +1,20 @@
 import { request } from "../api/http";
 import type { Member, Status } from "../api/types";
-import { count, duration, plural } from "../format";
+import { duration, plural } from "../format";
 import { useNode } from "../node";
 import { Badge, Card, ConsoleLink, Table } from "../ui/basics";
 import { ConfirmButton } from "../ui/Dialog";
 
-const HEADINGS = [
-  "Node",
-  "Role",
-  "State",
-  "Lag",
-  "Applied",
-  "Round trip",
-  "Address",
-  "Version",
-  "",
-];
+const HEADINGS = ["Node", "Role", "State", "Lag", "Round trip", "Address", "Version", ""];
 
 /** Only the leader knows the lag. Other nodes estimate it from the indexes of their last poll. */
 function lag(member: Member, status: Status): string {
   const leader = status.members.find(({ node_id }) => node_id === status.leader_id);
-  if (member === leader) return "–";
+  // A new leader reports the whole log as the lag of a member that it has never reached.
+  if (!leader || member === leader || member.reachable === false) return "–";
   if (member.lag !== null) return plural(member.lag, "entry", "entries");
   const newest = member.node_id === status.node_id ? status.commit_index : leader?.applied_index;
-  if (!leader || newest == null || member.applied_index === null) return "–";
+  if (newest == null || member.applied_index === null) return "–";
   return `≈ ${plural(Math.max(0, newest - member.applied_index), "entry", "entries")}`;
 }
 
@@ -61,13 +52,17 @@ export function Members({ status }: { status: Status }) {
                   <Badge tone="bad">Unreachable</Badge>
                 )}
               </td>
-              <td>{lag(member, status)}</td>
-              <td>{member.applied_index === null ? "–" : count(member.applied_index)}</td>
-              <td>{member.round_trip_us ? duration(member.round_trip_us / 1000) : "–"}</td>
+              <td data-label="Lag">{lag(member, status)}</td>
+
+              <td data-label="Round trip">
+                {member.round_trip_us ? duration(member.round_trip_us / 1000) : "–"}
+              </td>
               <td>
                 <code>{member.address || "standalone"}</code>
               </td>
-              <td class="muted">{member.version ?? "–"}</td>
+              <td class="muted" data-label="Version">
+                {member.version ?? "–"}
+              </td>
               <td class="actions">
                 {status.members.length > 1 && <Actions member={member} leads={leads} />}
               </td>
@@ -79,12 +74,18 @@ export function Members({ status }: { status: Status }) {
   );
 }
 
-function Actions({ member: { node_id: id, role }, leads }: { member: Member; leads: boolean }) {
+function Actions({
+  member: { node_id: id, role, reachable },
+  leads,
+}: {
+  member: Member;
+  leads: boolean;
+}) {
   const { can } = useNode();
   const path = `/api/members/${encodeURIComponent(id)}`;
   return (
     <>
-      {can("leader-ops") && role === "voter" && !leads && (
+      {can("leader-ops") && role === "voter" && !leads && reachable !== false && (
         <ConfirmButton
           key="transfer"
           verb="Make leader"

@@ -1,4 +1,4 @@
-import { useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { hasRows, loadSchema, type SchemaObject } from "../api/schema";
 import { useLoad } from "../hooks";
 import { useNode } from "../node";
@@ -64,6 +64,7 @@ export function DataPage({ params }: PageProps) {
             <Rows
               key={JSON.stringify(table)}
               table={table}
+              schema={schema}
               view={parseView(params)}
               revision={revision}
               onChange={refresh}
@@ -77,9 +78,13 @@ export function DataPage({ params }: PageProps) {
 
 function Sidebar({ schema, current }: { schema: SchemaObject[]; current?: SchemaObject }) {
   const [search, setSearch] = useState("");
+  const list = useRef<HTMLElement>(null);
+  useEffect(() => {
+    list.current!.querySelector("[aria-current=true]")?.scrollIntoView({ block: "nearest" });
+  }, [current?.name]);
   const found = schema.filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()));
   return (
-    <nav class="sidebar" aria-label="Schema">
+    <nav class="sidebar" ref={list} aria-label="Schema">
       <input
         type="search"
         aria-label="Search the schema"

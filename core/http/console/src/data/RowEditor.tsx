@@ -20,12 +20,14 @@ interface Props {
   table: SchemaObject;
   /** Absent for a new row. */
   row?: StoredRow;
+  /** The index of the column that gets the focus. */
+  focused?: number;
   onChange(): void;
   onClose(): void;
 }
 
 /** Writes only the edited columns, and only if they still have the values that the user saw. */
-export function RowEditor({ table, row, onChange, onClose }: Props) {
+export function RowEditor({ table, row, focused, onChange, onClose }: Props) {
   const [initial] = useState(
     () =>
       row?.values.map((value): Draft => ({ type: typeOf(value), text: toText(value) })) ??
@@ -80,6 +82,7 @@ export function RowEditor({ table, row, onChange, onClose }: Props) {
           <FieldEditor
             column={column}
             isNew={!row}
+            focused={i === focused}
             draft={drafts[i]!}
             onChange={(draft) => setDrafts((old) => old.with(i, draft))}
           />
@@ -100,14 +103,23 @@ export function RowEditor({ table, row, onChange, onClose }: Props) {
   );
 }
 
+/** Enter adds a line only with Shift, or if the text already has several. */
+function saveOnEnter(event: KeyboardEvent) {
+  const { value, form } = event.currentTarget as HTMLTextAreaElement;
+  if (event.key !== "Enter" || event.shiftKey || event.isComposing || value.includes("\n")) return;
+  event.preventDefault();
+  form!.requestSubmit();
+}
+
 interface FieldProps {
   column: Column;
   isNew: boolean;
+  focused: boolean;
   draft: Draft;
   onChange(draft: Draft): void;
 }
 
-function FieldEditor({ column, isNew, draft: { type, text }, onChange }: FieldProps) {
+function FieldEditor({ column, isNew, focused, draft: { type, text }, onChange }: FieldProps) {
   const blank = type === "null" || type === "default";
   const hints: Record<string, string> = {
     null: "NULL",
@@ -124,6 +136,9 @@ function FieldEditor({ column, isNew, draft: { type, text }, onChange }: FieldPr
         aria-label={column.name}
         rows={Math.min(8, text.split("\n").length)}
         spellcheck={false}
+        autofocus={focused}
+        onKeyDown={saveOnEnter}
+        onFocus={({ currentTarget }) => focused && currentTarget.select()}
         readOnly={column.generated}
         placeholder={hints[type]}
         value={blank ? "" : text}

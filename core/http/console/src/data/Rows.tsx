@@ -18,19 +18,20 @@ import {
   type Field,
   type View,
 } from "./statements";
-import { viewLink } from "./view";
+import { parentLink, viewLink } from "./view";
 
 interface Props {
   table: SchemaObject;
+  schema: SchemaObject[];
   view: View;
   /** A new value reloads the rows. */
   revision: number;
   onChange(): void;
 }
 
-export function Rows({ table, view, revision, onChange }: Props) {
+export function Rows({ table, schema, view, revision, onChange }: Props) {
   const { level, can } = useNode();
-  const [dialog, setDialog] = useState<{ row?: StoredRow }>();
+  const [dialog, setDialog] = useState<{ row?: StoredRow; column?: number }>();
   const opening = useAction();
   const columns = table.columns.map(({ name }) => name);
   const keyNames = keyColumns(table);
@@ -60,22 +61,18 @@ export function Rows({ table, view, revision, onChange }: Props) {
     show({ sort: same && view.sort?.descending ? undefined : { column, descending: same } });
   }
 
-  async function open(preview: Value[]) {
+  async function open(preview: Value[], column?: number) {
     const key = keyNames.map((name, i): Field => [name, preview[columns.length + i]!]);
     const [values] = await query(selectRow(table, key), level);
     if (!values) throw new Error("This row no longer exists.");
-    setDialog((current) => current ?? { row: { key, values } });
+    setDialog((current) => current ?? { row: { key, values }, column });
   }
 
   const close = () => setDialog(undefined);
   return (
     <section class="card" aria-busy={page.loading}>
       <header class="row">
-        <Filters
-          columns={columns}
-          filters={view.filters}
-          onChange={(filters) => show({ filters })}
-        />
+        <Filters table={table} filters={view.filters} onChange={(filters) => show({ filters })} />
         <a class="button quiet end" href={link("query", { sql: selectAll(table, view) })}>
           Open as query
         </a>
@@ -95,7 +92,11 @@ export function Rows({ table, view, revision, onChange }: Props) {
               offset={page.data.offset}
               sort={view.sort}
               onSort={cycleSort}
-              onOpen={keyNames.length ? (row) => opening.run(() => open(row)) : undefined}
+              types={table.columns.map(({ type }) => type)}
+              linkOf={(value, i) => parentLink(schema, table.columns[i]!, value)}
+              onOpen={
+                keyNames.length ? (row, column) => opening.run(() => open(row, column)) : undefined
+              }
             />
             <Pager
               offset={page.data.offset}
@@ -109,7 +110,13 @@ export function Rows({ table, view, revision, onChange }: Props) {
           <Empty title="Loading…" />
         ))}
       {dialog && editable && (
-        <RowEditor table={table} row={dialog.row} onChange={onChange} onClose={close} />
+        <RowEditor
+          table={table}
+          row={dialog.row}
+          focused={dialog.column}
+          onChange={onChange}
+          onClose={close}
+        />
       )}
       {dialog?.row && !editable && (
         <RowDetails columns={columns} row={dialog.row.values} onClose={close} />

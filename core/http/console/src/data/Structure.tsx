@@ -2,8 +2,13 @@ import type { Column, SchemaObject } from "../api/schema";
 import { Card, Table } from "../ui/basics";
 import { Sql } from "../ui/Sql";
 
-const properties = ({ primaryKey, notNull, generated }: Column) =>
-  [primaryKey && "primary key", notNull && "not null", generated && "generated"]
+const properties = ({ primaryKey, notNull, generated, references }: Column) =>
+  [
+    primaryKey && "primary key",
+    notNull && "not null",
+    generated && "generated",
+    references && `references ${references.table}`,
+  ]
     .filter(Boolean)
     .join(", ");
 
@@ -21,7 +26,7 @@ export function Structure({ table, schema }: { table: SchemaObject; schema: Sche
               <td>
                 <code>{column.type}</code>
               </td>
-              <td>
+              <td data-label={column.default ? "Default" : undefined}>
                 <code>{column.default}</code>
               </td>
               <td class="muted">{properties(column)}</td>

@@ -3,7 +3,7 @@
 import type { SchemaObject } from "../api/schema";
 import type { Statement } from "../api/sql";
 import type { Sort } from "../ui/Grid";
-import { NUMBER, type Value } from "../values";
+import { NUMBER, toText, typeOf, type Value } from "../values";
 
 export const OPERATORS = [
   "=",
@@ -32,7 +32,8 @@ export interface View {
 export type Field = [column: string, value: Value];
 
 /** More than a cell displays, so a shortened value always ends with an ellipsis. */
-const FETCHED_LENGTH = 200;
+export const FETCHED_LENGTH = 200;
+const COMMON_VALUES = 20;
 
 const quote = (name: string) => `"${name.replaceAll('"', '""')}"`;
 const literal = (text: string) => `'${text.replaceAll("'", "''")}'`;
@@ -52,14 +53,25 @@ export function keyColumns({ type, columns, withoutRowid }: SchemaObject): strin
     .slice(0, 1);
 }
 
+/** Except for a text column, a filter's value may be a number, x'blob' or 'text' as in SQL. */
+function isLiteral({ columns }: SchemaObject, column: string, value: string): boolean {
+  const textual = columns.some(({ name, type }) => name === column && /CHAR|CLOB|TEXT/i.test(type));
+  return !textual && (NUMBER.test(value) || /^(x'([\da-f]{2})*'|'([^']|'')*')$/i.test(value));
+}
+
+/** The filter that finds a stored value. */
+export function equalTo(table: SchemaObject, column: string, stored: Value): Filter {
+  let value = toText(stored);
+  if (typeOf(stored) === "blob") value = `x'${value}'`;
+  if (typeOf(stored) === "text" && isLiteral(table, column, value)) value = literal(value);
+  return { column, operator: stored === null ? "is null" : "=", value };
+}
+
 function condition(table: SchemaObject, { column, operator, value }: Filter): string {
   const name = quote(column);
   if (operator.startsWith("is")) return `${name} ${operator.toUpperCase()}`;
   if (operator === "contains") return `instr(lower(${name}), lower(${literal(value)}))`;
-  const textual = table.columns.some(
-    ({ name, type }) => name === column && /CHAR|CLOB|TEXT/i.test(type),
-  );
-  const bare = !textual && (NUMBER.test(value) || /^x'([\da-f]{2})*'$/i.test(value));
+  const bare = isLiteral(table, column, value);
   return `${name} ${operator} ${bare ? value : literal(value)}`;
 }
 
@@ -80,6 +92,12 @@ export const selectAll = (table: SchemaObject, { filters, sort }: View) =>
 
 export const selectCount = (table: SchemaObject, { filters }: View) =>
   `SELECT count(*) ${from(table, filters)}`;
+
+/** Selects the most frequent values and their counts, except values too long for a filter. */
+export const selectCommon = (table: SchemaObject, filters: Filter[], column: string) =>
+  `SELECT ${quote(column)}, count(*) ${from(table, filters)}
+  GROUP BY 1 HAVING ifnull(length(${quote(column)}), 0) < ${FETCHED_LENGTH}
+  ORDER BY 2 DESC, 1 LIMIT ${COMMON_VALUES}`;
 
 /** Selects the columns and then the key. Long values are shortened if the key can fetch them later. */
 export function selectPage(

@@ -1,5 +1,5 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { loadSchema } from "../api/schema";
+import { hasRows, loadSchema } from "../api/schema";
 import { count } from "../format";
 import { useLoad, useStored } from "../hooks";
 import { useNode } from "../node";
@@ -8,6 +8,7 @@ import { Card, Empty, Notice } from "../ui/basics";
 import { Select, Switch } from "../ui/controls";
 import { Editor } from "./editor";
 import { LiveResult, Plan, Results } from "./outputs";
+import { Tables } from "./Tables";
 
 const LEVELS = ["none", "weak", "linearizable", "strong"];
 const LIMITS = [1000, 10_000, 100_000];
@@ -39,6 +40,8 @@ export function QueryPage({ params }: PageProps) {
   const editor = useRef<Editor>(null);
   useLayoutEffect(() => {
     editor.current = new Editor(host.current!, draft, setDraft, () => runButton.current!.click());
+    // On a touch screen, the focus would open the keyboard.
+    if (!matchMedia("(pointer: coarse)").matches) editor.current.view.focus();
     return () => editor.current!.view.destroy();
   }, []);
 
@@ -72,7 +75,7 @@ export function QueryPage({ params }: PageProps) {
   return (
     <div class="query-layout">
       <div class="stack">
-        <div class="card">
+        <div class="card unclipped">
           <div class="editor" ref={host} />
           <footer class="row">
             <button
@@ -89,7 +92,7 @@ export function QueryPage({ params }: PageProps) {
               reads && <button onClick={() => start("plan")}>Explain</button>
             )}
             {reads && <Switch label="Live" value={live} disabled={running} onChange={switchLive} />}
-            <div class="row end">
+            <div class="row end settings">
               <Select
                 label="Read level"
                 options={LEVELS}
@@ -122,28 +125,31 @@ export function QueryPage({ params }: PageProps) {
           </Notice>
         )}
       </div>
-      <Card
-        title="History"
-        actions={
-          recent.length > 0 && (
-            <button class="quiet" onClick={() => setRecent([])}>
-              Clear
-            </button>
-          )
-        }
-      >
-        {recent.length ? (
-          <div class="history scroll">
-            {recent.map((sql) => (
-              <button onClick={() => editor.current!.setText(sql)}>
-                <code>{sql.slice(0, 200)}</code>
+      <div class="stack reference">
+        <Tables tables={schema?.filter(hasRows) ?? []} />
+        <Card
+          title="History"
+          actions={
+            recent.length > 0 && (
+              <button class="quiet" onClick={() => setRecent([])}>
+                Clear
               </button>
-            ))}
-          </div>
-        ) : (
-          <Empty title="No queries yet">The history stays in this browser.</Empty>
-        )}
-      </Card>
+            )
+          }
+        >
+          {recent.length ? (
+            <div class="history scroll">
+              {recent.map((sql) => (
+                <button onClick={() => editor.current!.setText(sql)}>
+                  <code>{sql.slice(0, 200)}</code>
+                </button>
+              ))}
+            </div>
+          ) : (
+            <Empty title="No queries yet">The history stays in this browser.</Empty>
+          )}
+        </Card>
+      </div>
     </div>
   );
 }

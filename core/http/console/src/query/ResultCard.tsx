@@ -10,28 +10,30 @@ import { toCsv, toJson } from "./export";
 
 export function ResultCard({
   title,
+  statement,
   result,
   badge,
 }: {
   title: string;
+  statement?: string;
   result: Result;
   badge?: ComponentChildren;
 }) {
   const [wanted, setOffset] = useState(0);
-  const { columns, values = [], rows_affected: changed } = result;
+  const { columns, values = [], rows_affected: changed = 0 } = result;
+  const writes = changed > 0 || /^(INSERT|REPLACE|UPDATE|DELETE)\b/i.test(statement ?? "");
   if (result.error)
     return (
-      <Card title={title}>
+      <Card caption={statement} title={title}>
         <ErrorNotice error={errorOf(result)} />
       </Card>
     );
   if (!columns?.length)
     return (
       <Card
+        caption={statement}
         title={title}
-        actions={
-          <span class="muted">{changed ? `${plural(changed, "row")} changed` : "Done"}</span>
-        }
+        actions={<span class="muted">{writes ? `${plural(changed, "row")} changed` : "Done"}</span>}
       />
     );
 
@@ -58,7 +60,7 @@ export function ResultCard({
     </>
   );
   return (
-    <Card title={title} actions={actions}>
+    <Card caption={statement} title={title} actions={actions}>
       {result.truncated && (
         <Notice tone="warn" title={`Only the first ${size} were fetched`}>
           Raise the row limit to see or export more.

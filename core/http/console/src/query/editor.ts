@@ -43,6 +43,7 @@ export class Editor {
         placeholder("SELECT …"),
         editorTheme,
         EditorView.lineWrapping,
+        EditorView.domEventHandlers({ beforeinput: typeOverSelection }),
         EditorView.contentAttributes.of({ "aria-label": "SQL", tabindex: "0" }),
         EditorView.updateListener.of(
           ({ docChanged, state }) => docChanged && onChange(state.sliceDoc()),
@@ -75,12 +76,25 @@ export class Editor {
     const { state } = this.view;
     const { empty, head } = state.selection.main;
     if (!empty) return this.script();
-    const statements = SQLite.language.parser
-      .parse(state.sliceDoc())
-      .topNode.getChildren("Statement");
+    const statements = statementRanges(state.sliceDoc());
     const found = statements.find(({ to }) => to >= head) ?? statements.at(-1);
     return found ? state.sliceDoc(found.from, found.to) : "";
   }
+}
+
+/** The parser splits at semicolons, even within the body of a trigger. */
+export const statementRanges = (script: string) =>
+  SQLite.language.parser.parse(script).topNode.getChildren("Statement");
+
+/** Chromium would keep the replaced text's colour with an inline style, which the policy forbids. */
+function typeOverSelection({ inputType, data, cancelable }: InputEvent, view: EditorView) {
+  if (inputType !== "insertText" || !data || !cancelable || view.state.selection.main.empty)
+    return false;
+  view.dispatch(view.state.replaceSelection(data), {
+    userEvent: "input.type",
+    scrollIntoView: true,
+  });
+  return true;
 }
 
 function language(tables: SchemaObject[]) {

@@ -1,14 +1,16 @@
 // Each output sends its request once when it is mounted, and cancels it when it is unmounted.
 
 import { useState } from "preact/hooks";
+import { ApiError } from "../api/http";
 import { query, send } from "../api/sql";
 import { useStream } from "../api/stream";
 import type { Result } from "../api/types";
 import { duration, plural } from "../format";
 import { useLoad } from "../hooks";
 import { useNode } from "../node";
-import { Card, Empty, ErrorNotice, StreamBadge } from "../ui/basics";
+import { Badge, Card, Empty, ErrorNotice, Notice, StreamBadge } from "../ui/basics";
 import { toText } from "../values";
+import { statementRanges } from "./editor";
 import { ResultCard } from "./ResultCard";
 
 export interface OutputProps {
@@ -29,16 +31,22 @@ export function Results({ sql, level, limit, onDone }: OutputProps) {
       { level, max_rows: String(limit) },
       signal,
     ).finally(onDone);
-    return { results, ms: performance.now() - start };
+    const ms = performance.now() - start;
+    // Results are labelled only if the editor and SQLite agree on the number of statements.
+    const ranges = statementRanges(sql);
+    const statements =
+      ranges.length === results.length ? ranges.map(({ from, to }) => sql.slice(from, to)) : [];
+    return { results, statements, ms };
   }, []);
   if (!data) return error ? <ErrorNotice error={error} /> : <Empty title="Running…" />;
   return (
     <>
       <p class="muted" role="status">
-        {plural(data.results.length, "result")} in {duration(data.ms)}
+        {plural(data.results.length, "result")} in {duration(data.ms)}{" "}
+        {data.results.some(({ error }) => error) && <Badge tone="bad">Stopped at an error</Badge>}
       </p>
       {data.results.map((result, i) => (
-        <ResultCard title={`Result ${i + 1}`} result={result} />
+        <ResultCard title={`Result ${i + 1}`} statement={data.statements[i]} result={result} />
       ))}
     </>
   );
@@ -48,6 +56,13 @@ export function LiveResult({ sql, limit, paused }: OutputProps & { paused: boole
   const [result, setResult] = useState<Result>();
   const source = { path: `/api/watch?exact&max_rows=${limit}`, body: [sql] };
   const stream = useStream(paused ? undefined : source, { rows: setResult });
+  if (stream.error instanceof ApiError && stream.error.code === "FORBIDDEN_WRITE_IN_QUERY") {
+    return (
+      <Notice tone="warn" title="A live query cannot write">
+        Switch Live off to run this statement.
+      </Notice>
+    );
+  }
   if (stream.error) return <ErrorNotice error={stream.error} />;
   if (!result) return paused ? null : <Empty title="Running…" />;
   return (

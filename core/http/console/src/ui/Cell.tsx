@@ -3,7 +3,7 @@ import { toText, typeOf, type Value } from "../values";
 const PREVIEW_LENGTH = 120;
 
 /** A value, styled by its type, so that NULL and 1 differ from the texts 'NULL' and '1'. */
-export function Cell({ value, full }: { value: Value; full?: boolean }) {
+export function Cell({ value, full, href }: { value: Value; full?: boolean; href?: string }) {
   if (value === null) return <span class="value null">NULL</span>;
   const type = typeOf(value);
   let text = toText(value);
@@ -12,9 +12,10 @@ export function Cell({ value, full }: { value: Value; full?: boolean }) {
   text = text.replace(full ? /[\0-\b\v-\x1f]/g : /[\0-\x1f]/g, (control) =>
     control === "\n" ? "↵" : String.fromCharCode(0x2400 + control.charCodeAt(0)),
   );
-  return (
+  const content = (
     <span class={`value ${type}`} title={type}>
       {type === "blob" ? `x'${text}'` : text}
     </span>
   );
+  return href ? <a href={href}>{content}</a> : content;
 }

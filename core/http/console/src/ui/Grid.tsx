@@ -14,22 +14,26 @@ export interface Sort {
 
 interface Props {
   columns: string[];
+  /** The declared type of each column. */
+  types?: string[];
   rows: Value[][];
   /** The number of rows before this page. */
   offset: number;
   sort?: Sort;
   onSort?(column: string): void;
   /** Replaces the read-only view of a row. */
-  onOpen?(row: Value[]): void;
+  onOpen?(row: Value[], column?: number): void;
+  linkOf?(value: Value, column: number): string | undefined;
 }
 
 /** One page of rows. Values beyond `columns` are not shown. */
-export function Grid({ columns, rows, offset, sort, onSort, onOpen }: Props) {
+export function Grid({ columns, types, rows, offset, sort, onSort, onOpen, linkOf }: Props) {
   const [opened, setOpened] = useState<Value[]>();
-  const open = onOpen ?? setOpened;
+  const open: Props["onOpen"] = onOpen ?? setOpened;
   const alignment = columns.map((_, i) => {
-    const type = typeOf(rows.find((row) => row[i] !== null)?.[i] ?? null);
-    return type === "integer" || type === "real" ? "numeric" : undefined;
+    const stored = rows.map((row) => typeOf(row[i] ?? null)).filter((type) => type !== "null");
+    const numeric = stored.length && stored.every((type) => type === "integer" || type === "real");
+    return numeric ? "numeric" : undefined;
   });
   const direction = sort?.descending ? "descending" : "ascending";
   return (
@@ -44,25 +48,26 @@ export function Grid({ columns, rows, offset, sort, onSort, onOpen }: Props) {
               {columns.map((name, i) => (
                 <th class={alignment[i]} aria-sort={sort?.column === name ? direction : undefined}>
                   {onSort ? <button onClick={() => onSort(name)}>{name}</button> : name}
+                  {types?.[i] && <small class="muted">{types[i]}</small>}
                 </th>
               ))}
             </tr>
           </thead>
           <tbody>
             {rows.map((row, r) => (
-              <tr onDblClick={() => open(row)}>
+              <tr>
                 <th scope="row">
                   <button
                     aria-label={`Open row ${offset + r + 1}`}
                     title="Open this row"
                     onClick={() => open(row)}
                   >
-                    {offset + r + 1}
+                    <span class="open-icon" />
                   </button>
                 </th>
                 {columns.map((_, i) => (
-                  <td class={alignment[i]}>
-                    <Cell value={row[i] ?? null} />
+                  <td class={alignment[i]} onDblClick={() => open(row, i)}>
+                    <Cell value={row[i] ?? null} href={linkOf?.(row[i] ?? null, i)} />
                   </td>
                 ))}
               </tr>
@@ -113,7 +118,7 @@ interface PagerProps {
 
 export function Pager({ offset, shown, total, more, onMove }: PagerProps) {
   return (
-    <footer class="row">
+    <footer class="row pager">
       <span class="muted" role="status">
         {shown ? `${count(offset + 1)}–${count(offset + shown)}` : "0"}
         {total !== undefined && ` of ${count(total)}`}
@@ -126,6 +131,12 @@ export function Pager({ offset, shown, total, more, onMove }: PagerProps) {
       </button>
       <button disabled={!more} onClick={() => onMove(offset + PAGE_SIZE)}>
         Next
+      </button>
+      <button
+        disabled={!more || !total}
+        onClick={() => onMove(Math.floor((total! - 1) / PAGE_SIZE) * PAGE_SIZE)}
+      >
+        Last
       </button>
     </footer>
   );

@@ -10,11 +10,17 @@ export interface Titled {
   children?: ComponentChildren;
 }
 
-export function Card({ title, actions, children }: Titled & { actions?: ComponentChildren }) {
+export function Card({
+  title,
+  caption,
+  actions,
+  children,
+}: Titled & { caption?: string; actions?: ComponentChildren }) {
   return (
     <section class="card" aria-label={title}>
       <header class="row">
         <h2>{title}</h2>
+        {caption && <code class="caption muted">{caption}</code>}
         <div class="row end">{actions}</div>
       </header>
       {children}
@@ -22,9 +28,14 @@ export function Card({ title, actions, children }: Titled & { actions?: Componen
   );
 }
 
-export function Stat({ title, value, children }: Titled & { value: ComponentChildren }) {
+export function Stat({
+  title,
+  value,
+  tone,
+  children,
+}: Titled & { tone?: Tone; value: ComponentChildren }) {
   return (
-    <div class="stat" role="group" aria-label={title}>
+    <div class={`stat ${tone ?? ""}`} role="group" aria-label={title}>
       <span class="muted">{title}</span>
       <strong>{value}</strong>
       <span class="muted">{children}</span>
@@ -94,10 +105,11 @@ export function Scroll({ title, children }: Titled) {
   );
 }
 
+/** On a phone, the cells of a row wrap, and each shows its `data-label` instead of a heading. */
 export function Table({ title, headings, children }: Titled & { headings: string[] }) {
   return (
     <Scroll title={title}>
-      <table>
+      <table class="records">
         <thead>
           <tr>
             {headings.map((heading) => (
