@@ -9,8 +9,7 @@
 //! # node.close().await }
 //! ```
 //!
-//! The server runs on the tokio runtime that opens the node, and leaves one worker thread free for
-//! Raft, so give that runtime at least two. See `docs/http.md` and `docs/http-security.md`.
+//! See `docs/http.md` and `docs/http-security.md`.
 
 #![forbid(unsafe_code)]
 

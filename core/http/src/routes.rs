@@ -1,7 +1,7 @@
 //! The route table. A new route also needs an entry in `openapi.json` and in
 //! `tests/http/permissions.rs`.
 //!
-//! Handlers share the runtime with Raft and with other requests, so they must yield in long loops.
+//! Handlers share a thread with other requests, so they must yield in long loops.
 
 use axum::http::Method;
 

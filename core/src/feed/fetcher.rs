@@ -21,8 +21,6 @@ use crate::lock::{Lock, LockOptions, Queues, lock};
 pub(super) const LOCK_TTL: Duration = Duration::from_secs(10);
 /// A standby repeats its request for the lock after this time.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
-/// Under load, commits collect for this long, which saves reads and acknowledgements.
-const BATCH_DELAY: Duration = Duration::from_millis(2);
 
 /// Consecutive commits, which may be delivered only while `lock` is held.
 pub(super) struct Batch {
@@ -100,11 +98,7 @@ impl Fetcher {
                 if newest > after { feed.read(&self.node, after).await? } else { Vec::new() };
             if commits.first().is_some_and(|first| first.position == after + 1) {
                 after += commits.len() as u64;
-                let keeps_up_with_load = commits.len() > 1 && after >= newest;
                 permit.send(Batch { lock: lock.clone(), commits: commits.into() });
-                if keeps_up_with_load {
-                    env::sleep(BATCH_DELAY).await;
-                }
             } else {
                 // A gap means that an acknowledgement or a drop was applied since `positions`.
                 feed.changed().await?;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite::http::{DRAIN_TIMEOUT, Listener};
 use rustls::ServerConfig;
+use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::MissedTickBehavior;
 use tracing::Instrument;
@@ -14,7 +15,7 @@ use tracing::Instrument;
 use super::activity::Activity;
 use super::connection;
 use super::pipeline::Pipeline;
-use super::throttle::Throttle;
+use super::workers::{Worker, with_runtime};
 use crate::security::auth::Auth;
 use crate::security::reload::Reloadable;
 
@@ -29,7 +30,6 @@ const GRACE_PERIOD: Duration = DRAIN_TIMEOUT.saturating_sub(Duration::from_secs(
 struct Shared {
     pipeline: Pipeline,
     tls: Option<Reloadable<ServerConfig>>,
-    throttle: Throttle,
 }
 
 /// An open connection. Dropping it aborts its task.
@@ -46,11 +46,16 @@ impl Drop for Connection {
 
 /// Serves until shutdown, and then waits for the requests in progress. Dropping the future closes
 /// all connections.
-pub async fn serve(listener: Listener, tls: Option<Reloadable<ServerConfig>>, pipeline: Pipeline) {
-    let shared = Arc::new(Shared { pipeline, tls, throttle: Throttle::for_current_runtime() });
+pub async fn serve(
+    listener: Listener,
+    workers: Vec<Worker>,
+    tls: Option<Reloadable<ServerConfig>>,
+    pipeline: Pipeline,
+) {
+    let shared = Arc::new(Shared { pipeline, tls });
     let mut background = JoinSet::new();
     background.spawn(reload_files(shared.clone()).in_current_span());
-    shared.throttle.run(accept(listener, shared.clone())).await;
+    accept(listener, &workers, shared).await;
 }
 
 async fn reload_files(shared: Arc<Shared>) {
@@ -67,14 +72,16 @@ async fn reload_files(shared: Arc<Shared>) {
     tokio::join!(users, certificates);
 }
 
-async fn accept(listener: Listener, shared: Arc<Shared>) {
+async fn accept(listener: Listener, workers: &[Worker], shared: Arc<Shared>) {
     let admission = &shared.pipeline.admission;
     let limit = connection_limit();
     let mut tasks = JoinSet::<()>::new();
     let mut open: HashMap<Id, Connection> = HashMap::new();
     let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
     expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut next_worker = 0;
     loop {
+        let worker = &workers[next_worker].runtime;
         let may_accept = tasks.len() < limit + MAX_CLOSING;
         let accepted = tokio::select! {
             biased;
@@ -88,7 +95,7 @@ async fn accept(listener: Listener, shared: Arc<Shared>) {
                 open.retain(|_, connection| !connection.activity.expire(now, &admission.auth));
                 continue;
             }
-            accepted = listener.accept(), if may_accept => accepted,
+            accepted = with_runtime(worker.clone(), listener.accept()), if may_accept => accepted,
         };
         let stream = match accepted {
             Ok((stream, _)) => stream,
@@ -103,12 +110,11 @@ async fn accept(listener: Listener, shared: Arc<Shared>) {
             continue;
         }
         let activity = Arc::new(Activity::accepted());
-        let (shared, reported) = (shared.clone(), activity.clone());
-        let task = tasks.spawn(async move {
-            let tls = shared.tls.as_ref().map(Reloadable::get);
-            let serving = connection::serve(stream, tls, shared.pipeline.clone(), reported);
-            shared.throttle.run(serving).await;
-        });
+        let tls = shared.tls.as_ref().map(Reloadable::get);
+        let serving = connection::serve(stream, tls, shared.pipeline.clone(), activity.clone());
+        // A forwarded request may open a connection to a peer, which Raft then uses too.
+        let task = tasks.spawn_on(with_runtime(Handle::current(), Box::pin(serving)), worker);
+        next_worker = (next_worker + 1) % workers.len();
         open.insert(task.id(), Connection { activity, task });
     }
     listener.stop();

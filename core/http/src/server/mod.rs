@@ -6,7 +6,7 @@ mod body;
 mod connection;
 mod pipeline;
 mod socket;
-mod throttle;
+mod workers;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,12 +29,13 @@ pub fn prepare(options: HttpOptions, bound: SocketAddr, routes: Vec<Route>) -> R
     let auth = Auth::load(&options)?;
     let browser = BrowserPolicy::new(&options, bound)?;
     let tls = tls::load(&options)?;
+    let workers = workers::Worker::start_all()?;
     let server: Server = Box::new(move |listener, node, shutdown| {
         let (options, events) = (Arc::new(options), EventLog::start(&node));
         let state = AppState { node, options, shutdown, started: SystemTime::now(), events };
         let (bodies, interrupt) = (body::Budget::default(), CancellationToken::new());
         let admission = Admission { state, auth, browser, bodies, interrupt };
-        Box::pin(accept::serve(listener, tls, Pipeline::new(admission, routes)))
+        Box::pin(accept::serve(listener, workers, tls, Pipeline::new(admission, routes)))
     });
     Ok(server)
 }

@@ -4,6 +4,7 @@
 //! advances only as fast as the client reads, and is cancelled when the client disconnects.
 
 use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use axum::body::Body;
@@ -12,26 +13,32 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt};
-use tokio::sync::mpsc;
 
 use crate::error::ApiError;
 
-/// Accepts all chunks of a document but the last.
-pub(super) struct Chunks(mpsc::Sender<Vec<u8>>);
+/// Accepts all chunks of a document but the last. It is cheaper to create than a channel.
+#[derive(Clone, Default)]
+pub(super) struct Chunks(Arc<Mutex<Option<Vec<u8>>>>);
 
 impl Chunks {
     /// Returns once the chunk has been taken, so that the last chunk cannot overtake it.
     pub async fn send(&self, chunk: Vec<u8>) {
-        // Neither call fails, because the receiver is dropped together with the caller.
-        _ = self.0.send(chunk).await;
-        _ = self.0.reserve().await;
+        *self.slot() = Some(chunk);
+        // `Producer` takes it whenever its future is pending.
+        while self.slot().is_some() {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    fn slot(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 struct Producer {
     /// `None` once it has returned the last chunk.
     work: Option<BoxFuture<'static, Result<Vec<u8>, ApiError>>>,
-    chunks: mpsc::Receiver<Vec<u8>>,
+    chunks: Chunks,
 }
 
 impl Producer {
@@ -41,7 +48,7 @@ impl Producer {
             self.work = None;
             return Poll::Ready(Some(last));
         }
-        self.chunks.poll_recv(cx).map(|chunk| chunk.map(Ok))
+        self.chunks.slot().take().map_or(Poll::Pending, |chunk| Poll::Ready(Some(Ok(chunk))))
     }
 }
 
@@ -54,8 +61,8 @@ pub(super) async fn streamed<F>(
 where
     F: Future<Output = Result<Vec<u8>, ApiError>> + Send + 'static,
 {
-    let (sender, chunks) = mpsc::channel(1);
-    let mut producer = Producer { work: Some(Box::pin(produce(Chunks(sender)))), chunks };
+    let chunks = Chunks::default();
+    let mut producer = Producer { work: Some(Box::pin(produce(chunks.clone()))), chunks };
     let first = std::future::poll_fn(|cx| producer.poll_next(cx)).await;
     let first = first.transpose()?.unwrap_or_default();
     if producer.work.is_none() {

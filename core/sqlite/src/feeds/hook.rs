@@ -10,6 +10,7 @@ use quorumlite_base::error::Result;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, ffi};
 
+use crate::runtime::internal::INTERNAL_PREFIX;
 use crate::runtime::internal::sqlite_io_error;
 use crate::runtime::{context, error};
 
@@ -141,13 +142,17 @@ unsafe extern "C" fn on_change(
     // SAFETY: the pointer is null, or was set by a call of `observe` that is running on this thread.
     let Some(observer) = (unsafe { observer.cast::<Observer<'_>>().as_ref() }) else { return };
     // SAFETY: SQLite passes a C string that is valid during this call.
-    let table = unsafe { CStr::from_ptr(table) }.to_string_lossy();
+    let table = unsafe { CStr::from_ptr(table) };
+    // An acknowledgement deletes as many internal rows as the application has made commits.
+    if table.to_bytes().starts_with(INTERNAL_PREFIX.as_bytes()) {
+        return;
+    }
     // SQLite copies the row for us. That must not count toward the statement's limits, because
     // speculative execution makes no such copy.
     let _untracked = context::scoped(|c| &c.untracked_depth, 1);
     observer(&RowChange {
         handle,
-        table: &table,
+        table: &table.to_string_lossy(),
         old_rowid: (operation != ffi::SQLITE_INSERT).then_some(old_rowid),
         new_rowid: (operation != ffi::SQLITE_DELETE).then_some(new_rowid),
     });

@@ -114,17 +114,36 @@ pub(super) fn schema_item(sql: &str) -> Vec<u8> {
     out
 }
 
+/// The last decoded header. Consecutive records usually have the same one, and then share it.
+#[derive(Default)]
+pub(super) struct Header<'a> {
+    encoded: &'a [u8],
+    names: Option<(Arc<str>, Arc<[String]>)>,
+}
+
+impl<'a> Header<'a> {
+    fn read(&mut self, bytes: &mut &'a [u8]) -> Option<()> {
+        let start = *bytes;
+        if self.names.is_some() && start.starts_with(self.encoded) {
+            bytes.advance(self.encoded.len());
+            return Some(());
+        }
+        let (table, count) = (text(bytes)?, unpack(bytes)?.as_i64()?);
+        let columns: Option<Vec<String>> = (0..count).map(|_| text(bytes)).collect();
+        self.names = Some((table.into(), columns?.into()));
+        self.encoded = &start[..start.len() - bytes.len()];
+        Some(())
+    }
+}
+
 /// `None` if the record is malformed.
-pub(super) fn decode(mut record: &[u8]) -> Option<Vec<Change>> {
+pub(super) fn decode<'a>(mut record: &'a [u8], header: &mut Header<'a>) -> Option<Vec<Change>> {
     let bytes = &mut record;
-    let mut changes = Vec::new();
-    let mut header: Option<(Arc<str>, Arc<[String]>)> = None;
+    let mut changes = Vec::with_capacity(1);
     while let Ok(tag) = bytes.try_get_u8() {
         let op = match tag {
             HEADER => {
-                let (table, count) = (text(bytes)?, unpack(bytes)?.as_i64()?);
-                let columns: Option<Vec<String>> = (0..count).map(|_| text(bytes)).collect();
-                header = Some((table.into(), columns?.into()));
+                header.read(bytes)?;
                 continue;
             }
             INSERT => ChangeOp::Insert,
@@ -134,7 +153,7 @@ pub(super) fn decode(mut record: &[u8]) -> Option<Vec<Change>> {
             RESET => ChangeOp::Reset,
             _ => return None,
         };
-        let (table, columns) = header.clone()?;
+        let (table, columns) = header.names.clone()?;
         let mut row = |single: ChangeOp| {
             if op != single && op != ChangeOp::Update {
                 return Some((None, None));

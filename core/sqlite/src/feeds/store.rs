@@ -355,8 +355,11 @@ pub(crate) fn commits(
         }
         Ok(())
     })?;
-    let decoded = records.into_iter().map(|(commit, bytes)| {
-        record::decode(&bytes).map(|changes| Commit { changes, ..commit }).ok_or_else(damaged)
+    let mut header = record::Header::default();
+    let decoded = records.iter().map(|(commit, bytes)| {
+        record::decode(bytes, &mut header)
+            .map(|changes| Commit { changes, ..*commit })
+            .ok_or_else(damaged)
     });
     Ok(decoded.collect())
 }
