@@ -42,7 +42,7 @@ pub(super) fn failure(error: &Error) -> Event {
     Event::default().event("failure").data(data.to_string())
 }
 
-/// Calls `encode` on a blocking thread: rows can be large, and Raft's tasks must not wait for them.
+/// Calls `encode` on a blocking thread: rows can be large, and other requests must not wait.
 pub(super) async fn offload<T: Send + 'static>(
     encode: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {

@@ -36,9 +36,9 @@ async fn a_connection_flood_displaces_only_its_own_connections() {
     oldest.peek(&mut [0]).await.unwrap();
     let mut flood = Vec::new();
     for _ in 0..limit + 50 {
-        let stranger = server.connect("OPTIONS / HTTP/1.1\r\n\r\n").await;
-        stranger.peek(&mut [0]).await.unwrap();
-        flood.push(stranger);
+        let unauthenticated = server.connect("OPTIONS / HTTP/1.1\r\n\r\n").await;
+        unauthenticated.peek(&mut [0]).await.unwrap();
+        flood.push(unauthenticated);
     }
     read_until_closed(oldest).await;
 
