@@ -50,6 +50,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), forbid(unsafe_code))]
 
+mod backend;
 mod backup;
 mod bulk;
 pub mod driver;
@@ -63,8 +64,11 @@ mod lock;
 mod migration;
 mod node;
 mod open;
+mod protocol;
+mod remote;
 mod row_stream;
 mod script;
+mod server;
 mod session;
 #[cfg(test)]
 mod tests;

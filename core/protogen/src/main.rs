@@ -9,7 +9,7 @@ use std::fs;
 
 use prost_build::{Config, Module};
 
-const FOLDERS: [&str; 2] = ["core/transport/proto", "core/cluster/proto"];
+const FOLDERS: [&str; 3] = ["core/transport/proto", "core/cluster/proto", "core/proto"];
 /// Large fields, decoded as slices of the receive buffer instead of copies.
 const ZERO_COPY: [&str; 9] = [
     "Frame.body",
@@ -33,6 +33,9 @@ fn generate(folder: &str) -> Result<String, Box<dyn Error>> {
     config.bytes(ZERO_COPY);
     if folder != FOLDERS[0] {
         config.extern_path(".quorumlite.transport", "::quorumlite_transport");
+    }
+    if folder == FOLDERS[2] {
+        config.extern_path(".quorumlite.cluster", "::quorumlite_cluster::proto");
     }
     let files = protox::compile(paths, FOLDERS)?.file.into_iter();
     let module = Module::from_protobuf_package_name("generated");

@@ -112,7 +112,12 @@ impl Acceptor {
     fn listen(&mut self) {
         // If the directory was moved, its path may now belong to another node.
         if self.listener.is_some()
-            || !self.node.local.core().is_ok_and(|core| core.replica.identity.is_in_place())
+            || !self
+                .node
+                .backend
+                .unported()
+                .core()
+                .is_ok_and(|core| core.replica.identity.is_in_place())
         {
             return;
         }

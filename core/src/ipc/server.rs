@@ -177,7 +177,7 @@ impl ClientState {
             RequestBody::Cancel(()) => None,
             RequestBody::Session(start) => {
                 let options = session_options(start, timeout)?;
-                let level = options.consistency.unwrap_or(node.local.consistency());
+                let level = options.consistency.unwrap_or(node.backend.consistency());
                 self.consistency = Some(level);
                 self.session = Some(node.session(options)?);
                 Some(ReplyBody::Consistency(level.as_str().to_owned()))
@@ -258,7 +258,7 @@ impl ClientState {
             }
             RequestBody::CloseFeed(()) => self.close_feed().await.map(|()| None)?,
             RequestBody::Console(port) => {
-                let (url, guard) = console::start(&node.local, port).await?;
+                let (url, guard) = console::start(node.backend.unported(), port).await?;
                 self.console = Some(guard);
                 Some(ReplyBody::ConsoleUrl(url))
             }

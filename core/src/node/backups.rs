@@ -36,7 +36,7 @@ impl Node {
         path: impl Into<PathBuf>,
         options: BackupOptions,
     ) -> Result<BackupSummary> {
-        backup(&self.local, path, options).await
+        backup(self.backend.unported(), path, options).await
     }
 
     /// Like [`Node::backup`], but writes to `to`, which may block, and flushes it. Writing starts
@@ -75,7 +75,7 @@ impl Node {
     /// Like [`Node::backup`], one step at a time, starting at the first [`Backup::next`]. Without a
     /// `path`, the steps carry the bytes, which are staged in the data directory.
     pub fn begin_backup(&self, path: Option<PathBuf>, options: BackupOptions) -> Backup {
-        Backup::new(&self.local, path, options)
+        Backup::new(self.backend.unported(), path, options)
     }
 
     /// Lists this cluster's full backups in the store of [`Config::backups`](crate::Config::backups),
@@ -85,7 +85,9 @@ impl Node {
     /// `Forbidden` (`FORBIDDEN_STORE`) or `Unavailable` (`STORE_FAILED`) if the store cannot be
     /// listed; `Closed`.
     pub fn stored_backups(&self) -> impl Future<Output = Result<Option<Vec<StoredBackup>>>> + Send {
-        boxed(async move { self.local.closing().unless(self.local.core()?.backups.list()).await })
+        boxed(async move {
+            self.backend.closing().unless(self.backend.unported().core()?.backups.list()).await
+        })
     }
 
     /// Syncs this node's database file, which raises [`Status::durable_index`](crate::Status) to
@@ -95,8 +97,8 @@ impl Node {
     /// # Errors
     /// `Closed`, or a disk failure, which stops the node.
     pub async fn sync_database(&self) -> Result<()> {
-        let database = self.local.core()?.consensus.database().clone();
-        let read_guard = self.local.reads().token();
+        let database = self.backend.unported().core()?.consensus.database().clone();
+        let read_guard = self.backend.unported().reads().token();
         let synced = blocking::run(move || {
             let _read_guard = read_guard;
             database.barrier().map(drop)
@@ -111,7 +113,7 @@ impl Node {
     /// `Busy` (`BUSY_IMAGE`) and `Corruption` as for [`Node::backup`]; `Unavailable`
     /// (`BACKUP_FAILED`) if memory runs out.
     pub async fn serialize(&self) -> Result<Vec<u8>> {
-        serialize(&self.local).await
+        serialize(self.backend.unported()).await
     }
 
     /// Replaces **the entire database** on all nodes with a SQLite file, such as a backup. It can
@@ -132,7 +134,7 @@ impl Node {
         path: impl Into<PathBuf>,
         options: LoadOptions,
     ) -> Result<BackupSummary> {
-        load_file(&self.local, path.into(), options).await
+        load_file(self.backend.unported(), path.into(), options).await
     }
 
     /// Like [`Node::load`], but reads from `from`, which may block. This node needs space for one
@@ -155,7 +157,7 @@ impl Node {
 
     /// Like [`Node::load`], for a file that the caller supplies in chunks.
     pub fn begin_load(&self) -> Upload {
-        Upload::new(&self.local)
+        Upload::new(self.backend.unported())
     }
 
     /// Describes how the current schema behaves differently here than with the defaults of rqlite
@@ -165,6 +167,6 @@ impl Node {
     /// # Errors
     /// As [`Node::query`].
     pub fn load_warnings(&self) -> impl Future<Output = Result<Vec<String>>> + Send {
-        boxed(load_warnings(&self.local))
+        boxed(load_warnings(self.backend.unported()))
     }
 }

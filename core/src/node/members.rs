@@ -52,7 +52,12 @@ impl Node {
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<String>> + Send {
         boxed(async move {
-            self.local.core()?.replica.wait_for_leader(self.local.deadline(timeout)).await
+            self.backend
+                .unported()
+                .core()?
+                .replica
+                .wait_for_leader(self.backend.deadline(timeout))
+                .await
         })
     }
 
@@ -68,10 +73,11 @@ impl Node {
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
         boxed(async move {
-            self.local
+            self.backend
+                .unported()
                 .core()?
                 .membership
-                .transfer_leadership(node_id, self.local.deadline(timeout))
+                .transfer_leadership(node_id, self.backend.deadline(timeout))
                 .await
         })
     }
@@ -128,7 +134,12 @@ impl Node {
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
         boxed(async move {
-            self.local.core()?.membership.leave(force, self.local.deadline(timeout)).await
+            self.backend
+                .unported()
+                .core()?
+                .membership
+                .leave(force, self.backend.deadline(timeout))
+                .await
         })
     }
 
@@ -152,12 +163,13 @@ impl Node {
                 policy.validate()?;
             }
             let index = self
-                .local
+                .backend
+                .unported()
                 .core()?
                 .membership
-                .keep_voters(policy, self.local.deadline(timeout))
+                .keep_voters(policy, self.backend.deadline(timeout))
                 .await?;
-            self.local.advance_to(index);
+            self.backend.unported().advance_to(index);
             Ok(())
         })
     }
@@ -170,14 +182,15 @@ impl Node {
         timeout: Option<Duration>,
     ) -> Boxed<'a, Result<()>> {
         boxed(async move {
-            let deadline = self.local.deadline(timeout);
+            let deadline = self.backend.deadline(timeout);
             let index = self
-                .local
+                .backend
+                .unported()
                 .core()?
                 .membership
                 .change_member(method, node_id, force, deadline)
                 .await?;
-            self.local.advance_to(index);
+            self.backend.unported().advance_to(index);
             Ok(())
         })
     }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 pub use members::AdminCommand;
 use quorumlite_base::error::Result;
 
+use crate::backend::Backend;
 use crate::local::LocalNode;
 use crate::lock::Queues;
 use crate::watch::LazyDispatcher;
@@ -27,14 +28,18 @@ use crate::watch::LazyDispatcher;
 /// node.
 #[derive(Clone)]
 pub struct Node {
-    pub(crate) local: LocalNode,
+    pub(crate) backend: Backend,
     lock_queues: Arc<Queues>,
     pub(crate) dispatcher: Arc<LazyDispatcher>,
 }
 
 impl Node {
     pub(crate) fn new(local: LocalNode) -> Node {
-        Node { local, lock_queues: Arc::default(), dispatcher: Arc::default() }
+        Node::on(Backend::Local(local))
+    }
+
+    pub(crate) fn on(backend: Backend) -> Node {
+        Node { backend, lock_queues: Arc::default(), dispatcher: Arc::default() }
     }
 
     /// Closes this handle. Closing the last one transfers leadership, stops the node and releases
@@ -51,12 +56,15 @@ impl Node {
     /// `Timeout` (`QUEUE_NOT_WRITTEN`), once, if queued writes did not finish. The handle is
     /// closed.
     pub fn close(&self) -> impl Future<Output = Result<()>> + Send + use<> {
-        self.local.close()
+        self.backend.close()
     }
 }
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.local.fmt(f)
+        match &self.backend {
+            Backend::Local(node) => node.fmt(f),
+            Backend::Remote(node) => node.fmt(f),
+        }
     }
 }

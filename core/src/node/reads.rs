@@ -23,7 +23,7 @@ impl Node {
         statement: Statement,
         options: ReadOptions,
     ) -> impl Future<Output = Result<Rows>> + Send {
-        self.local.query_with(statement, options)
+        self.backend.query_with(statement, options)
     }
 
     /// Streams a result of any size in batches, all from one snapshot. At `weak`, the local replica
@@ -42,7 +42,7 @@ impl Node {
         statement: Statement,
         options: ReadOptions,
     ) -> impl Future<Output = Result<RowStream>> + Send {
-        self.local.query_stream(statement, options)
+        self.backend.query_stream(statement, options)
     }
 
     /// Starts a live query, which yields its result at once and again whenever a write on any node
@@ -67,7 +67,7 @@ impl Node {
     /// # Errors
     /// As [`Node::query`].
     pub async fn watch(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Watch> {
-        Watch::open(&self.local, &self.dispatcher, Statement::new(sql, params)).await
+        Watch::open(self.backend.unported(), &self.dispatcher, Statement::new(sql, params)).await
     }
 
     /// Runs a read on the calling thread, without a runtime, if it needs no waiting: at `none`, at
@@ -81,7 +81,7 @@ impl Node {
         statement: &Statement,
         options: &ReadOptions,
     ) -> Result<Option<Rows>> {
-        self.local.try_query(statement, options, true)
+        self.backend.try_query(statement, options, true)
     }
 
     /// Like [`Node::try_query_blocking`], for an event loop's thread: runs only SQL that finished
@@ -94,6 +94,6 @@ impl Node {
         statement: &Statement,
         options: &ReadOptions,
     ) -> Result<Option<Rows>> {
-        self.local.try_query(statement, options, false)
+        self.backend.try_query(statement, options, false)
     }
 }

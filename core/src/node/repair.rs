@@ -30,11 +30,11 @@ impl Node {
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
         boxed(async move {
-            let deadline = self.local.deadline(timeout);
-            let core = self.local.core()?;
+            let deadline = self.backend.deadline(timeout);
+            let core = self.backend.unported().core()?;
             let at = core.recovery.void_on_leader(index, force, deadline).await?;
             core.recovery.wait_voided(index, at, deadline).await?;
-            self.local.advance_to(at);
+            self.backend.unported().advance_to(at);
             Ok(())
         })
     }
@@ -49,9 +49,14 @@ impl Node {
         &self,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        boxed(
-            async move { self.local.core()?.recovery.retry_apply(self.local.deadline(timeout)).await },
-        )
+        boxed(async move {
+            self.backend
+                .unported()
+                .core()?
+                .recovery
+                .retry_apply(self.backend.deadline(timeout))
+                .await
+        })
     }
 
     /// Resets log time (`CURRENT_TIMESTAMP`, `uuid7()`) to the leader's clock on all nodes. Log
@@ -66,11 +71,11 @@ impl Node {
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
         boxed(async move {
-            let deadline = self.local.deadline(timeout);
-            let core = self.local.core()?;
+            let deadline = self.backend.deadline(timeout);
+            let core = self.backend.unported().core()?;
             let at = core.recovery.reset_clock_on_leader(deadline).await?;
             core.replica.wait_applied(at, deadline).await?;
-            self.local.advance_to(at);
+            self.backend.unported().advance_to(at);
             Ok(())
         })
     }
@@ -82,9 +87,9 @@ impl Node {
     /// `Closed`, `Corruption`.
     pub fn content_hash(&self) -> impl Future<Output = Result<ContentHash>> + Send {
         boxed(async move {
-            let database = self.local.core()?.consensus.database().clone();
-            let cancel = Cancel::child([self.local.closing()]);
-            let read_guard = self.local.reads().token();
+            let database = self.backend.unported().core()?.consensus.database().clone();
+            let cancel = Cancel::child([self.backend.closing()]);
+            let read_guard = self.backend.unported().reads().token();
             let work = async {
                 // After an hour of waiting, the hash runs without a permit.
                 let deadline = env::now() + Duration::from_secs(3600);

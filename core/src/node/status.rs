@@ -14,7 +14,7 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn restored(&self) -> Result<Option<crate::Restored>> {
-        Ok(self.local.core()?.restored.clone())
+        Ok(self.backend.unported().core()?.restored.clone())
     }
 
     /// This node's view of itself and its cluster. Never waits for the network or the disk.
@@ -22,7 +22,7 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn status(&self) -> Result<Status> {
-        Ok(self.local.core()?.reporter.status())
+        Ok(self.backend.unported().core()?.reporter.status())
     }
 
     /// Lists the members, contacting each for its reachability and applied index.
@@ -30,7 +30,7 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn members(&self) -> impl Future<Output = Result<Vec<Member>>> + Send {
-        boxed(async move { Ok(self.local.core()?.reporter.ping_members().await) })
+        boxed(async move { Ok(self.backend.unported().core()?.reporter.ping_members().await) })
     }
 
     /// Subscribes to the events that this node observes: leader and membership changes, unreachable
@@ -40,7 +40,7 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn events(&self) -> Result<EventStream> {
-        Ok(self.local.core()?.observer.subscribe(self.local.closing()))
+        Ok(self.backend.unported().core()?.observer.subscribe(self.backend.closing()))
     }
 
     /// This node's metrics in the Prometheus text format: the numbers of [`Node::status`], and
@@ -52,6 +52,6 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn metrics_text(&self) -> Result<String> {
-        Ok(self.local.core()?.reporter.metrics_text())
+        Ok(self.backend.unported().core()?.reporter.metrics_text())
     }
 }

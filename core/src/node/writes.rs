@@ -31,7 +31,7 @@ impl Node {
         params: impl Into<Params>,
     ) -> Result<ExecuteResult> {
         let statement = Statement::new(sql, params);
-        only(self.local.write(Arc::new([statement]), WriteOptions::default()).await?)
+        only(self.backend.write(Arc::new([statement]), WriteOptions::default()).await?)
     }
 
     /// Like [`Node::execute`], with options.
@@ -40,7 +40,7 @@ impl Node {
         statement: Statement,
         options: WriteOptions,
     ) -> Result<ExecuteResult> {
-        only(self.local.write(Arc::new([statement]), options).await?)
+        only(self.backend.write(Arc::new([statement]), options).await?)
     }
 
     /// Runs several statements as one atomic write, and returns a result for each.
@@ -68,9 +68,9 @@ impl Node {
     ) -> Result<Vec<ExecuteResult>> {
         let bytes = statements.iter().map(Statement::size).sum();
         if statements.len() > 1 && check_size(bytes, statements.len()).is_err() {
-            return bulk::execute_batch(&self.local, statements, options).await;
+            return bulk::execute_batch(self.backend.unported(), statements, options).await;
         }
-        self.local.write(statements.into(), options).await
+        self.backend.write(statements.into(), options).await
     }
 
     /// Runs independent writes in order, each with an optional [idempotency key](WriteOptions::key).
@@ -86,7 +86,7 @@ impl Node {
         writes: Vec<(Statement, Option<String>)>,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<Vec<Result<ExecuteResult>>>> + Send {
-        boxed(self.local.write_each(writes, timeout))
+        boxed(self.backend.unported().write_each(writes, timeout))
     }
 
     /// Queues a write without waiting for its result. [`QueuedWrite::wait`] returns the result, and
@@ -116,8 +116,8 @@ impl Node {
         statement: Statement,
         options: WriteOptions,
     ) -> impl Future<Output = Result<QueuedWrite>> + Send + use<> {
-        let deadline = self.local.deadline(options.timeout);
-        let entering = self.local.enqueue(statement, options.key.as_deref());
+        let deadline = self.backend.deadline(options.timeout);
+        let entering = self.backend.unported().enqueue(statement, options.key.as_deref());
         async move { entering?.admitted(deadline).await }
     }
 
@@ -126,8 +126,8 @@ impl Node {
     /// # Errors
     /// `Timeout` (`TIMEOUT_QUEUE`) if some are still pending, which does not cancel them; `Closed`.
     pub async fn flush(&self, timeout: Option<Duration>) -> Result<()> {
-        self.local.core()?;
-        self.local.queue().flush(self.local.deadline(timeout)).await
+        self.backend.unported().core()?;
+        self.backend.unported().queue().flush(self.backend.deadline(timeout)).await
     }
 
     /// Runs a SQL script, such as a `.dump`. Unless it has its own BEGIN and COMMIT, it is one
@@ -175,7 +175,7 @@ impl Node {
         script: R,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        run_script(&self.local, Box::new(script), options).await
+        run_script(self.backend.unported(), Box::new(script), options).await
     }
 }
 

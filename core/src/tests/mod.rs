@@ -292,6 +292,6 @@ async fn opens_before_the_end_of_a_write() -> bool {
 
 impl Node {
     pub(crate) fn core_for_test(&self) -> &std::sync::Arc<quorumlite_cluster::ClusterCore> {
-        self.local.core_for_test()
+        self.backend.unported().core_for_test()
     }
 }

@@ -1,0 +1,60 @@
+//! The messages between a node's owner and its clients, which `core/proto/ipc.proto` defines.
+
+#[allow(clippy::large_enum_variant, clippy::enum_variant_names, reason = "generated code")]
+mod messages {
+    include!("../../proto/generated.rs");
+}
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+pub(crate) use messages::*;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::status::VERSION;
+use quorumlite_cluster::consensus::codec::malformed;
+
+/// The name of the socket in the data directory.
+pub(crate) const SOCKET: &str = "quorumlite.sock";
+/// The first bytes of a connection.
+pub(crate) const PREAMBLE: &[u8; 12] = b"quorumlite\0\x03";
+/// The supported versions. A release must include the newest one of the previous release.
+pub(crate) const VERSIONS: RangeInclusive<u32> = 1..=1;
+
+impl Reply {
+    /// Takes the body, or the call's error.
+    pub(crate) fn take_body(&mut self) -> Result<Option<reply::Body>> {
+        match self.body.take() {
+            Some(reply::Body::Error(error)) => Err(error.into()),
+            body => Ok(body),
+        }
+    }
+}
+
+impl From<reply::Body> for Reply {
+    fn from(body: reply::Body) -> Reply {
+        Reply { body: Some(body), ..Reply::default() }
+    }
+}
+
+pub(crate) fn to_micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// The inverse of [`to_micros`], which preserves `Duration::MAX`.
+pub(crate) fn from_micros(micros: u64) -> Duration {
+    if micros == u64::MAX { Duration::MAX } else { Duration::from_micros(micros) }
+}
+
+/// The error for a reply of the wrong type.
+pub(crate) fn unexpected() -> Error {
+    malformed("a reply from the node's owner")
+}
+
+/// The error for a call or a protocol version that this build does not know.
+pub(crate) fn unsupported() -> Error {
+    let message = format!(
+        "the process that owns the node runs Quorumlite {VERSION}, which does not support this \
+         call: use the same version in all processes"
+    );
+    Error::config("CONFIG_ATTACH", message)
+}

@@ -1,0 +1,3 @@
+//! The owner's side: accepts other processes, and runs their calls on a local handle.
+
+mod client;
