@@ -3,9 +3,10 @@
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker, ready};
 
 use futures_util::Stream;
+use futures_util::stream::BoxStream;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Rows;
@@ -41,6 +42,8 @@ enum Source {
     Running(RowSource),
     /// The query belongs to a transaction that may write. The callback reports each fetch.
     Spooled(Option<Spool>, OnFetch),
+    /// The query runs in another process.
+    Remote(BoxStream<'static, Result<Rows>>),
 }
 
 impl RowStream {
@@ -56,6 +59,27 @@ impl RowStream {
         on_fetch: OnFetch,
     ) -> RowStream {
         RowStream::of(first, Cancel::child([closing]), Source::Spooled(rest, on_fetch))
+    }
+
+    /// A stream of the `first` rows, and then of the non-empty batches of `rest`.
+    pub(crate) fn chained(
+        first: Rows,
+        rest: BoxStream<'static, Result<Rows>>,
+        cancel: &Cancel,
+    ) -> RowStream {
+        RowStream::of(first, Cancel::child([cancel]), Source::Remote(rest))
+    }
+
+    /// Takes a batch, which is empty if none is ready, and returns whether the result ends with
+    /// it. An error is left for the next call.
+    pub(crate) fn take_ready(&mut self) -> (Rows, bool) {
+        let (state, mut cx) = (self.state.get_mut(), Context::from_waker(Waker::noop()));
+        let rows = match state.poll(&self.head, &self.cancel, usize::MAX, &mut cx) {
+            Poll::Ready(Some(Ok(rows))) => rows,
+            _ => self.head.clone(),
+        };
+        let _ = state.poll_fill(&self.head, &mut cx);
+        (rows, state.source.is_none() && state.error.is_none())
     }
 
     fn of(first: Rows, cancel: Cancel, source: Source) -> RowStream {
@@ -129,9 +153,17 @@ impl State {
             // Cancellation also discards buffered rows.
             self.end(cancel.reason());
         }
-        let Some(source) = &mut self.source else {
+        ready!(self.poll_fill(head, cx));
+        if self.source.is_none() {
             return Poll::Ready(self.error.clone().map(Err));
-        };
+        }
+        let rows = self.rest.by_ref().take(max.clamp(1, 1000)).collect();
+        Poll::Ready(Some(Ok(head.like(rows))))
+    }
+
+    /// Ready once rows are buffered or the stream has ended.
+    fn poll_fill(&mut self, head: &Rows, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(source) = &mut self.source else { return Poll::Ready(()) };
         if let Source::Spooled(_, on_fetch) = source {
             on_fetch();
         }
@@ -140,19 +172,14 @@ impl State {
                 Source::Running(rows) => rows.poll_next(cx),
                 Source::Spooled(Some(rest), _) => rest.poll_next(head, cx),
                 Source::Spooled(None, _) => Poll::Ready(None),
+                Source::Remote(rest) => rest.as_mut().poll_next(cx),
             };
-            match next {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(Some(Ok(rows))) => self.rest = rows.into_values().into_iter(),
-                Poll::Ready(last) => {
-                    let error = last.and_then(Result::err);
-                    self.end(error.clone());
-                    return Poll::Ready(error.map(Err));
-                }
+            match ready!(next) {
+                Some(Ok(rows)) => self.rest = rows.into_values().into_iter(),
+                last => self.end(last.and_then(Result::err)),
             }
         }
-        let rows = self.rest.by_ref().take(max.clamp(1, 1000)).collect();
-        Poll::Ready(Some(Ok(head.like(rows))))
+        Poll::Ready(())
     }
 
     /// Releases the source and the buffered rows.

@@ -15,3 +15,5 @@ pub use relay::{Call, CallbackRelay};
 pub use text::{is_blank, is_complete, split_at_parameters, split_script};
 pub(crate) use text::{is_parameter, numbered};
 pub use url::{UrlValue, parse_url};
+
+pub use crate::remote::blocking;

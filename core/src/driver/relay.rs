@@ -4,17 +4,17 @@
 //! on the caller's. Callbacks are identified by number, so Rust hides no object from a garbage
 //! collector.
 
-use std::num::NonZeroU32;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::callbacks::{Action, Aggregate, Authorization, Callbacks};
+use quorumlite_sqlite::callbacks::Callbacks;
+
+use crate::protocol::{CallbackChannel, proxies};
 
 /// Both sides spin this long before sleeping: waking a thread takes longer than a typical call.
 const SPIN: Duration = Duration::from_micros(50);
@@ -38,11 +38,11 @@ pub struct Call {
 }
 
 /// Sending `None` only wakes the receiver.
-type CallSender = Arc<Mutex<Sender<Option<Call>>>>;
+type CallSender = Mutex<Sender<Option<Call>>>;
 
 /// Delivers a session's callback invocations to the driver's thread.
 pub struct CallbackRelay {
-    sender: CallSender,
+    sender: Arc<CallSender>,
     receiver: Mutex<Receiver<Option<Call>>>,
     reply: Mutex<Option<SyncSender<Result<Value>>>>,
 }
@@ -63,12 +63,8 @@ impl CallbackRelay {
     /// `Config` (`CONFIG_DRIVER`) for an unknown kind.
     pub fn new(definitions: Vec<(String, String, i64)>) -> Result<(Self, Callbacks)> {
         let (sender, receiver) = channel();
-        let sender = Arc::new(Mutex::new(sender));
-        let mut all = Callbacks::default();
-        for (callback, (kind, name, count)) in (0..).zip(definitions) {
-            let proxy = Proxy { sender: sender.clone(), callback, group: 0 };
-            all = proxy.register(all, &kind, name, count)?;
-        }
+        let sender: Arc<CallSender> = Arc::new(Mutex::new(sender));
+        let all = proxies(definitions, sender.clone())?;
         Ok((CallbackRelay { sender, receiver: Mutex::new(receiver), reply: Mutex::default() }, all))
     }
 
@@ -111,43 +107,18 @@ fn receive<T>(from: &Receiver<T>) -> Result<T, RecvTimeoutError> {
     from.recv_timeout(POLL)
 }
 
-/// Represents one callback, or one group of an aggregate, on SQLite's thread.
-#[derive(Clone)]
-struct Proxy {
-    sender: CallSender,
-    callback: u32,
-    group: u32,
-}
-
-impl Proxy {
-    fn register(self, all: Callbacks, kind: &str, name: String, count: i64) -> Result<Callbacks> {
-        let (arity, window) = (u8::try_from(count).ok(), kind.starts_with("window"));
-        Ok(match kind {
-            "function" | "deterministic" => {
-                all.function(name, arity, kind != "function", move |row| self.call("call", row))
-            }
-            "aggregate" | "window" => all.aggregate(name, arity, window, move || self.start()),
-            "fold" | "window_fold" => all.fold(name, arity, window, move || self.start()),
-            "collation" => all.collation(name, move |a, b| {
-                Ok(self.call("call", vec![a.into(), b.into()])?.as_i64().cmp(&Some(0)))
-            }),
-            "authorizer" => all.authorizer(move |action| self.authorize(action)),
-            "progress" => {
-                let every = u32::try_from(count).ok().and_then(NonZeroU32::new);
-                all.progress(every.unwrap_or(NonZeroU32::MAX), move || {
-                    matches!(self.call("call", Vec::new()), Ok(Value::Integer(0)))
-                })
-            }
-            _ => return Err(Error::config("CONFIG_DRIVER", format!("no callback kind {kind}"))),
-        })
-    }
-
-    fn call(&self, method: &'static str, arguments: Vec<Value>) -> Result<Value> {
+impl CallbackChannel for CallSender {
+    fn invoke(
+        &self,
+        callback: u32,
+        method: &'static str,
+        group: u32,
+        arguments: Vec<Value>,
+    ) -> Result<Value> {
         let ((reply, replies), alive) = (sync_channel(1), Arc::new(()));
         let (reply, waiting) = (Some(reply), Arc::downgrade(&alive));
-        let Proxy { callback, group, .. } = *self;
         // Check under the lock, so that a cancelled statement sends nothing after `clear`.
-        let sender = self.sender.lock();
+        let sender = self.lock();
         if !Callbacks::should_stop() {
             _ = sender.send(Some(Call { callback, method, group, arguments, reply, waiting }));
         }
@@ -160,41 +131,5 @@ impl Proxy {
             }
         }
         Err(Callbacks::failure("interrupted"))
-    }
-
-    fn authorize(&self, action: &Action<'_>) -> Authorization {
-        let names = action.names.into_iter().chain([action.database, action.on_behalf_of]);
-        let mut arguments = vec![Value::Integer(action.code.into())];
-        arguments.extend(names.map(|name| name.map_or(Value::Null, Value::from)));
-        match self.call("call", arguments) {
-            Ok(Value::Integer(0)) => Authorization::Allow,
-            Ok(Value::Integer(2)) => Authorization::Ignore,
-            _ => Authorization::Deny,
-        }
-    }
-
-    fn start(&self) -> Result<Box<dyn Aggregate>> {
-        static GROUPS: AtomicU32 = AtomicU32::new(0);
-        let proxy = Proxy { group: GROUPS.fetch_add(1, Ordering::Relaxed), ..self.clone() };
-        proxy.call("start", Vec::new())?;
-        Ok(Box::new(proxy))
-    }
-}
-
-impl Aggregate for Proxy {
-    fn step(&mut self, arguments: Vec<Value>) -> Result<()> {
-        self.call("step", arguments).map(drop)
-    }
-
-    fn finalize(&mut self) -> Result<Value> {
-        self.call("finalize", Vec::new())
-    }
-
-    fn inverse(&mut self, arguments: Vec<Value>) -> Result<()> {
-        self.call("inverse", arguments).map(drop)
-    }
-
-    fn value(&mut self) -> Result<Value> {
-        self.call("value", Vec::new())
     }
 }

@@ -1,14 +1,24 @@
 //! The messages between a node's owner and its clients, which `core/proto/ipc.proto` defines.
 
+mod frames;
 #[allow(clippy::large_enum_variant, clippy::enum_variant_names, reason = "generated code")]
 mod messages {
     include!("../../proto/generated.rs");
 }
+mod outbox;
+mod proxy;
+#[cfg(test)]
+mod tests;
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+pub(crate) use frames::{
+    FrameReader, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, frame, request_frame, write_all,
+};
 pub(crate) use messages::*;
+pub(crate) use outbox::Outbox;
+pub(crate) use proxy::{CallbackChannel, proxies};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::status::VERSION;
 use quorumlite_cluster::consensus::codec::malformed;
@@ -19,6 +29,8 @@ pub(crate) const SOCKET: &str = "quorumlite.sock";
 pub(crate) const PREAMBLE: &[u8; 12] = b"quorumlite\0\x03";
 /// The supported versions. A release must include the newest one of the previous release.
 pub(crate) const VERSIONS: RangeInclusive<u32> = 1..=1;
+/// The limit on one client's direct connections.
+pub(crate) const MAX_DIRECT: usize = 16;
 
 impl Reply {
     /// Takes the body, or the call's error.

@@ -2,10 +2,18 @@
 //!
 //! A [`Link`] connects to one owner. A [`RemoteNode`] outlives its links.
 
+mod call;
+mod callbacks;
+mod cursor;
+mod direct;
 mod handle;
+mod handshake;
 mod link;
 mod reads;
 mod writes;
 
+pub(crate) use callbacks::CallbackGuard;
+pub use direct::blocking;
+pub(crate) use direct::may_block;
 pub(crate) use handle::RemoteNode;
 pub(crate) use link::{CallError, Link, RemoteObject};

@@ -11,12 +11,10 @@ use rustix::fs::Mode;
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{UnixDatagram, UnixListener, UnixStream};
 
+pub use super::local_stream::{BlockingStream, Stream};
 use crate::host::folder::Folder;
 use crate::host::fork::{CloseOnFork, ForkGuard};
 use crate::host::private;
-
-/// A connection.
-pub type Stream = UnixStream;
 
 /// The longest socket path that all platforms accept.
 const MAX_PATH_BYTES: usize = 100;
@@ -52,11 +50,11 @@ impl Listener {
     }
 
     /// Accepts a connection, which forked children do not inherit.
-    pub async fn accept(&self) -> io::Result<CloseOnFork<UnixStream>> {
+    pub async fn accept(&self) -> io::Result<Stream> {
         std::future::poll_fn(|cx| {
             let _no_fork = ForkGuard::new();
             let (stream, _) = ready!(self.socket.poll_accept(cx))?;
-            CloseOnFork::moved(stream, UnixStream::into_std, UnixStream::from_std).into()
+            Stream::new(stream).into()
         })
         .await
     }
@@ -80,10 +78,15 @@ pub fn remove_stale(dir: &Path, name: &str) -> io::Result<()> {
     }
 }
 
-/// Connects to the socket `name` in `dir`.
-pub async fn connect(dir: &Path, name: &str) -> io::Result<UnixStream> {
+/// Connects to the socket `name` in `dir`, and fails if its backlog is full. Needs a runtime.
+pub fn connect(dir: &Path, name: &str) -> io::Result<Stream> {
     let folder = Folder::open(dir)?;
-    UnixStream::connect(&SocketPath::to(&folder, name)?.path).await
+    let short = SocketPath::to(&folder, name)?;
+    let _no_fork = ForkGuard::new();
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    socket.connect(&SockAddr::unix(&short.path)?)?;
+    Stream::new(UnixStream::from_std(socket.into())?)
 }
 
 /// A path to a file in a directory that is short enough for a socket address. Valid while this value and the

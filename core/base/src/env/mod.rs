@@ -11,6 +11,8 @@ pub mod blocking;
 mod injected_bug;
 #[cfg_attr(windows, path = "windows/local_socket.rs")]
 pub mod local_socket;
+#[cfg_attr(windows, path = "windows/local_stream.rs")]
+mod local_stream;
 mod park;
 pub mod random;
 pub mod runtime;

@@ -35,6 +35,12 @@ impl Spawner {
         Spawner(Handle::current())
     }
 
+    /// Runs `work` in that runtime's context, where it can create timers and tasks.
+    pub fn in_context<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _context = self.0.enter();
+        work()
+    }
+
     /// Spawns `task` on that runtime.
     #[inline]
     pub fn spawn<T: Send + 'static>(

@@ -10,8 +10,10 @@ use quorumlite_base::value::Value;
 
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::callback_registry;
-pub use crate::runtime::callback_registry::{Action, Aggregate, Authorization, forbidden_in_write};
-use crate::runtime::callback_registry::{Body, CallbackRegistry, Function};
+pub use crate::runtime::callback_registry::{
+    Action, Aggregate, Authorization, Body, forbidden_in_write,
+};
+use crate::runtime::callback_registry::{CallbackRegistry, Function};
 
 /// User-defined functions, collations, an authorizer and a progress handler, for
 /// `Session::set_callbacks`. They run only on this node.

@@ -6,19 +6,14 @@ use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 
-use tokio::net::windows::named_pipe::{
-    ClientOptions, NamedPipeClient, NamedPipeServer, ServerOptions,
-};
+use tokio::net::windows::named_pipe::{ClientOptions, NamedPipeServer, ServerOptions};
 use tokio::sync::Mutex;
 use windows_sys::Win32::Foundation::ERROR_PIPE_BUSY;
 
+pub use super::local_stream::{BlockingStream, Stream};
 use crate::host::folder::FileId;
-use crate::host::fork::CloseOnFork;
 use crate::host::system::is_one_of;
 use crate::host::user::{Access, check_owner};
-
-/// An accepted connection.
-pub type Stream = NamedPipeServer;
 
 /// A local pipe that only the current user can open.
 pub struct Listener {
@@ -35,12 +30,12 @@ impl Listener {
     }
 
     /// The next connection.
-    pub async fn accept(&self) -> io::Result<CloseOnFork<Stream>> {
+    pub async fn accept(&self) -> io::Result<Stream> {
         let mut next = self.next.lock().await;
         let connected = next.connect().await;
         // Replace the instance even after a failure, which leaves it unusable.
         let stream = std::mem::replace(&mut *next, create(&self.address)?);
-        connected.and_then(|()| CloseOnFork::new(stream))
+        connected.map(|()| Stream::Server(stream))
     }
 }
 
@@ -69,9 +64,9 @@ pub fn remove_stale(_: &Path, _: &str) -> io::Result<()> {
 }
 
 /// Connects to the pipe `name` of `dir`. Fails with `WouldBlock` if the pipe is busy.
-pub async fn connect(dir: &Path, name: &str) -> io::Result<NamedPipeClient> {
+pub fn connect(dir: &Path, name: &str) -> io::Result<Stream> {
     match ClientOptions::new().open(address(dir, name)?) {
-        Ok(pipe) => check_owner(&pipe).map(|()| pipe),
+        Ok(pipe) => check_owner(&pipe).map(|()| Stream::Client(pipe)),
         Err(e) if is_one_of(&e, &[ERROR_PIPE_BUSY]) => Err(io::ErrorKind::WouldBlock.into()),
         Err(e) => Err(e),
     }

@@ -1,0 +1,118 @@
+//! Connections of a local socket: a [`Stream`] for tasks, and a [`BlockingStream`] for threads.
+//!
+//! Forked children inherit neither, and writing raises no `SIGPIPE`.
+
+use std::io::{self, Read};
+use std::net::Shutdown;
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use socket2::{SockRef, Socket};
+use tokio::io::Interest;
+use tokio::net::UnixStream;
+
+use crate::clock;
+use crate::host::fork::{CloseOnFork, ForkGuard};
+
+#[cfg(not(target_vendor = "apple"))]
+const SEND_FLAGS: i32 = libc::MSG_NOSIGNAL;
+/// `SO_NOSIGPIPE` is set instead.
+#[cfg(target_vendor = "apple")]
+const SEND_FLAGS: i32 = 0;
+
+/// A connection that is registered with the runtime. It can be read and written concurrently.
+pub struct Stream(CloseOnFork<UnixStream>);
+
+impl Stream {
+    /// The caller must have held a [`ForkGuard`] since it opened `stream`.
+    pub(super) fn new(stream: UnixStream) -> io::Result<Stream> {
+        #[cfg(target_vendor = "apple")]
+        SockRef::from(&stream).set_nosigpipe(true)?;
+        CloseOnFork::moved(stream, UnixStream::into_std, UnixStream::from_std).map(Stream)
+    }
+
+    /// Whether the peer runs as this process's user, or as root, who can read the files anyway.
+    pub fn is_trusted(&self) -> bool {
+        let user = rustix::process::geteuid().as_raw();
+        self.0.peer_cred().is_ok_and(|peer| [user, 0].contains(&peer.uid()))
+    }
+
+    /// Waits until an operation of this kind may succeed.
+    pub async fn ready(&self, interest: Interest) -> io::Result<()> {
+        self.0.ready(interest).await.map(drop)
+    }
+
+    /// Reads, or fails with `WouldBlock`.
+    pub fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.try_read(buffer)
+    }
+
+    /// Writes, or fails with `WouldBlock`. It needs no runtime.
+    pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        let send = || SockRef::from(&*self.0).send_with_flags(bytes, SEND_FLAGS);
+        self.0.try_io(Interest::WRITABLE, send)
+    }
+
+    /// Deregisters the connection, so that its traffic wakes no thread of the runtime.
+    pub fn into_blocking(self) -> io::Result<BlockingStream> {
+        let _no_fork = ForkGuard::new();
+        let copy = self.0.as_fd().try_clone_to_owned()?;
+        CloseOnFork::new(Socket::from(copy)).map(BlockingStream)
+    }
+}
+
+/// A connection on which a thread waits by itself.
+pub struct BlockingStream(CloseOnFork<Socket>);
+
+impl BlockingStream {
+    /// Whether this system has such connections.
+    pub const IS_SUPPORTED: bool = true;
+
+    /// Reads. Fails with `WouldBlock` after `limit`, or sooner if a signal arrives.
+    pub fn read(&self, buffer: &mut [u8], limit: Duration) -> io::Result<usize> {
+        self.wait(PollFlags::IN, limit);
+        let mut socket: &Socket = &self.0;
+        socket.read(buffer)
+    }
+
+    /// Writes. Fails as [`BlockingStream::read`] does.
+    pub fn write(&self, bytes: &[u8], limit: Duration) -> io::Result<usize> {
+        match self.0.send_with_flags(bytes, SEND_FLAGS) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                self.wait(PollFlags::OUT, limit);
+                self.0.send_with_flags(bytes, SEND_FLAGS)
+            }
+            written => written,
+        }
+    }
+
+    /// Socket timeouts would save this system call, but are rounded up to several milliseconds.
+    fn wait(&self, flags: PollFlags, limit: Duration) {
+        if !limit.is_zero() {
+            let limit = Timespec::try_from(limit).ok();
+            // The operation that follows reports any error.
+            let _ = poll(&mut [PollFd::new(&*self.0, flags)], limit.as_ref());
+        }
+    }
+
+    /// Waits on the runtime until an operation of this kind may succeed.
+    pub async fn ready(&self, interest: Interest) {
+        match self.register() {
+            Ok(copy) if copy.ready(interest).await.is_ok() => {}
+            // Without a free descriptor, the caller has to poll.
+            _ => clock::sleep(Duration::from_millis(1)).await,
+        }
+    }
+
+    fn register(&self) -> io::Result<Stream> {
+        let _no_fork = ForkGuard::new();
+        Stream::new(UnixStream::from_std(self.0.try_clone()?.into())?)
+    }
+
+    /// Ends the connection, and wakes any thread that waits on it.
+    pub fn shutdown(&self) {
+        // The peer may have ended it already.
+        let _ = self.0.shutdown(Shutdown::Both);
+    }
+}

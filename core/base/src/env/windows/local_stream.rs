@@ -1,0 +1,69 @@
+//! The connections of `../local_stream.rs`, as named pipes.
+
+use std::convert::Infallible;
+use std::io;
+use std::time::Duration;
+
+use tokio::io::Interest;
+use tokio::net::windows::named_pipe::{NamedPipeClient, NamedPipeServer};
+
+/// One end of a pipe.
+pub enum Stream {
+    Client(NamedPipeClient),
+    Server(NamedPipeServer),
+}
+
+impl Stream {
+    /// Always true: Windows lets no other user open the pipe.
+    pub fn is_trusted(&self) -> bool {
+        true
+    }
+
+    pub async fn ready(&self, interest: Interest) -> io::Result<()> {
+        match self {
+            Stream::Client(pipe) => pipe.ready(interest).await.map(drop),
+            Stream::Server(pipe) => pipe.ready(interest).await.map(drop),
+        }
+    }
+
+    pub fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Stream::Client(pipe) => pipe.try_read(buffer),
+            Stream::Server(pipe) => pipe.try_read(buffer),
+        }
+    }
+
+    pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Stream::Client(pipe) => pipe.try_write(bytes),
+            Stream::Server(pipe) => pipe.try_write(bytes),
+        }
+    }
+
+    pub fn into_blocking(self) -> io::Result<BlockingStream> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+/// Not available: a pipe stays associated with the runtime's completion port.
+pub struct BlockingStream(Infallible);
+
+impl BlockingStream {
+    pub const IS_SUPPORTED: bool = false;
+
+    pub fn read(&self, _: &mut [u8], _: Duration) -> io::Result<usize> {
+        match self.0 {}
+    }
+
+    pub fn write(&self, _: &[u8], _: Duration) -> io::Result<usize> {
+        match self.0 {}
+    }
+
+    pub async fn ready(&self, _: Interest) {
+        match self.0 {}
+    }
+
+    pub fn shutdown(&self) {
+        match self.0 {}
+    }
+}

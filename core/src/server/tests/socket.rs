@@ -1,0 +1,226 @@
+//! The socket file, the handshake, and clients that misbehave.
+
+#[cfg(unix)]
+use std::fs;
+#[cfg(unix)]
+use std::os::unix::fs::PermissionsExt;
+
+use quorumlite_base::env::local_socket::{self, Stream, WakeSocket};
+
+use super::*;
+use crate::protocol::{
+    FrameReader, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, PREAMBLE, Request, SOCKET, Welcome, frame,
+    write_all,
+};
+use crate::server::connection::MAX_CLIENTS;
+
+/// A connection without a link.
+struct Raw(Stream, FrameReader);
+
+impl Raw {
+    async fn connect(dir: &Path) -> Raw {
+        let stream = until("the socket exists", async || {
+            WakeSocket::wake(dir);
+            local_socket::connect(dir, SOCKET).ok()
+        });
+        Raw(stream.await, FrameReader::new(MAX_REPLY_BYTES))
+    }
+
+    async fn greet(dir: &Path, hello: Hello) -> (Raw, Welcome) {
+        let mut raw = Raw::connect(dir).await;
+        raw.write(PREAMBLE).await;
+        raw.write(&frame(&hello)).await;
+        let welcome = raw.1.receive(&raw.0).await.unwrap();
+        (raw, welcome)
+    }
+
+    async fn write(&self, bytes: &[u8]) {
+        write_all(&self.0, bytes).await.unwrap();
+    }
+
+    async fn send(&self, id: u64, body: request::Body) {
+        self.write(&frame(&Request { id, body: Some(body), ..Request::default() })).await;
+    }
+
+    /// Returns `None` if the connection has ended.
+    async fn reply(&mut self) -> Option<Reply> {
+        tokio::time::timeout(TIMEOUT, self.1.receive(&self.0)).await.unwrap().ok()
+    }
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_socket_is_private_and_created_on_demand() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path().join("long".repeat(40));
+    let (node, socket) = (open(&dir).await, dir.join(SOCKET));
+    let has_wake_socket = cfg!(target_os = "linux");
+    assert_eq!(socket.exists(), !has_wake_socket);
+    let mode = until("the socket exists", async || {
+        WakeSocket::wake(&dir);
+        Some(fs::metadata(&socket).ok()?.permissions().mode())
+    });
+    assert_eq!(mode.await & 0o777, 0o600);
+    let link = link_to(&dir).await;
+    until("it is removed", async || (socket.exists() != has_wake_socket).then_some(())).await;
+    assert_works(&link).await;
+    assert_eq!(link_to(&dir).await.owner().cluster_id, node.status().unwrap().cluster_id);
+    node.close().await.unwrap();
+    assert!(!socket.exists());
+    assert!(try_link(&dir, hello()).await.unwrap().is_none());
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stale_socket_is_removed_and_the_socket_is_optional() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join(SOCKET);
+    drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
+    let node = Node::open(Config::new(dir.path()).socket(false)).await.unwrap();
+    assert!(!socket.exists());
+    assert!(try_link(dir.path(), hello()).await.unwrap().is_none());
+    node.close().await.unwrap();
+
+    // Simulates a file system without sockets.
+    fs::write(&socket, "mine").unwrap();
+    let node = open(dir.path()).await;
+    assert!(try_link(dir.path(), hello()).await.unwrap().is_none());
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    node.close().await.unwrap();
+    assert_eq!(fs::read(&socket).unwrap(), b"mine");
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_connect_when_the_wake_socket_is_taken() {
+    let dir = tempfile::tempdir().unwrap();
+    let _taken = WakeSocket::bind(dir.path()).unwrap();
+    let node = open(dir.path()).await;
+    assert_works(&link_to(dir.path()).await).await;
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_do_not_keep_a_node_open_and_outlive_single_handles() {
+    let dir = tempfile::tempdir().unwrap();
+    let (first, node) = (open(dir.path()).await, open(dir.path()).await);
+    let (mut busy, _) = Raw::greet(dir.path(), hello()).await;
+    first.close().await.unwrap();
+    busy.send(1, read(ENDLESS, ReadMode::Query)).await;
+    until_reads(&node, 1).await;
+    let _silent = Raw::connect(dir.path()).await;
+    tokio::time::timeout(TIMEOUT, node.close()).await.unwrap().unwrap();
+    crate::check(dir.path()).expect("the directory is free");
+    assert_eq!(busy.reply().await, None, "an interrupted call has no reply");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn versions_are_negotiated_and_unknown_calls_fail() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, newest) = (open(dir.path()).await, *VERSIONS.end());
+    for (min_version, max_version) in [(0, 0), (newest + 1, newest + 2)] {
+        let (_, welcome) =
+            Raw::greet(dir.path(), Hello { min_version, max_version, ..hello() }).await;
+        assert_eq!(welcome.error.unwrap().code, "CONFIG_ATTACH");
+    }
+    let replaced = link_with(dir.path(), Hello { directory_id: vec![1], ..hello() }).await;
+    assert_eq!(replaced.unwrap_err().code(), "ATTACH_FAILED");
+
+    let (mut raw, welcome) =
+        Raw::greet(dir.path(), Hello { max_version: newest + 1, ..hello() }).await;
+    assert_eq!(welcome.version, newest);
+    // Each family without a call, and an unknown family.
+    for tag in (9..=14u8).chain([99]) {
+        raw.write(&[0, 0, 0, 5, 8, 1, (tag << 3) | 0x82, tag >> 4, 0]).await;
+        let code = error_code(raw.reply().await.unwrap());
+        // A session's missing options may be reported first.
+        assert!(code == "CONFIG_ATTACH" || tag == 11, "{tag}: {code}");
+    }
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn malformed_input_disconnects_only_its_client() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = open(dir.path()).await;
+    let link = link_to(dir.path()).await;
+    for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"quorumlite\0\x63"] {
+        let mut raw = Raw::connect(dir.path()).await;
+        raw.write(garbage).await;
+        assert_eq!(raw.reply().await, None);
+    }
+    let too_long = (MAX_REQUEST_BYTES as u32 + 1).to_be_bytes();
+    for garbage in [&too_long[..], &[0, 0, 0, 3, 0xff, 0xff, 0xff]] {
+        for is_direct in [false, cfg!(unix)] {
+            let (mut main, Welcome { client, .. }) = Raw::greet(dir.path(), hello()).await;
+            if is_direct {
+                Raw::greet(dir.path(), Hello { client, ..hello() }).await.0.write(garbage).await;
+            } else {
+                main.write(garbage).await;
+            }
+            assert_eq!(main.reply().await, None);
+        }
+    }
+    assert_works(&link).await;
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_number_of_clients_is_limited() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, mut clients) = (open(dir.path()).await, Vec::new());
+    for _ in 0..MAX_CLIENTS {
+        clients.push(Raw::greet(dir.path(), hello()).await);
+    }
+    assert!(clients.iter().all(|(_, welcome)| welcome.error.is_none()));
+    assert_eq!(link_with(dir.path(), hello()).await.unwrap_err().code(), "BUSY_ATTACHED");
+    clients.pop();
+    until("there is room again", async || link_with(dir.path(), hello()).await.ok()).await;
+    node.close().await.unwrap();
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_does_not_read_pauses_only_itself() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = open(dir.path()).await;
+    let (mut raw, _) = Raw::greet(dir.path(), hello()).await;
+    // This clears the readiness that the handshake left.
+    raw.0.try_read(&mut [0]).unwrap_err();
+    raw.send(1, read("SELECT zeroblob(8000000)", ReadMode::Query)).await;
+    raw.0.ready(tokio::io::Interest::READABLE).await.unwrap();
+    // The owner is already waiting for one more request.
+    raw.send(2, read("SELECT 2", ReadMode::Query)).await;
+    raw.send(3, read(ENDLESS, ReadMode::Query)).await;
+    assert_works(&link_to(dir.path()).await).await;
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    until_reads(&node, 0).await;
+    assert!(first_value(raw.reply().await.unwrap()) == Value::Blob(vec![0; 8_000_000]));
+    assert_eq!(first_value(raw.reply().await.unwrap()), Value::Integer(2));
+    until_reads(&node, 1).await;
+    drop(raw);
+    until_reads(&node, 0).await;
+    node.close().await.unwrap();
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancellation_may_overtake_its_direct_call() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = open(dir.path()).await;
+    let (mut main, Welcome { client, .. }) = Raw::greet(dir.path(), hello()).await;
+    main.send(0, request::Body::Cancel(1)).await;
+    main.send(2, read(ENDLESS, ReadMode::TryBlocking)).await;
+    assert_eq!(main.reply().await.unwrap().body, None, "the main connection never blocks");
+    let (mut direct, _) = Raw::greet(dir.path(), Hello { client, ..hello() }).await;
+    direct.send(1, read(ENDLESS, ReadMode::TryBlocking)).await;
+    assert_eq!(error_code(direct.reply().await.unwrap()), "CANCELLED");
+
+    // The end of the main connection cancels direct calls.
+    direct.send(3, read(ENDLESS, ReadMode::TryBlocking)).await;
+    until_reads(&node, 1).await;
+    drop(main);
+    until_reads(&node, 0).await;
+    assert_eq!(direct.reply().await, None);
+    node.close().await.unwrap();
+}
