@@ -63,6 +63,7 @@ mod local;
 mod lock;
 mod migration;
 mod node;
+mod offline;
 mod open;
 mod protocol;
 mod remote;
@@ -87,6 +88,7 @@ pub use migration::{
     MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
 };
 pub use node::{AdminCommand, Node};
+pub use offline::{check, recover_lost_quorum};
 pub use quorumlite_base::cancel::Cancel;
 pub use quorumlite_base::changes::{Change, ChangeOp, Commit, FeedOptions, Webhook, WebhookFormat};
 pub use quorumlite_base::consistency::Consistency;
@@ -104,9 +106,9 @@ pub use quorumlite_base::value::Value;
 pub use quorumlite_base::voter_policy::VoterPolicy;
 pub use quorumlite_base::{named_params, params};
 pub use quorumlite_cluster::archive::{Backups, Restore, Restored, StoredBackup};
-pub use quorumlite_cluster::check::{CheckReport, Finding, Severity, check};
+pub use quorumlite_cluster::check::{CheckReport, Finding, Severity};
 pub use quorumlite_cluster::config::Config;
-pub use quorumlite_cluster::recover::{Recovery, recover_lost_quorum};
+pub use quorumlite_cluster::recover::Recovery;
 /// User-defined functions and other callbacks of a session.
 ///
 /// ```

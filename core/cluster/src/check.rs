@@ -84,15 +84,7 @@ impl CheckReport {
     }
 }
 
-/// Checks the data directory at `path`, which must not be open: the log's checksums, every database
-/// page, whether log and database match, and the identity file.
-///
-/// Blocks while it reads the whole directory. Writes nothing, apart from SQLite's own crash
-/// recovery.
-///
-/// # Errors
-/// `Config` if the directory is in use (`CONFIG_IN_USE`) or holds no node (`CONFIG_DIRECTORY`).
-/// Damaged data is reported as a [`Finding`].
+/// See `quorumlite::check`.
 pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     let path = path.as_ref();
     let directory = DataDirectory::open_existing(path)?;

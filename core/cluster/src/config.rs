@@ -19,13 +19,14 @@ use quorumlite_sqlite::FeatureVersions;
 use quorumlite_transport::Security;
 use quorumlite_transport::local_network::is_local_network;
 use quorumlite_transport::srv::is_service;
+use sha2::{Digest, Sha256};
 
 use crate::archive::{Backups, Restore};
 use crate::http_options::HttpOptions;
 use crate::webhook::{self, WebhookOptions};
 
 /// The options for opening a node. Every default is safe.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     #[doc(hidden)]
     pub dir: PathBuf,
@@ -69,12 +70,27 @@ pub struct Config {
     pub http: HttpOptions,
     #[doc(hidden)]
     pub rqlite_defaults: bool,
+    exclusive: bool,
+    #[doc(hidden)]
+    pub client_only: bool,
+    #[doc(hidden)]
+    pub through_socket: bool,
+    /// The ports of the previous owner, if this open is a takeover.
+    #[doc(hidden)]
+    pub takeover: Option<Ports>,
     pub(crate) transaction_entries: Option<usize>,
     pub(crate) runaway_after: Option<Duration>,
     #[doc(hidden)]
     pub pretended_feature_versions: Option<(u32, u32)>,
     pub(crate) pretended_fingerprint: Option<String>,
     pub(crate) pretended_clock_us: Option<i64>,
+}
+
+/// The ports that a node has bound, or 0.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Ports {
+    pub cluster: u16,
+    pub http: u16,
 }
 
 /// The longest accepted `timeout`, in seconds (a day).
@@ -214,9 +230,9 @@ impl Config {
         self
     }
 
-    /// Lets the command line tool attach to the running node, through a socket in the data
-    /// directory that only the same user can open. Android and iOS have no such socket. If a
-    /// process opens a directory twice, the first call decides.
+    /// Lets other processes and the command line tool use the node, through a socket in the data
+    /// directory that only the same user can open. Turning it off implies `exclusive`. Android and
+    /// iOS have no such socket. If a process opens a directory twice, the first call decides.
     pub fn socket(mut self, socket: bool) -> Self {
         self.socket = socket;
         self
@@ -350,6 +366,13 @@ impl Config {
         self.rqlite_defaults = enabled;
         self
     }
+
+    /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open, instead
+    /// of sharing that process's node. Later processes can still share this one's.
+    pub fn exclusive(mut self, exclusive: bool) -> Self {
+        self.exclusive = exclusive;
+        self
+    }
 }
 
 impl Config {
@@ -389,6 +412,10 @@ impl Config {
                 ..HttpOptions::default()
             },
             rqlite_defaults: false,
+            exclusive: false,
+            client_only: false,
+            through_socket: false,
+            takeover: None,
             transaction_entries: None,
             runaway_after: None,
             pretended_feature_versions: None,
@@ -435,6 +462,100 @@ impl Config {
     pub fn keep_role(mut self) -> Self {
         self.keeps_role = true;
         self
+    }
+
+    /// Only connects to a running node, and never takes over. Opening fails with `ATTACH_FAILED` if
+    /// no process has the directory open.
+    pub fn client_only(mut self, client_only: bool) -> Self {
+        self.client_only = client_only;
+        self
+    }
+
+    /// For tests: makes the handle a client even if its own process owns the node.
+    #[doc(hidden)]
+    pub fn through_socket(mut self, through_socket: bool) -> Self {
+        self.through_socket = through_socket;
+        self
+    }
+
+    /// Whether a node with these options serves other processes.
+    #[doc(hidden)]
+    pub fn accepts_clients(&self) -> bool {
+        let is_mobile = cfg!(any(target_os = "android", target_os = "ios"));
+        let in_memory =
+            MemoryFolder::is_named(&self.dir) || MemoryFolder::is_memory_path(&self.dir);
+        self.socket && !is_mobile && !in_memory
+    }
+
+    /// Whether a handle with these options may use the node of another process.
+    #[doc(hidden)]
+    pub fn may_be_client(&self) -> bool {
+        self.accepts_clients() && !self.exclusive
+    }
+
+    /// The options for a takeover, which never initializes the directory.
+    #[doc(hidden)]
+    pub fn for_takeover(&self, previous: Ports) -> Config {
+        Config { boot: None, restore: None, takeover: Some(previous), ..self.clone() }
+    }
+
+    /// The address to bind for other nodes.
+    pub(crate) fn cluster_bind_address(&self) -> Option<String> {
+        Some(with_default_port(self.listen.as_ref()?, self.takeover.unwrap_or_default().cluster))
+    }
+
+    /// The address to bind for HTTP.
+    #[doc(hidden)]
+    pub fn http_bind_address(&self) -> Option<String> {
+        Some(with_default_port(self.http.address.as_ref()?, self.takeover.unwrap_or_default().http))
+    }
+
+    /// The name and SHA-256 digest of each option that applies to the whole node, and that can
+    /// change from one start to the next.
+    #[doc(hidden)]
+    pub fn digests(&self) -> Vec<(&'static str, Vec<u8>)> {
+        let (http, webhooks) = (&self.http, &self.webhooks);
+        let (secret, certificates) = match self.security().unwrap_or_default() {
+            Security::Plain => (None, None),
+            Security::Secret(secret) => (Some(secret), None),
+            Security::Certificates { ca, cert, key } => (None, Some([ca, cert, key])),
+        };
+        // The `Debug` output of `Backups` omits these fields.
+        let backups = self
+            .backups
+            .as_ref()
+            .map(|b| (b, &b.url, &b.options, &b.key, b.only_if_changed, b.timestamped, b.compress));
+        let digest = |value: &dyn std::fmt::Debug| Sha256::digest(format!("{value:?}")).to_vec();
+        vec![
+            ("secret", digest(&secret)),
+            ("certificates", digest(&certificates)),
+            ("backups", digest(&backups)),
+            ("listen", digest(&self.listen)),
+            ("advertise", digest(&self.advertise)),
+            ("insecure", digest(&self.insecure)),
+            ("announce", digest(&self.announce)),
+            ("role", digest(&self.role)),
+            ("failure_domain", digest(&self.failure_domain)),
+            ("max_log_bytes", digest(&self.max_log_bytes)),
+            ("check_interval", digest(&self.check_interval)),
+            ("rqlite_defaults", digest(&self.rqlite_defaults)),
+            ("credentials", digest(&webhooks.credentials)),
+            ("webhook_ca", digest(&webhooks.ca)),
+            ("webhook_cert", digest(&webhooks.cert)),
+            ("webhook_key", digest(&webhooks.key)),
+            ("http", digest(&http.address)),
+            ("http_advertise", digest(&http.advertise)),
+            ("http_users", digest(&http.users)),
+            ("http_allow_anonymous", digest(&http.allow_anonymous)),
+            ("http_cert", digest(&http.cert)),
+            ("http_key", digest(&http.key)),
+            ("http_client_ca", digest(&http.client_ca)),
+            ("http_origins", digest(&http.origins)),
+            ("http_hosts", digest(&http.hosts)),
+            ("http_stored_values", digest(&http.stored_values)),
+            ("join", digest(&self.join)),
+            ("peers", digest(&self.peers)),
+        ]
     }
 
     /// For tests: the maximum number of log entries applied in one transaction.
@@ -694,6 +815,11 @@ fn validate_address(option: &str, address: &str, allow_port_zero: bool) -> Resul
         "CONFIG_ADDRESS",
         format!("{option}={address:?} is not host:port, such as \"127.0.0.1:7001\""),
     ))
+}
+
+/// Replaces port 0 in `address`.
+fn with_default_port(address: &str, port: u16) -> String {
+    address.strip_suffix(":0").map_or_else(|| address.to_owned(), |host| format!("{host}:{port}"))
 }
 
 fn is_wildcard(host: &str) -> bool {

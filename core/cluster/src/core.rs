@@ -70,14 +70,15 @@ pub struct ClusterCore {
     listen: Option<String>,
     http: HttpOptions,
     rqlite_defaults: bool,
+    is_takeover: bool,
     /// The backup from which the directory was restored when it was opened.
     pub restored: Option<Restored>,
     /// Tasks that use the node without keeping it open. Shutdown cancels `stop_clients` and waits for
     /// them before it stops Raft.
     pub client_tasks: TaskTracker,
     pub stop_clients: CancellationToken,
-    /// The HTTP servers. Shutdown cancels `stop_servers` and waits for them first, while the node
-    /// can still complete their requests.
+    /// The servers for HTTP and for other processes. Shutdown cancels `stop_servers` and waits for
+    /// them first, while the node can still complete their requests.
     pub server_tasks: TaskTracker,
     pub stop_servers: CancellationToken,
     /// The number of open handles.
@@ -87,12 +88,13 @@ pub struct ClusterCore {
 }
 
 impl ClusterCore {
-    /// Opens the directory, and returns when the node has joined and can serve requests.
+    /// Starts the node in `directory`, and returns when it has joined and can serve requests.
     ///
     /// Closes everything again on failure, or if `abandoned` completes first. The caller must poll
     /// this future to completion.
     pub async fn open(
         config: &Config,
+        directory: DataDirectory,
         http_url: Option<String>,
         deadline: Instant,
         abandoned: impl Future<Output = ()>,
@@ -100,10 +102,7 @@ impl ClusterCore {
         let begun = env::now();
         let archive = backups::prepare(config.backups.as_ref()).await?;
         let given = config.clone();
-        let directory = blocking::run(move || {
-            let directory = DataDirectory::open(&given.dir)?;
-            boot(&directory, &given).map(|()| directory)
-        });
+        let directory = blocking::run(move || boot(&directory, &given).map(|()| directory));
         let directory = directory.await.map_err(|e| Error::closed().with_source(e))??;
         let directory = Arc::new(directory);
         let mut abandoned = std::pin::pin!(abandoned);
@@ -117,7 +116,7 @@ impl ClusterCore {
         let local: Arc<dyn Local> = identity.clone();
         let client = Client::new(tls.clone(), local.clone());
         let dispatcher = Arc::new(Dispatcher::default());
-        let (server, address) = match &config.listen {
+        let (server, address) = match &config.cluster_bind_address() {
             None => (None, None),
             Some(listen) => {
                 let server = Server::bind(listen, tls, local, dispatcher.clone()).await?;
@@ -231,6 +230,7 @@ impl ClusterCore {
             listen: config.listen.clone(),
             http: config.http.clone(),
             rqlite_defaults: config.rqlite_defaults,
+            is_takeover: config.takeover.is_some(),
             restored,
             client_tasks: TaskTracker::new(),
             stop_clients: CancellationToken::new(),
@@ -286,6 +286,11 @@ impl ClusterCore {
         }
     }
 
+    /// The port on which other nodes connect, or 0.
+    pub fn port(&self) -> u16 {
+        self.replica.server.as_ref().map_or(0, |server| server.local_addr().port())
+    }
+
     /// How many handles use this node.
     pub fn handles(&self) -> usize {
         self.handles.load(Ordering::Acquire)
@@ -333,11 +338,12 @@ impl ClusterCore {
 
     /// A directory that is open in this process can be opened again only as the same node.
     pub fn check_same(&self, config: &Config) -> Result<()> {
-        let same = config.node_id.as_deref().is_none_or(|id| id == self.replica.node_id())
-            && config.listen == self.listen
+        let same_node = config.node_id.as_deref().is_none_or(|id| id == self.replica.node_id());
+        let same_options = config.listen == self.listen
             && (config.http.address.is_none() || config.http == self.http)
             && (!config.rqlite_defaults || self.rqlite_defaults);
-        if same {
+        // Options that worked while this process was a client must keep working.
+        if same_node && (same_options || self.is_takeover || config.takeover.is_some()) {
             return Ok(());
         }
         Err(Error::config(

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::fs::File;
-use std::io::{ErrorKind as IoKind, Read, Seek, Write};
+use std::io::{ErrorKind as IoKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,16 +12,15 @@ use quorumlite_base::host::disk::Cause;
 use quorumlite_base::host::folder::Folder;
 use quorumlite_base::host::fork::{CloseOnFork, OpenDirectory};
 use quorumlite_base::host::memory_folder::MemoryFolder;
-use quorumlite_base::host::system::is_alive;
-use quorumlite_base::host::{disk, files, private, system};
+use quorumlite_base::host::{disk, files, fork, private, system};
 use quorumlite_transport::ClusterId;
 
 use crate::consensus::DirectoryId;
+use crate::lock_file::{LOCK_FILE, LockFile};
 
 /// The subfolder for the temporary files of loads and backups.
 pub(crate) const STAGING_DIR: &str = "quorumlite.load";
 
-const LOCK_FILE: &str = "quorumlite.lock";
 const IDENTITY_FILE: &str = "node";
 const FORMAT: &str = "quorumlite 1";
 
@@ -72,6 +71,17 @@ pub struct StoredIdentity {
     pub(crate) booting: bool,
 }
 
+impl StoredIdentity {
+    /// Reads the identity of a directory without locking it. `None` if it is missing or damaged.
+    pub fn read(dir: &Path) -> Result<Option<StoredIdentity>> {
+        match fs::read_to_string(dir.join(IDENTITY_FILE)) {
+            Ok(text) => Ok(parse_identity(&text)),
+            Err(e) if matches!(e.kind(), IoKind::NotFound | IoKind::NotADirectory) => Ok(None),
+            Err(e) => Err(directory_error(dir, e)),
+        }
+    }
+}
+
 impl DataDirectory {
     /// Creates the directory where it is missing.
     pub fn create(path: &Path) -> Result<()> {
@@ -92,32 +102,33 @@ impl DataDirectory {
         Self::open(path)
     }
 
-    /// Creates the directory where it is missing and locks it against other processes.
+    /// Locks an existing directory for a process that accepts no clients.
     ///
     /// # Errors
     /// `Config` with one of the codes `CONFIG_DIRECTORY`, `CONFIG_PERMISSION`, `CONFIG_IN_USE`.
     pub fn open(path: &Path) -> Result<DataDirectory> {
+        Self::try_lock(path, false)?.ok_or_else(|| LockFile::of(path).in_use())
+    }
+
+    /// Locks an existing directory, or returns `None` if it is locked already.
+    pub fn try_lock(path: &Path, accepts_clients: bool) -> Result<Option<DataDirectory>> {
         if let Some(folder) = MemoryFolder::containing(path) {
-            return Ok(DataDirectory::Memory(folder));
+            return Ok(Some(DataDirectory::Memory(folder)));
         }
-        Self::create(path)?;
         let failed = |e| directory_error(path, e);
         let folder = Folder::open(path).map_err(failed)?;
-        let open = OpenDirectory::new(folder.id())?;
+        fork::check_may_own(folder.id())?;
         let mut lock = folder.make_file(LOCK_FILE).map_err(failed)?;
         // The lock file can be deleted and recreated, so lock the directory too. Not all file
         // systems support that.
         let locked = system::try_lock(&lock).map_err(failed)?
             && system::try_lock(folder.handle()).unwrap_or(true);
         if !locked {
-            return Err(in_use(path, &mut lock));
+            return Ok(None);
         }
-        let note = format!("{}\n", std::process::id());
-        lock.rewind()
-            .and_then(|()| lock.set_len(0))
-            .and_then(|()| lock.write_all(note.as_bytes()))
-            .map_err(|e| directory_error(path, e))?;
-        Ok(DataDirectory::Disk(Locked { folder, lock, _open: open }))
+        LockFile::write(&mut lock, accepts_clients).map_err(failed)?;
+        let open = OpenDirectory::new(folder.id());
+        Ok(Some(DataDirectory::Disk(Locked { folder, lock, _open: open })))
     }
 
     /// The absolute path at the time of opening, without symbolic links.
@@ -279,30 +290,8 @@ pub fn hex(id: &ClusterId) -> String {
     id.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-fn unhex(text: &str) -> Option<ClusterId> {
+pub(crate) fn unhex(text: &str) -> Option<ClusterId> {
     (text.len() == 32).then(|| u128::from_str_radix(text, 16).ok())?.map(u128::to_be_bytes)
-}
-
-/// The error for a locked directory. `lock` names the process that locked it last. That process may
-/// have exited while its children still hold the lock.
-fn in_use(path: &Path, lock: &mut File) -> Error {
-    let mut owner = String::new();
-    let owner = lock.read_to_string(&mut owner).ok().and_then(|_| owner.trim().parse().ok());
-    let owner = match owner.filter(|owner| is_alive(*owner)) {
-        Some(owner) if u32::try_from(owner) == Ok(std::process::id()) => {
-            format!("this process ({owner}), which has opened it by another path")
-        }
-        Some(owner) => format!("another process ({owner})"),
-        None => "another process".to_owned(),
-    };
-    Error::config(
-        "CONFIG_IN_USE",
-        format!(
-            "the data directory {} is in use by {owner}; every process needs a directory of its own, \
-             as a member of the same cluster (docs/embedding.md), or close the other one first",
-            path.display()
-        ),
-    )
 }
 
 pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
@@ -406,7 +395,7 @@ mod tests {
         let file = dir.path().join("file");
         fs::write(&file, "x").unwrap();
         for path in [file.clone(), file.join("below")] {
-            assert_eq!(DataDirectory::open(&path).err().unwrap().code(), "CONFIG_DIRECTORY");
+            assert_eq!(canonical(&path).unwrap_err().code(), "CONFIG_DIRECTORY");
         }
         assert_eq!(fs::read(&file).unwrap(), b"x");
     }

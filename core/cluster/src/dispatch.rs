@@ -59,7 +59,7 @@ impl Handler for Dispatcher {
         if let Some(services) = self.services.get().and_then(Weak::upgrade) {
             services.arbiter.disconnected(&peer.node_id);
             services.peers.poll_soon();
-            services.failover.disconnected(&peer.node_id);
+            services.failover.disconnected(peer);
         }
     }
 

@@ -23,7 +23,7 @@ const REFUSAL_TTL: Duration = Duration::from_secs(15);
 /// This node's identity; it changes once, when a joining node learns its cluster.
 pub struct Identity {
     stored: RwLock<StoredIdentity>,
-    /// `None` after shutdown, when another process may own the directory.
+    /// `None` in a client, and after shutdown, when another process may own the directory.
     directory: RwLock<Option<Arc<DataDirectory>>>,
     feature_versions: FeatureVersions,
     fingerprint: String,
@@ -47,13 +47,13 @@ pub struct Identity {
 impl Identity {
     pub fn new(
         stored: StoredIdentity,
-        directory: Arc<DataDirectory>,
+        directory: Option<Arc<DataDirectory>>,
         (feature_versions, pretended): (FeatureVersions, Option<String>),
         instance: Vec<u8>,
     ) -> Self {
         Identity {
             stored: RwLock::new(stored),
-            directory: RwLock::new(Some(directory)),
+            directory: RwLock::new(directory),
             feature_versions,
             fingerprint: pretended.unwrap_or_else(|| fingerprint().to_owned()),
             feature_version: RwLock::default(),
@@ -357,5 +357,5 @@ pub(crate) fn load_identity(
         }
     };
     let build = (config.feature_versions(), config.pretended_fingerprint.clone());
-    Ok(Identity::new(stored, directory.clone(), build, instance))
+    Ok(Identity::new(stored, Some(directory.clone()), build, instance))
 }

@@ -26,6 +26,7 @@ mod dispatch;
 mod http;
 pub mod http_options;
 mod identity;
+mod lock_file;
 mod maintenance;
 mod membership;
 mod peers;
@@ -37,7 +38,9 @@ mod replica;
 mod routing;
 pub mod webhook;
 
+pub use bootstrap::probe::check_same_cluster;
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
+pub use lock_file::LockFile;
 pub use registry::{Registry, Slot};
 pub use routing::{
     GroupedWrite, MAX_COMMAND_BYTES, MAX_STATEMENTS, WaitLimits, WriteGuard, check_size,

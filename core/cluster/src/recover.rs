@@ -25,22 +25,7 @@ pub struct Recovery {
     pub removed: Vec<String>,
 }
 
-/// Turns the data directory at `path` into a new single-node cluster that keeps all its data.
-///
-/// Use this only when a majority is permanently lost. **Writes that only the lost nodes had are
-/// lost**, even acknowledged ones, and writes that were in flight may become applied.
-///
-/// The directory must not be open. Choose the most up-to-date one (see
-/// [`CheckReport`](crate::check::CheckReport)) and back it up first. Afterwards, open the node and
-/// let empty directories join it. Members of the old cluster are rejected (`FORBIDDEN_CLUSTER`):
-/// stop them and remove their directories.
-///
-/// If recovery is interrupted, the directory does not open (`CONFIG_RECOVERY`) until this is called
-/// again. Blocks.
-///
-/// # Errors
-/// `Config` if the directory is in use or holds no member, `Corruption` if it is damaged,
-/// `Unavailable` if the disk fails.
+/// See `quorumlite::recover_lost_quorum`.
 pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     let path = path.as_ref();
     let directory = DataDirectory::open_existing(path)?;

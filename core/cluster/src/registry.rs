@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 
-use quorumlite_base::host::fork;
+use quorumlite_base::host::per_process::PerProcess;
 use quorumlite_base::sync::Mutex;
 
 use crate::ClusterCore;
@@ -13,33 +13,14 @@ use crate::ClusterCore;
 pub type Slot = Arc<tokio::sync::Mutex<Weak<ClusterCore>>>;
 
 /// All directories that this process has opened.
-pub struct Registry {
-    pid: u32,
-    slots: Mutex<HashMap<PathBuf, Slot>>,
-    // A forked child needs its own registry: no thread serves the inherited nodes and locks.
-    child: OnceLock<Box<Registry>>,
-}
+pub struct Registry;
 
-static REGISTRY: OnceLock<Registry> = OnceLock::new();
+static SLOTS: PerProcess<Mutex<HashMap<PathBuf, Slot>>> = PerProcess::new();
 
 impl Registry {
-    fn new() -> Self {
-        let slots = Mutex::new(HashMap::new());
-        Registry { pid: std::process::id(), slots, child: OnceLock::new() }
-    }
-
-    /// The registry of the calling process.
-    fn current() -> &'static Registry {
-        let mut registry = fork::once(&REGISTRY, Registry::new);
-        while registry.pid != std::process::id() {
-            registry = registry.child.get_or_init(|| Box::new(Registry::new()));
-        }
-        registry
-    }
-
     /// The slot of a directory, named by its canonical path.
     pub fn slot(path: PathBuf) -> Slot {
-        let mut slots = Registry::current().slots.lock();
+        let mut slots = SLOTS.get().lock();
         // Remove unused slots.
         slots.retain(|_, slot| {
             Arc::strong_count(slot) > 1 || slot.try_lock().is_ok_and(|core| core.strong_count() > 0)

@@ -3,11 +3,14 @@
 
 mod generated;
 mod insert;
+mod linger;
 mod relay;
 mod text;
 mod url;
 
 pub use insert::MultiRowInsert;
+pub use linger::{SharedNode, close_lingering, close_shared};
+pub(crate) use linger::{close_lingering_in, close_obstructing};
 pub use quorumlite_sqlite::{
     Verb, first_keyword, first_statement, limit, location, mentions, offset_in, tokens, unquote,
 };

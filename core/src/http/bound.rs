@@ -21,6 +21,7 @@ pub(crate) struct BoundServer {
     server: Server,
     /// The URL at which clients reach it.
     pub(crate) url: String,
+    pub(crate) port: u16,
 }
 
 impl BoundServer {
@@ -44,12 +45,12 @@ impl BoundServer {
         let url = advertised_url(&options, local, member_address);
         let prepared = blocking::run(move || prepare(options, local)).await;
         let server = prepared.map_err(|e| Error::closed().with_source(e))??;
-        Ok(BoundServer { listener, server, url })
+        Ok(BoundServer { listener, server, url, port: local.port() })
     }
 
     /// Serves with a new handle to `node`, until `core` shuts down or the token is cancelled.
     pub(crate) fn start(self, core: &ClusterCore, node: &LocalNode) -> CancellationToken {
-        let BoundServer { listener, server, url } = self;
+        let BoundServer { listener, server, url, .. } = self;
         let node = Node::new(node.another_weak());
         let token = core.stop_servers.child_token();
         let shutdown = token.clone();

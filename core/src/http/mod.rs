@@ -3,9 +3,9 @@
 //! A Rust application calls `quorumlite_http::install()` once and sets
 //! [`Config::http`](crate::Config::http); it needs nothing from this module.
 //!
-//! [`Node::open`] binds the address, rejects one other than loopback that has neither users nor
-//! `allow_anonymous`, and calls [`Prepare`]. Only then does it open the directory, and once the
-//! node is open it runs the [`Server`].
+//! [`Node::open`] locks the directory, binds the address, rejects one other than loopback that has
+//! neither users nor `allow_anonymous`, and calls [`Prepare`]. Only then does it start the node,
+//! and once that is ready it runs the [`Server`]. A client does all this when it takes over.
 
 mod bound;
 
@@ -33,7 +33,7 @@ pub type Prepare = fn(HttpOptions, SocketAddr) -> Result<Server>;
 /// ends.
 pub type Server = Box<dyn FnOnce(Listener, Node, CancellationToken) -> Boxed<'static, ()> + Send>;
 
-/// How long closing a node waits for the requests in progress. It is less than the five seconds
+/// How long closing a node waits for the requests in progress. It is less than the time
 /// that the language bindings allow for closing at process exit.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
 

@@ -2,39 +2,28 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::descriptors;
-use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::host::memory_folder::Claim;
 use quorumlite_cluster::config::Config;
-use quorumlite_cluster::{ClusterCore, Registry, Slot, canonical};
+use quorumlite_cluster::{ClusterCore, DataDirectory, Registry, Slot};
 
-use super::LocalNode;
+use super::{Handle, LocalNode};
 
 impl LocalNode {
-    /// Opens a handle, and calls `start` with a deadline if the node is not running. Other calls
-    /// for this directory wait meanwhile.
+    /// Opens a handle, or returns `None` if another process has locked the directory, whose path
+    /// must be canonical. Calls `start` if the node is not running; other calls for this directory
+    /// wait meanwhile.
     pub(crate) async fn open<F: Future<Output = Result<Arc<ClusterCore>>> + Send>(
-        config: Config,
-        start: impl FnOnce(Config, Slot, Instant) -> F + Send,
-    ) -> Result<LocalNode> {
-        // Otherwise a socket could get the descriptor of a closed standard stream.
-        if let Err(e) = descriptors::fill_standard() {
-            tracing::warn!(error = %e, "cannot reserve file descriptors 0 to 2");
-        }
-        let memory = MemoryFolder::named(config.dir())?;
-        let config = match &memory {
-            Some(claim) => config.in_memory(claim.0.path()),
-            None => {
-                // Resolve the path once, because a symbolic link in it may change.
-                let dir = canonical(config.dir())?;
-                config.at(dir)
-            }
-        };
+        config: &Config,
+        memory: Option<Arc<Claim>>,
+        deadline: Instant,
+        start: impl FnOnce(DataDirectory, Slot) -> F + Send,
+    ) -> Result<Option<LocalNode>> {
         let slot = Registry::slot(config.dir().to_owned());
-        let deadline = env::now() + config.timeout;
         let Ok(mut entry) = env::timeout_at(deadline, slot.lock()).await else {
             return Err(still_opening(config.dir()));
         };
@@ -43,18 +32,42 @@ impl LocalNode {
         let core = match entry.upgrade().filter(in_use) {
             Some(core) => {
                 core.consensus.database().check_files()?;
-                core.check_same(&config)?;
+                core.check_same(config)?;
                 core
             }
             None => {
-                let core = start(config.clone(), slot.clone(), deadline).await?;
+                let locked = DataDirectory::try_lock(config.dir(), config.accepts_clients())?;
+                let Some(directory) = locked else { return Ok(None) };
+                let core = start(directory, slot.clone()).await?;
                 *entry = Arc::downgrade(&core);
                 core
             }
         };
         core.add_handle();
         drop(entry);
-        Ok(LocalNode::new(core, slot, memory, (config.timeout, config.consistency), false))
+        Ok(Some(LocalNode::new(core, slot, memory, (config.timeout, config.consistency), false)))
+    }
+
+    /// A handle with the defaults of a client. It is [weak](LocalNode::weak), unless `keeps_open`
+    /// is set and the node has not begun to shut down.
+    pub(crate) async fn for_client(
+        &self,
+        timeout: Duration,
+        consistency: Consistency,
+        keeps_open: bool,
+    ) -> Result<LocalNode> {
+        self.core()?;
+        let Handle { core, slot, .. } = &*self.handle;
+        let mut is_weak = true;
+        // Shutdown holds the slot while it waits for the server, which calls this.
+        if keeps_open
+            && let Some(_entry) = core.stop_servers.run_until_cancelled(slot.lock()).await
+            && core.handles() > 0
+        {
+            core.add_handle();
+            is_weak = false;
+        }
+        Ok(LocalNode::new(core.clone(), slot.clone(), None, (timeout, consistency), is_weak))
     }
 }
 

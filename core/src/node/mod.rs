@@ -16,16 +16,16 @@ use std::sync::Arc;
 pub use members::AdminCommand;
 use quorumlite_base::error::Result;
 
-use crate::backend::Backend;
+use crate::backend::{Backend, Route};
 use crate::local::LocalNode;
 use crate::lock::Queues;
 use crate::watch::LazyDispatcher;
 
-/// A member of a cluster, or a standalone database, inside this process.
+/// A member of a cluster, or a standalone database.
 ///
 /// Clones are the same handle: they share the session, and closing one closes all. Opening the same
 /// directory again in this process gives another handle, with a session of its own, to the same
-/// node.
+/// node. So does opening it in another process: see [`Node::open`].
 #[derive(Clone)]
 pub struct Node {
     pub(crate) backend: Backend,
@@ -42,8 +42,15 @@ impl Node {
         Node { backend, lock_queues: Arc::default(), dispatcher: Arc::default() }
     }
 
-    /// Closes this handle. Closing the last one transfers leadership, stops the node and releases
-    /// its directory.
+    /// Whether calls run in this process. Otherwise the handle is a client of the process that owns
+    /// the node. A takeover can change this to true, and nothing changes it back.
+    pub fn is_owner(&self) -> bool {
+        matches!(self.backend.route(), Route::Local(_))
+    }
+
+    /// Closes this handle. Closing the owner's last one transfers leadership, stops the node and
+    /// releases its directory. Its clients get three seconds to finish their transactions, and then
+    /// one of them takes over.
     ///
     /// Running reads fail with `Closed`, and this waits up to five seconds for them to stop. Writes
     /// in progress get two seconds to finish, and [queued writes](Node::enqueue) five. Idempotent;

@@ -2,45 +2,100 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use quorumlite_base::boxed::Boxed;
+use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{Error, Result};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::link::Link;
+use super::attachment::Attachment;
+use super::link::{CallError, Link};
+use super::status::StatusCache;
 use super::writes::WriteState;
 use crate::local::LocalNode;
 use crate::protocol::{Reply, request};
 use crate::write_queue::WriteQueue;
 
+/// How long closing waits for writes in flight.
+const WRITES_WAIT: Duration = Duration::from_secs(2);
+/// A call without a timeout of its own that has run this long gets a new deadline when its owner
+/// ends.
+const LONG_CALL: Duration = Duration::from_secs(1);
+
 /// Clones close together. Dropping the last one closes the handle in the background.
-#[derive(Clone, Debug)]
-pub(crate) struct RemoteNode {}
+#[derive(Clone)]
+pub(crate) struct RemoteNode {
+    handle: Arc<Handle>,
+}
+
+struct Handle {
+    attachment: Arc<Attachment>,
+    /// With `Config::through_socket`, the handle that keeps the owner open.
+    host: Option<LocalNode>,
+    queue: Arc<WriteQueue>,
+    status_cache: StatusCache,
+    closed: AtomicBool,
+    closing: Cancel,
+    /// Cancelled when closing has finished.
+    ended: CancellationToken,
+    writes: TaskTracker,
+    runtime: env::Spawner,
+}
 
 impl RemoteNode {
+    pub(crate) fn new(attachment: Arc<Attachment>, host: Option<LocalNode>) -> RemoteNode {
+        let handle = Handle {
+            attachment,
+            host,
+            queue: Arc::default(),
+            status_cache: StatusCache::default(),
+            closed: AtomicBool::new(false),
+            closing: Cancel::new(),
+            ended: CancellationToken::new(),
+            writes: TaskTracker::new(),
+            runtime: env::Spawner::current(),
+        };
+        RemoteNode { handle: Arc::new(handle) }
+    }
+
+    /// The node in this process that the handle keeps open, if any.
+    pub(crate) fn owned(&self) -> Option<&LocalNode> {
+        self.promoted().or(self.handle.host.as_ref())
+    }
+
+    /// Whether the handle will never connect again.
+    pub(crate) fn is_detached(&self) -> bool {
+        self.handle.attachment.stop.is_cancelled()
+    }
+
+    pub(crate) fn status_cache(&self) -> &StatusCache {
+        &self.handle.status_cache
+    }
+
     /// The local handle, once this process has taken over.
     pub(crate) fn promoted(&self) -> Option<&LocalNode> {
-        todo!()
+        self.handle.attachment.dialer.promoted()
     }
 
     /// The newest link, which may have ended.
     pub(crate) fn last_link(&self) -> Link {
-        todo!()
+        self.handle.attachment.last_link()
     }
 
     /// Waits for a link that has not ended. It works until closing has finished, and after a
-    /// takeover by this process.
+    /// takeover by this process. Any error other than `Timeout` is permanent.
     pub(crate) async fn link(&self, deadline: Instant) -> Result<Link> {
-        todo!()
+        self.handle.attachment.link(deadline).await
     }
 
     /// Waits until `old` has ended, and then as [`RemoteNode::link`].
     pub(crate) async fn next_link(&self, old: &Link, deadline: Instant) -> Result<Link> {
-        todo!()
+        self.handle.attachment.next_link(old, deadline).await
     }
 
     /// Sends a call that is safe to repeat, to each owner in turn, until the handle starts closing.
@@ -50,53 +105,124 @@ impl RemoteNode {
         body: request::Body,
         timeout: Option<Duration>,
     ) -> Boxed<'_, Result<(Reply, Link)>> {
-        todo!()
+        boxed(self.closing().unless(async move {
+            let started = env::now();
+            let mut deadline = started + self.timeout(timeout);
+            let mut link = self.link(deadline).await?;
+            loop {
+                let sent = env::now();
+                let left = timeout.map(|timeout| timeout.saturating_sub(sent - started));
+                let result = link.call(&body, left).await;
+                match result {
+                    Ok(mut reply) => {
+                        reply.body = reply.take_body()?;
+                        return Ok((reply, link));
+                    }
+                    Err(CallError::Unresponsive(e) | CallError::Rejected(e)) => return Err(e),
+                    Err(CallError::NotStarted | CallError::Lost) => {}
+                }
+                if timeout.is_none() && env::since(sent) >= LONG_CALL.min(self.timeout(None)) {
+                    deadline = env::now() + self.timeout(None);
+                } else if env::now() >= deadline {
+                    return Err(self.handle.attachment.no_owner());
+                }
+                link = boxed(self.next_link(&link, deadline)).await?;
+            }
+        }))
     }
 
     /// The canonical path of the data directory.
     pub(crate) fn dir(&self) -> &Path {
-        todo!()
+        &self.handle.attachment.dialer.dir
     }
 
     /// The highest log index that this handle has written or may have read.
     pub(crate) fn position(&self) -> u64 {
-        todo!()
+        self.handle.attachment.dialer.position()
     }
 
     pub(crate) fn check_open(&self) -> Result<()> {
-        todo!()
+        if self.handle.closed.load(Ordering::Acquire) { Err(Error::closed()) } else { Ok(()) }
     }
 
     pub(crate) fn closing(&self) -> &Cancel {
-        todo!()
+        &self.handle.closing
     }
 
     pub(crate) fn writes(&self) -> &TaskTracker {
-        todo!()
+        &self.handle.writes
     }
 
     pub(crate) fn write_state(&self) -> &WriteState {
-        todo!()
+        &self.handle.attachment.dialer.write_state
     }
 
     pub(crate) fn queue(&self) -> &Arc<WriteQueue> {
-        todo!()
+        &self.handle.queue
     }
 
     pub(crate) fn runtime(&self) -> &env::Spawner {
-        todo!()
+        &self.handle.runtime
     }
 
     pub(crate) fn timeout(&self, timeout: Option<Duration>) -> Duration {
-        todo!()
+        timeout.unwrap_or(self.handle.attachment.dialer.timeout).min(env::FOREVER)
     }
 
     pub(crate) fn consistency(&self) -> Consistency {
-        todo!()
+        self.handle.attachment.dialer.consistency
     }
 
     /// Drains the queue and the writes, then closes the link, then the promoted handle.
     pub(crate) fn close(&self) -> Boxed<'static, Result<()>> {
-        todo!()
+        let handle = self.handle.clone();
+        boxed(async move {
+            handle.start_closing();
+            handle.ended.cancelled().await;
+            handle.queue.take_loss().map_or(Ok(()), Err)
+        })
+    }
+}
+
+impl Handle {
+    fn start_closing(&self) {
+        if self.closed.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        // Also fires if the runtime drops the task.
+        let ended = self.ended.clone().drop_guard();
+        let (attachment, host) = (self.attachment.clone(), self.host.clone());
+        let (queue, writes) = (self.queue.clone(), self.writes.clone());
+        self.closing.close();
+        if let Some(promoted) = attachment.dialer.promoted() {
+            promoted.closing().close();
+        }
+        self.runtime.spawn(async move {
+            // The takeover task still runs, in case these writes need a new owner.
+            queue.close().await;
+            writes.close();
+            if env::timeout(WRITES_WAIT, writes.wait()).await.is_err() {
+                tracing::warn!("timed out waiting for running calls while closing");
+            }
+            attachment.close().await;
+            if let Some(local) = attachment.dialer.promoted().cloned().or(host) {
+                // Closing can fail only if writes are queued, and its own queue is unused.
+                _ = local.close().await;
+            }
+            drop((attachment, ended));
+        });
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        self.start_closing();
+    }
+}
+
+impl std::fmt::Debug for RemoteNode {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let link = self.last_link();
+        f.debug_struct("Node").field("node_id", &link.owner().node_id).finish_non_exhaustive()
     }
 }

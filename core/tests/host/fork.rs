@@ -6,6 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use quorumlite::driver::{SharedNode, close_lingering, close_shared};
 use quorumlite::{Config, Node, Result};
 
 use crate::support::subprocess::run_in_subprocess;
@@ -156,23 +157,98 @@ fn a_child_that_is_forked_during_open_can_open() {
     });
 }
 
+fn wait_for_file(path: &Path) {
+    eventually_sync("the other process", || path.exists().then_some(()));
+}
+
 #[test]
-fn a_child_does_not_open_what_its_parent_had_open() {
-    run_in_subprocess("fork::a_child_does_not_open_what_its_parent_had_open", || {
+fn a_child_never_owns_what_its_parent_owned() {
+    run_in_subprocess("fork::a_child_never_owns_what_its_parent_owned", || {
         let dir = tempfile::tempdir().unwrap();
-        let [open, closed, new] = ["open", "closed", "new"].map(|name| dir.path().join(name));
+        let [open, closed, new, go] = ["open", "closed", "new", "go"].map(|n| dir.path().join(n));
         use_a_node(Config::new(&closed)).unwrap();
         let runtime = quorumlite::host::runtime().unwrap();
         let node = runtime.block_on(Node::open(Config::new(&open))).unwrap();
         let code = |dir: &Path| use_a_node(Config::new(dir)).map_err(|e| e.code().to_owned());
         let child = Child::run(|| {
+            wait_for_file(&go);
             code(&open) == Err("CONFIG_FORKED".into())
                 && code(&closed).is_ok()
                 && code(&new).is_ok()
         });
         runtime.block_on(node.close()).unwrap();
+        fs::write(&go, "").unwrap();
         child.succeeds("the child");
         use_a_node(Config::new(&open).listen(free_address()).secret(SECRET)).unwrap();
+    });
+}
+
+#[test]
+fn a_connected_child_keeps_its_parents_node_open() {
+    run_in_subprocess("fork::a_connected_child_keeps_its_parents_node_open", || {
+        let dir = tempfile::tempdir().unwrap();
+        let [data, connected, closed] = ["data", "connected", "closed"].map(|n| dir.path().join(n));
+        let runtime = quorumlite::host::runtime().unwrap();
+        let node = runtime.block_on(Node::open(Config::new(&data))).unwrap();
+        let child = Child::run(|| {
+            let runtime = quorumlite::host::runtime().unwrap();
+            let node = runtime.block_on(Node::open(Config::new(&data))).unwrap();
+            fs::write(&connected, "").unwrap();
+            wait_for_file(&closed);
+            runtime.block_on(node.execute("CREATE TABLE t(a)", ())).is_ok() && !node.is_owner()
+        });
+        wait_for_file(&connected);
+        runtime.block_on(node.close()).unwrap();
+        fs::write(&closed, "").unwrap();
+        child.succeeds("the child");
+        eventually_sync("the node closes with its last child", || quorumlite::check(&data).ok());
+    });
+}
+
+#[test]
+fn the_child_of_a_client_can_own() {
+    run_in_subprocess("fork::the_child_of_a_client_can_own", || {
+        let dir = tempfile::tempdir().unwrap();
+        let [data, opened, go] = ["data", "opened", "go"].map(|name| dir.path().join(name));
+        let owner = Child::run(|| {
+            let runtime = quorumlite::host::runtime().unwrap();
+            let _node = runtime.block_on(Node::open(Config::new(&data))).unwrap();
+            fs::write(&opened, "").unwrap();
+            sleep_for_ever()
+        });
+        wait_for_file(&opened);
+        let runtime = quorumlite::host::runtime().unwrap();
+        let client = runtime.block_on(Node::open(Config::new(&data))).unwrap();
+        let child = Child::run(|| {
+            wait_for_file(&go);
+            use_a_node(Config::new(&data).exclusive(true)).is_ok()
+        });
+        runtime.block_on(client.close()).unwrap();
+        drop(owner);
+        fs::write(&go, "").unwrap();
+        child.succeeds("the child");
+    });
+}
+
+#[test]
+fn a_shared_node_in_use_at_a_fork_stays_open() {
+    run_in_subprocess("fork::a_shared_node_in_use_at_a_fork_stays_open", || {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [used, idle] = [0, 1].map(|i| Config::new(dirs[i].path()));
+        let runtime = quorumlite::host::runtime().unwrap();
+        let shared = runtime.block_on(SharedNode::open(used.clone())).unwrap();
+        drop(runtime.block_on(SharedNode::open(idle.clone())).unwrap());
+        runtime.block_on(close_lingering());
+        Child::run(|| {
+            SharedNode::try_get(&used).is_none() && use_a_node(idle.exclusive(true)).is_ok()
+        })
+        .succeeds("the first child");
+        drop(shared);
+        runtime.block_on(close_lingering());
+        let shared = SharedNode::try_get(&used).expect("still open");
+        Child::run(|| use_a_node(used).is_ok()).succeeds("the second child");
+        runtime.block_on(close_shared());
+        assert_eq!(shared.node().status().unwrap_err().code(), "CLOSED");
     });
 }
 

@@ -1,1 +1,9 @@
 mod link;
+//! Several processes that share one node.
+
+#[path = "../support/mod.rs"]
+mod common;
+mod ledger;
+mod linger;
+mod support;
+mod takeover;

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::{eventually_sync, free_address, member};
 
-const SETUP: &str = "QUORUMLITE_TEST_MEMBER";
+pub const SETUP: &str = "QUORUMLITE_TEST_MEMBER";
 
 /// Wall-clock time in microseconds, comparable across processes.
 pub fn now() -> u64 {
@@ -46,7 +46,8 @@ pub struct Process {
 }
 
 impl Process {
-    fn start(test: &str, setup: &str) -> Process {
+    /// Runs `test` in a child process, and waits until it has opened its node.
+    pub fn start(test: &str, setup: &str) -> Process {
         let mut child = Command::new(std::env::current_exe().expect("this executable"))
             .args([test, "--exact", "--nocapture", "--test-threads=1"])
             .env(SETUP, setup)
@@ -71,6 +72,10 @@ impl Process {
                 return answer.trim_end_matches('\n').to_owned();
             }
         }
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     pub fn ask(&mut self, order: &str) -> String {

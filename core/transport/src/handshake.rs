@@ -95,6 +95,7 @@ pub(super) async fn dial(
             fingerprint: build.fingerprint,
             expects: expect.unwrap_or_default().to_owned(),
             address: local.address().unwrap_or_default(),
+            instance: local.instance(),
         }),
     )
     .await;
@@ -268,7 +269,7 @@ fn check(hello: Hello, address: &str, local: &dyn Local) -> Result<Peer, Error> 
         build: build_from_wire(hello.announced_version, hello.feature_versions, hello.fingerprint),
         address: member_address(hello.address),
         peers_digest: None,
-        instance: Vec::new(),
+        instance: hello.instance,
         expects: (!hello.expects.is_empty()).then_some(hello.expects),
     };
     local.admit(&peer)?;

@@ -103,7 +103,8 @@ pub struct Peer {
     pub build: Build,
     /// The peer's advertised address, if it claims to be a member.
     pub address: Option<String>,
-    /// Distinguishes nodes with the same ID. Only set on outgoing connections.
+    /// Distinguishes nodes with the same ID, and the runs of one node. Empty if an older version
+    /// dialled.
     pub instance: Vec<u8>,
     /// A digest of the initial peers that it has reached, while it waits to bootstrap.
     pub peers_digest: Option<String>,

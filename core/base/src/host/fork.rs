@@ -5,7 +5,7 @@
 //! - A fork waits for every [`ForkGuard`] and for SQLite's static mutexes, so the child sees consistent
 //!   state. If that wait times out, the child may not open any node.
 //! - SQLite in the child would trust its stale state for the databases open in the parent, so the
-//!   child may not open those directories: see [`OpenDirectory`].
+//!   child can only be a client of those nodes: see [`check_may_own`].
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
@@ -159,24 +159,16 @@ pub fn once<T>(cell: &OnceLock<T>, make: impl FnOnce() -> T) -> &T {
 /// The directories that are open, and in which process.
 static DIRECTORIES: Mutex<Vec<(FileId, u32)>> = Mutex::new(Vec::new());
 
-/// Marks a data directory as open in this process, which forbids opening it in forked children.
+/// Marks a data directory as open in this process, which forbids owning it in forked children.
 #[derive(Debug)]
 pub struct OpenDirectory(FileId, u32);
 
 impl OpenDirectory {
-    /// # Errors
-    /// `CONFIG_FORKED` if the parent process had the directory open when it forked.
-    pub fn new(directory: FileId) -> Result<OpenDirectory> {
-        check_clean_fork()?;
+    pub fn new(directory: FileId) -> OpenDirectory {
         let _no_fork = ForkGuard::new();
         let me = std::process::id();
-        let mut open = DIRECTORIES.lock();
-        let inherited = |(other, process): &(FileId, u32)| *other == directory && *process != me;
-        if open.iter().any(inherited) {
-            return Err(forked());
-        }
-        open.push((directory, me));
-        Ok(OpenDirectory(directory, me))
+        DIRECTORIES.lock().push((directory, me));
+        OpenDirectory(directory, me)
     }
 }
 
@@ -194,18 +186,43 @@ impl Drop for OpenDirectory {
 }
 
 /// # Errors
-/// `CONFIG_FORKED` if this process was forked while a guard or lock was held.
-pub fn check_clean_fork() -> Result<()> {
-    if UNCLEAN_FORK.load(Ordering::Relaxed) { Err(forked()) } else { Ok(()) }
+/// `CONFIG_FORKED` if this process was forked from the directory's owner, or as
+/// [`check_clean_fork`].
+pub fn check_may_own(directory: FileId) -> Result<()> {
+    check_clean_fork()?;
+    let _no_fork = ForkGuard::new();
+    let me = std::process::id();
+    if DIRECTORIES.lock().iter().any(|(other, process)| *other == directory && *process != me) {
+        return Err(forked(
+            "while its parent owned this directory, so it can use the node only as a client of a \
+             running owner",
+        ));
+    }
+    Ok(())
 }
 
-fn forked() -> Error {
-    Error::config(
-        "CONFIG_FORKED",
-        "this process was forked while its parent had this directory open, and the inherited state \
-         is unusable: open another directory, fork before anything is opened, or start a fresh process \
-         (exec; in Python multiprocessing's \"spawn\" method)",
-    )
+/// # Errors
+/// `CONFIG_FORKED` if this process was forked while a guard or lock was held.
+pub fn check_clean_fork() -> Result<()> {
+    if UNCLEAN_FORK.load(Ordering::Relaxed) {
+        return Err(forked("while another thread held a lock that every node needs"));
+    }
+    Ok(())
+}
+
+fn forked(when: &str) -> Error {
+    let message = format!(
+        "this process was forked {when}: fork before anything is opened, or start a fresh process \
+         (exec; in Python multiprocessing's \"spawn\" method)"
+    );
+    Error::config("CONFIG_FORKED", message)
+}
+
+static FORKS: AtomicU64 = AtomicU64::new(0);
+
+/// A number that increases whenever this process forks.
+pub fn count() -> u64 {
+    FORKS.load(Ordering::SeqCst)
 }
 
 /// External locks needed to open a database. `try_all` acquires all of them or none.
@@ -264,6 +281,7 @@ unsafe extern "C" fn prepare() {
     if CALLED.replace(CALLED.get() + 1) > 0 {
         return;
     }
+    FORKS.fetch_add(1, Ordering::SeqCst);
     FORKING.fetch_add(1, Ordering::SeqCst);
     let deadline = clock::now() + FORK_TIMEOUT;
     let mine = usize::from(DEPTH.get() > 0);

@@ -15,6 +15,7 @@ pub mod folder;
 pub mod fork;
 pub mod memory_file;
 pub mod memory_folder;
+pub mod per_process;
 pub mod private;
 #[cfg_attr(windows, path = "windows/system.rs")]
 pub mod system;

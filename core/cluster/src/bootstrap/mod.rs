@@ -4,5 +4,6 @@ pub(super) mod boot;
 pub(super) mod context;
 pub(super) mod initial_peers;
 pub(super) mod join;
+pub(super) mod probe;
 pub(super) mod restore;
 pub(super) mod startup;

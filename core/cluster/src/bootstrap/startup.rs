@@ -39,6 +39,10 @@ impl Bootstrap {
         if !members.is_empty() && self.replica.identity.cluster_id().is_none() {
             return Err(older_identity());
         }
+        let is_takeover = config.takeover.is_some();
+        if is_takeover && self.consensus.is_fresh() {
+            return Err(self.replica.identity.lost_log());
+        }
         if !config.peers.is_empty()
             && self.consensus.is_fresh()
             && self.replica.identity.cluster_id().is_none()
@@ -68,7 +72,7 @@ impl Bootstrap {
                 false => self.restart_single_node(&wanted, deadline).await?,
             }
             return match &config.peers[..] {
-                [] => Ok(()),
+                peers if peers.is_empty() || is_takeover => Ok(()),
                 peers => self.wait_for_peers(peers, deadline).await,
             };
         }
@@ -95,7 +99,7 @@ impl Bootstrap {
                 ),
             ));
         }
-        self.restart_member(&wanted, deadline).await
+        self.restart_member(&wanted, is_takeover, deadline).await
     }
 
     fn wanted(&self, config: &Config) -> JoinOptions {
@@ -106,7 +110,11 @@ impl Bootstrap {
             address: self.replica.address.clone().unwrap_or_default(),
             role: before.unwrap_or(config.role),
             failure_domain: config.failure_domain.clone(),
-            join: [&config.join[..], &config.peers].concat(),
+            // A takeover must not bring a removed node back into its cluster.
+            join: match config.takeover {
+                Some(_) => Vec::new(),
+                None => [&config.join[..], &config.peers].concat(),
+            },
             voter_policy: config.voters.map(VoterPolicy::new),
         }
     }
@@ -187,7 +195,12 @@ impl Bootstrap {
         env::spawn(task.in_current_span());
     }
 
-    async fn restart_member(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
+    async fn restart_member(
+        &self,
+        wanted: &JoinOptions,
+        is_takeover: bool,
+        deadline: Instant,
+    ) -> Result<()> {
         if !self.is_member_as(wanted) {
             self.refuse_if_running_elsewhere(wanted).await?;
             self.replica.identity.set_address(self.replica.address.clone());
@@ -198,6 +211,10 @@ impl Bootstrap {
         }
         self.replica.identity.set_address(self.replica.address.clone());
         self.replica.wait_caught_up(self.consensus.commit_index(), deadline).await?;
+        // Clients are waiting, and their local reads need no leader.
+        if is_takeover && self.has_failure_domain(wanted) {
+            return Ok(());
+        }
         let until = deadline.min(env::now() + RESTART_WAIT);
         // No leader contacts a removed node, and its known peers may all have moved. Try the `join`
         // addresses too.

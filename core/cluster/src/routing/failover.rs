@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::Error;
-use quorumlite_transport::CallError;
+use quorumlite_transport::{CallError, Peer};
 
 use crate::consensus::Consensus;
 use crate::replica::Replica;
@@ -21,6 +21,8 @@ const ELECTION_DELAY: Duration = Duration::from_millis(20);
 const ELECTION_STAGGER: Duration = Duration::from_millis(100);
 /// The minimum stagger in round trips, enough for a connection, a pre-vote and a vote.
 const ROUND_TRIPS: u32 = 8;
+/// TCP, TLS and the hello take one round trip each.
+const HANDSHAKE_ROUND_TRIPS: u32 = 3;
 /// After this, the normal election timeout takes over.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -41,27 +43,28 @@ impl Failover {
         })
     }
 
-    /// Handles a closed connection from `node_id`. Starts a failover if it was the leader and has
+    /// Handles a closed connection from `peer`. Starts a failover if it was the leader and has
     /// exited.
-    pub(crate) fn disconnected(self: &Arc<Self>, node_id: &str) {
+    pub(crate) fn disconnected(self: &Arc<Self>, peer: &Peer) {
         let Some((leader, address)) = self.consensus.leadership.leader_address() else { return };
-        if leader != node_id
+        if leader != peer.node_id
             || leader == self.replica.node_id()
             || self.probing.swap(true, Ordering::AcqRel)
         {
             return;
         }
-        let failover = self.clone();
+        let (failover, instance) = (self.clone(), peer.instance.clone());
         self.replica.runtime.spawn(async move {
-            if let Some(round_trip) = failover.probe_exit(&address).await {
+            if let Some(round_trip) = failover.probe_exit(&address, &instance).await {
                 failover.replace(&leader, round_trip).await;
             }
             failover.probing.store(false, Ordering::Release);
         });
     }
 
-    /// Returns the round-trip time if `address` refuses connections.
-    async fn probe_exit(&self, address: &str) -> Option<Duration> {
+    /// Returns the round-trip time if `address` refuses connections, or if another process has
+    /// taken over from `instance`. A node never resumes leading after a restart.
+    async fn probe_exit(&self, address: &str, instance: &[u8]) -> Option<Duration> {
         let began = env::now();
         while env::since(began) < PROBE_TIMEOUT && self.replica.stopped().is_none() {
             let asked = env::now();
@@ -72,7 +75,8 @@ impl Failover {
                 .await
                 .map_err(CallError::into_error)
             {
-                Ok(_) => return None,
+                Ok(peer) if instance.is_empty() || peer.instance == instance => return None,
+                Ok(_) => return Some(env::since(asked) / HANDSHAKE_ROUND_TRIPS),
                 Err(e) if is_refused(&e) => return Some(env::since(asked)),
                 // The process may be exiting.
                 Err(_) => env::sleep(PROBE_INTERVAL).await,

@@ -55,9 +55,17 @@ pub fn once<T>(cell: &OnceLock<T>, make: impl FnOnce() -> T) -> &T {
 pub struct OpenDirectory;
 
 impl OpenDirectory {
-    pub fn new(_: FileId) -> Result<OpenDirectory> {
-        Ok(OpenDirectory)
+    pub fn new(_: FileId) -> OpenDirectory {
+        OpenDirectory
     }
+}
+
+pub fn count() -> u64 {
+    0
+}
+
+pub fn check_may_own(_: FileId) -> Result<()> {
+    Ok(())
 }
 
 pub fn check_clean_fork() -> Result<()> {

@@ -1,0 +1,37 @@
+//! Checks the `join` and `peers` options of a client, which does not start a node of its own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorumlite_base::error::Result;
+use quorumlite_transport::srv::is_service;
+use quorumlite_transport::{Client, Tls};
+
+use crate::config::Config;
+use crate::directory::{StoredIdentity, unhex};
+use crate::identity::Identity;
+use crate::random::random_node_id;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Greets the addresses in `join` and `peers`. Service names and unreachable nodes are skipped.
+///
+/// # Errors
+/// `FORBIDDEN_CLUSTER` if one of them is not in the cluster with this hexadecimal ID.
+pub async fn check_same_cluster(config: &Config, cluster_id: &str) -> Result<()> {
+    // Under the node's own name, disconnecting would end its write lease.
+    let node_id = random_node_id()?;
+    let stored = StoredIdentity { node_id, cluster_id: unhex(cluster_id), ..Default::default() };
+    let build = (config.feature_versions(), config.pretended_fingerprint.clone());
+    let identity = Arc::new(Identity::new(stored, None, build, Vec::new()));
+    let client = Client::new(Tls::from_config(&config.security()?)?, identity);
+    let mut hellos = Vec::new();
+    for address in config.join.iter().chain(&config.peers).filter(|a| !is_service(a)) {
+        hellos.push(client.hello(address, PROBE_TIMEOUT.min(config.timeout)));
+    }
+    let answers = join_all(hellos).await;
+    client.shutdown().await;
+    let mut errors = answers.into_iter().filter_map(|answer| Some(answer.err()?.into_error()));
+    errors.find(|error| error.code() == "FORBIDDEN_CLUSTER").map_or(Ok(()), Err)
+}

@@ -1,0 +1,95 @@
+//! Turns a first link into a client's handle, after comparing its options with the owner's.
+
+use std::sync::Arc;
+
+use quorumlite_base::error::{Error, Result};
+use quorumlite_cluster::check_same_cluster;
+use quorumlite_cluster::config::Config;
+
+use super::takeover::{self, Succession};
+use crate::backend::Backend;
+use crate::local::LocalNode;
+use crate::node::Node;
+use crate::protocol::Owner;
+use crate::remote::{Attachment, Dialer, Link, RemoteNode};
+
+/// `host` is the owner's handle for `Config::through_socket`, which closes with the client.
+pub(super) async fn open(
+    config: &Config,
+    dialer: Arc<Dialer>,
+    link: Link,
+    succession: Succession,
+    host: Option<LocalNode>,
+) -> Result<Node> {
+    let attachment = Attachment::new(dialer, link.clone());
+    let node = RemoteNode::new(attachment.clone(), host);
+    let ready = async {
+        if node.owned().is_none() {
+            compare(config, link.owner()).await?;
+        }
+        takeover::spawn(config.clone(), attachment, succession);
+        node.refresh_status().await
+    };
+    if let Err(error) = ready.await {
+        // Closing can fail only if writes are queued.
+        _ = node.close().await;
+        return Err(error);
+    }
+    Ok(Node::on(Backend::Remote(node)))
+}
+
+/// Fails if `config` describes another node or cluster, and warns about other differences.
+async fn compare(config: &Config, owner: &Owner) -> Result<()> {
+    if let Some(wanted) = &config.node_id
+        && *wanted != owner.node_id
+    {
+        let message = format!(
+            "the data directory {} belongs to node {:?}, not {wanted:?}; leave node_id out or \
+             choose another directory",
+            config.dir().display(),
+            owner.node_id
+        );
+        return Err(Error::config("CONFIG_NODE_ID", message));
+    }
+    let differing = differing_options(config, owner);
+    if differing.contains(&"join") || differing.contains(&"peers") {
+        check_same_cluster(config, &owner.cluster_id).await?;
+    }
+    if !differing.is_empty() && !config.client_only {
+        tracing::warn!(
+            options = differing.join(", "),
+            owner = owner.pid,
+            "these options differ from those of the process that owns the node, and apply only \
+             if this process takes over"
+        );
+    }
+    Ok(())
+}
+
+/// Ignores options that only one of the two versions knows.
+fn differing_options(config: &Config, owner: &Owner) -> Vec<&'static str> {
+    let mut digests = config.digests();
+    digests.retain(|(name, digest)| {
+        owner.options.iter().any(|other| other.name == *name && other.sha256 != *digest)
+    });
+    digests.into_iter().map(|(name, _)| name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::protocol::OptionDigest;
+
+    #[test]
+    fn only_options_of_the_node_are_compared() {
+        let config = Config::new("data").listen("127.0.0.1:1").secret("one");
+        let digests = config.digests().into_iter();
+        let options = digests.map(|(name, sha256)| OptionDigest { name: name.into(), sha256 });
+        let owner = Owner { options: options.collect(), ..Owner::default() };
+        let changed = config.secret("two").http("127.0.0.1:2").timeout(Duration::from_secs(1));
+        assert_eq!(differing_options(&changed, &owner), ["secret", "http"]);
+        assert!(differing_options(&changed, &Owner::default()).is_empty());
+    }
+}

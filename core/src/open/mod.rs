@@ -1,0 +1,164 @@
+//! [`Node::open`]: shares a node in this process, or else locks the directory and starts one, or
+//! else connects to the process that has the lock.
+
+mod client;
+mod start;
+mod takeover;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::folder::FileId;
+use quorumlite_base::host::memory_folder::{Claim, MemoryFolder};
+use quorumlite_base::host::{descriptors, fork};
+use quorumlite_cluster::config::Config;
+use quorumlite_cluster::{LockFile, canonical};
+use takeover::{BIND_WAIT, POLL_INTERVAL, Succession};
+use tokio_util::sync::CancellationToken;
+
+use crate::driver::close_obstructing;
+use crate::local::LocalNode;
+use crate::node::Node;
+use crate::remote::Dialer;
+
+/// How often in a row the lock file must say that its holder accepts no clients. A new holder needs
+/// a moment to replace the text of the previous one.
+const MAX_REFUSALS: u32 = 20;
+
+impl Node {
+    /// Opens a data directory: a standalone database, the first node of a cluster, or a node that
+    /// joins one. `:memory:` stands for a standalone database without files, which is gone with its
+    /// last handle. Returns when the node can serve. Must be called on a tokio runtime, which has
+    /// to live as long as the node.
+    ///
+    /// The first process that opens a directory owns the node. Later ones are its clients, with the
+    /// same API, and one of them takes over when the owner ends (`docs/processes.md`).
+    ///
+    /// # Errors
+    /// `Config` for invalid options or an unusable directory, `Forbidden` if the cluster rejects
+    /// this node, `Unavailable` if the cluster or the owner is unreachable, `Corruption` if the
+    /// directory is damaged.
+    pub fn open(config: Config) -> impl Future<Output = Result<Node>> + Send {
+        boxed(async move {
+            config.validate()?;
+            // Spawn a task, so that a half-opened directory is closed even if the caller cancels.
+            let abandoned = CancellationToken::new();
+            let _waiting = abandoned.clone().drop_guard();
+            env::spawn(open(config, abandoned)).await.unwrap_or_else(|e| {
+                let message = format!("opening the node did not complete: {e}");
+                Err(Error::new(ErrorKind::Unavailable, "START_FAILED", message))
+            })
+        })
+    }
+}
+
+async fn open(config: Config, abandoned: CancellationToken) -> Result<Node> {
+    fork::check_clean_fork()?;
+    // Otherwise a socket could get the descriptor of a closed standard stream.
+    if let Err(e) = descriptors::fill_standard() {
+        tracing::warn!(error = %e, "cannot reserve file descriptors 0 to 2");
+    }
+    if config.client_only && LockFile::of(config.dir()).is_free() {
+        return Err(not_running(&config));
+    }
+    let memory = MemoryFolder::named(config.dir())?;
+    let config = match &memory {
+        Some(claim) => config.in_memory(claim.0.path()),
+        None => {
+            // Resolve the path once, because a symbolic link in it may change.
+            let dir = canonical(config.dir())?;
+            config.at(dir)
+        }
+    };
+    if !config.client_only {
+        close_obstructing(&config).await;
+    }
+    let deadline = env::now() + config.timeout;
+    let opening = Opening { config, memory, deadline, abandoned };
+    if opening.config.may_be_client() || opening.config.client_only {
+        return opening.own_or_connect().await;
+    }
+    let local = opening.try_own().await?;
+    local.map(Node::new).ok_or_else(|| LockFile::of(opening.config.dir()).in_use())
+}
+
+/// One call of [`Node::open`].
+struct Opening {
+    config: Config,
+    memory: Option<Arc<Claim>>,
+    deadline: Instant,
+    abandoned: CancellationToken,
+}
+
+impl Opening {
+    /// Returns `None` if another process has the lock.
+    async fn try_own(&self) -> Result<Option<LocalNode>> {
+        let Opening { config, memory, deadline, abandoned } = self;
+        let start =
+            |directory, slot| boxed(start::start(config, directory, slot, *deadline, abandoned));
+        LocalNode::open(config, memory.clone(), *deadline, start).await
+    }
+
+    /// Tries both until the deadline, because the lock's holder may be starting or closing.
+    async fn own_or_connect(&self) -> Result<Node> {
+        let config = &self.config;
+        let lock_file = LockFile::of(config.dir());
+        let forked = FileId::at(config.dir()).ok().and_then(|id| fork::check_may_own(id).err());
+        let dialer = Dialer::new(config, forked.is_some())?;
+        let mut succession = match forked {
+            _ if config.client_only => Succession::Barred(not_running(config)),
+            Some(error) => Succession::Barred(error),
+            None => Succession::Eligible,
+        };
+        let (mut host, mut bind_until, mut refusals) = (None, env::now(), 0);
+        let mut deadline = self.deadline;
+        loop {
+            match &succession {
+                Succession::Eligible => match self.try_own().await {
+                    Ok(Some(local)) if is_test_client(config) && !lock_file.refuses_clients() => {
+                        (host, succession) = (Some(local), Succession::Owner);
+                        deadline = env::now() + config.timeout;
+                    }
+                    Ok(Some(local)) => return Ok(Node::new(local)),
+                    Ok(None) => bind_until = env::now() + BIND_WAIT,
+                    Err(e) if e.code() == "CONFIG_ADDRESS_IN_USE" && env::now() < bind_until => {}
+                    Err(e) => return Err(e),
+                },
+                Succession::Barred(error) if lock_file.is_free() => return Err(error.clone()),
+                _ => {}
+            }
+            let connect = dialer.connect(None, deadline);
+            let connected = self.abandoned.run_until_cancelled(connect).await;
+            if let Some(link) = connected.ok_or_else(Error::closed)?? {
+                return client::open(config, dialer, link, succession, host).await;
+            }
+            refusals = if lock_file.refuses_clients() { refusals + 1 } else { 0 };
+            if refusals >= MAX_REFUSALS || env::now() >= deadline {
+                return Err(if refusals > 0 { lock_file.in_use() } else { not_accepting(config) });
+            }
+            env::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+fn is_test_client(config: &Config) -> bool {
+    config.through_socket || std::env::var_os("QUORUMLITE_TEST_CLIENT").is_some_and(|on| on == "1")
+}
+
+fn not_running(config: &Config) -> Error {
+    let message = format!("no node is running in {}", config.dir().display());
+    Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
+}
+
+fn not_accepting(config: &Config) -> Error {
+    let message = format!(
+        "{} has locked {} but accepts no connections: it is suspended, is still starting, is out \
+         of file descriptors, or cannot create a socket in that directory (see its log)",
+        LockFile::of(config.dir()).holder(),
+        config.dir().display()
+    );
+    Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
+}

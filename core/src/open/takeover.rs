@@ -1,0 +1,157 @@
+//! The task that finds a client a new owner when its link ends, or makes its process the owner.
+//!
+//! The directory lock is the only election. The winner connects to its own socket too, so that
+//! calls in flight recover in the same way in every process.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::folder::{FileId, replaced};
+use quorumlite_cluster::config::{Config, Ports};
+use quorumlite_cluster::{StoredIdentity, hex};
+
+use super::start::start;
+use crate::local::LocalNode;
+use crate::protocol::Owner;
+use crate::remote::{Attachment, Link};
+
+/// The pause between attempts to lock and to connect.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The pause once there has been no owner for [`START_TIMEOUT`].
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long an address in use is retried. A killed process may release its lock before its ports.
+pub(super) const BIND_WAIT: Duration = Duration::from_millis(500);
+/// How long a client that would serve fewer addresses leaves the lock to the others.
+const YIELD_TIME: Duration = Duration::from_millis(200);
+/// How long a client that could not start the node leaves the lock to the others.
+const FAILURE_DELAY: Duration = Duration::from_secs(1);
+/// The minimum time for starting the node, however short the handle's timeout is.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Whether a client may take over.
+pub(super) enum Succession {
+    Eligible,
+    /// It may not, and reports this error while there is no owner.
+    Barred(Error),
+    /// Its process owns the node already.
+    Owner,
+}
+
+struct Takeover {
+    config: Config,
+    attachment: Arc<Attachment>,
+    succession: Succession,
+    /// Distinguishes the directory from a copy at the same path.
+    folder: Option<FileId>,
+}
+
+/// Starts the task, which does not keep the handle open.
+pub(super) fn spawn(config: Config, attachment: Arc<Attachment>, succession: Succession) {
+    let (tracker, folder) = (attachment.task.clone(), FileId::at(config.dir()).ok());
+    env::spawn_tracked(&tracker, Takeover { config, attachment, succession, folder }.run());
+}
+
+impl Takeover {
+    async fn run(mut self) {
+        loop {
+            let old = self.attachment.last_link();
+            if self.attachment.stop.run_until_cancelled(old.ended()).await.is_none() {
+                return;
+            }
+            match self.reconnect(old.owner()).await {
+                Ok(link) => self.attachment.set_link(link),
+                Err(error) => return self.attachment.fail(error),
+            }
+        }
+    }
+
+    /// Fails only if the handle has closed or its directory is gone.
+    async fn reconnect(&mut self, previous: &Owner) -> Result<Link> {
+        let attachment = self.attachment.clone();
+        if let Succession::Barred(reason) = &self.succession {
+            attachment.set_obstacle(reason);
+        }
+        let mut ports =
+            Ports { cluster: previous.cluster_port as u16, http: previous.http_port as u16 };
+        let serves_less = (ports.cluster != 0 && self.config.listen.is_none())
+            || (ports.http != 0 && self.config.http.address.is_none());
+        let began = env::now();
+        let mut lock_at = if serves_less { began + YIELD_TIME } else { began };
+        let mut bind_until = lock_at + BIND_WAIT;
+        loop {
+            // A failure to read the directory does not prove that it is gone.
+            if matches!(self.is_same_directory(previous), Ok(false)) {
+                return Err(replaced(self.config.dir()));
+            }
+            if matches!(self.succession, Succession::Eligible) && env::now() >= lock_at {
+                match self.try_own(previous, ports).await {
+                    Ok(Some(node)) => {
+                        tracing::info!(previous = previous.pid, "this process now owns the node");
+                        attachment.dialer.promote(node);
+                        self.succession = Succession::Owner;
+                    }
+                    Ok(None) => bind_until = env::now() + BIND_WAIT,
+                    Err(_) if attachment.stop.is_cancelled() => {}
+                    Err(e) if e.code() == "CONFIG_ADDRESS_IN_USE" && env::now() < bind_until => {}
+                    Err(error) => {
+                        // Another program may have the port that was chosen for port 0.
+                        if error.code() == "CONFIG_ADDRESS_IN_USE" {
+                            ports = Ports::default();
+                        }
+                        self.report(&error.context("this process cannot take over"));
+                        lock_at = env::now() + FAILURE_DELAY;
+                    }
+                }
+            }
+            let connect = attachment.dialer.connect(Some(previous), env::now() + START_TIMEOUT);
+            match attachment.stop.run_until_cancelled(connect).await.ok_or_else(Error::closed)? {
+                Ok(Some(link)) => return Ok(link),
+                Ok(None) => {}
+                Err(error) => self.report(&error),
+            }
+            let is_recent = env::since(began) < START_TIMEOUT;
+            let pause = env::sleep(if is_recent { POLL_INTERVAL } else { SLOW_POLL_INTERVAL });
+            attachment.stop.run_until_cancelled(pause).await.ok_or_else(Error::closed)?;
+        }
+    }
+
+    /// Returns `None` if another process has the lock.
+    async fn try_own(&self, previous: &Owner, ports: Ports) -> Result<Option<LocalNode>> {
+        let config = &self.config.for_takeover(ports);
+        let deadline = env::now() + config.timeout.max(START_TIMEOUT);
+        let start = |directory, slot| {
+            boxed(async move {
+                self.check_directory(previous)?;
+                start(config, directory, slot, deadline, &self.attachment.stop).await
+            })
+        };
+        let Some(node) = LocalNode::open(config, None, deadline, start).await? else {
+            return Ok(None);
+        };
+        // Another handle in this process may have started the node, in a new directory.
+        self.check_directory(previous)?;
+        Ok(Some(node))
+    }
+
+    fn check_directory(&self, previous: &Owner) -> Result<()> {
+        if self.is_same_directory(previous)? { Ok(()) } else { Err(replaced(self.config.dir())) }
+    }
+
+    /// Whether the path still leads to the node and the cluster that `previous` served.
+    fn is_same_directory(&self, previous: &Owner) -> Result<bool> {
+        let dir = self.config.dir();
+        let Some(stored) = StoredIdentity::read(dir)? else { return Ok(false) };
+        Ok(stored.directory_id.is_some_and(|id| id[..] == previous.directory_id[..])
+            && stored.cluster_id.is_some_and(|id| hex(&id) == previous.cluster_id)
+            && FileId::at(dir).ok().zip(self.folder).is_none_or(|(now, before)| now == before))
+    }
+
+    fn report(&self, error: &Error) {
+        if self.attachment.set_obstacle(error) {
+            tracing::warn!(%error, "waiting for a process to serve the node");
+        }
+    }
+}
