@@ -16,7 +16,7 @@ use quorumlite_base::host::memory_folder::{Claim, MemoryFolder};
 use quorumlite_base::host::{descriptors, fork};
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{LockFile, canonical};
-use takeover::{BIND_WAIT, POLL_INTERVAL, Succession};
+use takeover::{POLL_INTERVAL, RELEASE_WAIT, Succession, is_still_held};
 use tokio_util::sync::CancellationToken;
 
 use crate::driver::close_obstructing;
@@ -113,7 +113,7 @@ impl Opening {
             Some(error) => Succession::Barred(error),
             None => Succession::Eligible,
         };
-        let (mut host, mut bind_until, mut refusals) = (None, env::now(), 0);
+        let (mut host, mut retry_until, mut refusals) = (None, env::now(), 0);
         let mut deadline = self.deadline;
         loop {
             match &succession {
@@ -123,8 +123,8 @@ impl Opening {
                         deadline = env::now() + config.timeout;
                     }
                     Ok(Some(local)) => return Ok(Node::new(local)),
-                    Ok(None) => bind_until = env::now() + BIND_WAIT,
-                    Err(e) if e.code() == "CONFIG_ADDRESS_IN_USE" && env::now() < bind_until => {}
+                    Ok(None) => retry_until = env::now() + RELEASE_WAIT,
+                    Err(e) if is_still_held(&e) && env::now() < retry_until => {}
                     Err(e) => return Err(e),
                 },
                 Succession::Barred(error) if lock_file.is_free() => return Err(error.clone()),

@@ -22,8 +22,8 @@ use crate::remote::{Attachment, Link};
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The pause once there has been no owner for [`START_TIMEOUT`].
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long an address in use is retried. A killed process may release its lock before its ports.
-pub(super) const BIND_WAIT: Duration = Duration::from_millis(500);
+/// How long an error is retried if [`is_still_held`] applies.
+pub(super) const RELEASE_WAIT: Duration = Duration::from_millis(500);
 /// How long a client that would serve fewer addresses leaves the lock to the others.
 const YIELD_TIME: Duration = Duration::from_millis(200);
 /// How long a client that could not start the node leaves the lock to the others.
@@ -80,7 +80,7 @@ impl Takeover {
             || (ports.http != 0 && self.config.http.address.is_none());
         let began = env::now();
         let mut lock_at = if serves_less { began + YIELD_TIME } else { began };
-        let mut bind_until = lock_at + BIND_WAIT;
+        let mut retry_until = lock_at + RELEASE_WAIT;
         loop {
             // A failure to read the directory does not prove that it is gone.
             if matches!(self.is_same_directory(previous), Ok(false)) {
@@ -93,9 +93,9 @@ impl Takeover {
                         attachment.dialer.promote(node);
                         self.succession = Succession::Owner;
                     }
-                    Ok(None) => bind_until = env::now() + BIND_WAIT,
+                    Ok(None) => retry_until = env::now() + RELEASE_WAIT,
                     Err(_) if attachment.stop.is_cancelled() => {}
-                    Err(e) if e.code() == "CONFIG_ADDRESS_IN_USE" && env::now() < bind_until => {}
+                    Err(e) if is_still_held(&e) && env::now() < retry_until => {}
                     Err(error) => {
                         // Another program may have the port that was chosen for port 0.
                         if error.code() == "CONFIG_ADDRESS_IN_USE" {
@@ -154,4 +154,10 @@ impl Takeover {
             tracing::warn!(%error, "waiting for a process to serve the node");
         }
     }
+}
+
+/// Whether a killed owner may have caused `error`. The system can release its directory lock before
+/// its ports and its database lock.
+pub(super) fn is_still_held(error: &Error) -> bool {
+    matches!(error.code(), "CONFIG_ADDRESS_IN_USE" | "CONFIG_DATABASE_IN_USE")
 }
