@@ -12,8 +12,10 @@ use quorumlite_base::statement::{ExecuteResult, Rows, Statement};
 use tokio_util::task::TaskTracker;
 
 use crate::local::{LocalNode, ReadOptions, WriteOptions};
+use crate::protocol::DatabaseSettings;
 use crate::remote::RemoteNode;
 use crate::row_stream::RowStream;
+use crate::write_queue::{PendingAdmission, WriteQueue, grouped_write};
 
 /// How a handle was opened. That variant holds the handle's defaults and lifetime for good.
 #[derive(Clone)]
@@ -44,12 +46,6 @@ impl Backend {
             Backend::Local(node) => Route::Local(node),
             Backend::Remote(node) => node.promoted().map_or(Route::Remote(node), Route::Local),
         }
-    }
-
-    /// Marks a caller that has no remote implementation yet.
-    pub(crate) fn unported(&self) -> &LocalNode {
-        let Route::Local(node) = self.route() else { todo!() };
-        node
     }
 
     /// Fails with `Closed` once the handle has started closing.
@@ -133,6 +129,32 @@ impl Backend {
         match self.route() {
             Route::Local(node) => Either::Left(node.write(statements, options)),
             Route::Remote(node) => Either::Right(node.write(statements, options)),
+        }
+    }
+
+    /// A handle keeps its queue after a takeover, which preserves the order of its writes.
+    pub(crate) fn queue(&self) -> &Arc<WriteQueue> {
+        both!(self, node => node.queue())
+    }
+
+    /// Gives a write its position in the queue.
+    pub(crate) fn enqueue(
+        &self,
+        statement: Statement,
+        key: Option<&str>,
+    ) -> Result<PendingAdmission> {
+        self.check_open()?;
+        let write = grouped_write(statement, key)?;
+        match self {
+            Backend::Local(node) => node.queue().enter(write, node.core()?, node.runtime()),
+            Backend::Remote(node) => node.queue().enter(write, node, node.runtime()),
+        }
+    }
+
+    pub(crate) async fn database_settings(&self) -> Result<DatabaseSettings> {
+        match self.route() {
+            Route::Local(node) => node.database_settings(),
+            Route::Remote(node) => node.database_settings().await,
         }
     }
 

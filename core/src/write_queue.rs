@@ -7,17 +7,17 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use quorumlite_base::boxed::Boxed;
 use quorumlite_base::env;
 use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::statement::ExecuteResult;
+use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::sync::Mutex;
+use quorumlite_cluster::GroupedWrite;
 use quorumlite_cluster::consensus::{MAX_BYTES, MAX_COMMANDS, stopped_maybe_applied};
-use quorumlite_cluster::{ClusterCore, GroupedWrite};
-use quorumlite_sqlite::CommandResult;
+use quorumlite_sqlite::{CommandResult, Key};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -30,6 +30,17 @@ const CAPACITY_BYTES: usize = 16 << 20;
 const CLOSE_WAIT: Duration = Duration::from_secs(5);
 
 type Outcome = Option<Result<ExecuteResult>>;
+
+/// Sends independent writes that fit in one log entry.
+pub(crate) trait GroupSender: Send + Sync + 'static {
+    /// Applies `writes` in order, each exactly once, and returns a result for each. Later reads see
+    /// them. This works while the handle closes.
+    fn send_group<'a>(
+        &'a self,
+        writes: &'a [GroupedWrite],
+        deadline: Instant,
+    ) -> Boxed<'a, Vec<CommandResult>>;
+}
 
 /// A write accepted by [`Node::enqueue`](crate::Node::enqueue). Dropping this does not cancel the
 /// write.
@@ -108,13 +119,11 @@ impl Waiting {
 }
 
 impl WriteQueue {
-    /// Appends a write, and starts the sender if it is idle. `session` advances as writes are
-    /// applied.
+    /// Appends a write, and starts the sender if it is idle.
     pub(crate) fn enter(
         self: &Arc<Self>,
         write: GroupedWrite,
-        core: &Arc<ClusterCore>,
-        session: &Arc<AtomicU64>,
+        sender: &(impl GroupSender + Clone),
         runtime: &env::Spawner,
     ) -> Result<PendingAdmission> {
         let (outcome, receiver) = watch::channel(None);
@@ -129,8 +138,8 @@ impl WriteQueue {
         state.let_in();
         if !state.running {
             state.running = true;
-            let (core, queue, session) = (core.clone(), self.clone(), session.clone());
-            runtime.spawn(async move { queue.send_all(&core, &session).await });
+            let (queue, sender) = (self.clone(), sender.clone());
+            runtime.spawn(async move { queue.send_all(&sender).await });
         }
         drop(state);
         let slot = QueueSlot { queue: self.clone(), number: Some(number) };
@@ -249,7 +258,7 @@ impl State {
 
 impl WriteQueue {
     /// Sends one group after the other, until none is left.
-    async fn send_all(&self, core: &ClusterCore, session: &AtomicU64) {
+    async fn send_all(&self, sender: &dyn GroupSender) {
         loop {
             let group = {
                 let mut state = self.state.lock();
@@ -263,18 +272,15 @@ impl WriteQueue {
             let size: usize = group.iter().map(Waiting::size).sum();
             let (writes, outcomes): (Vec<_>, Vec<_>) =
                 group.into_iter().map(|waiting| (waiting.write, waiting.outcome)).unzip();
-            let started = env::now();
             let results = tokio::select! {
                 biased;
-                results = core.writes.execute_group(&writes, started + FOREVER) => results,
+                results = sender.send_group(&writes, env::now() + FOREVER) => results,
                 () = self.abandoned.cancelled() => {
                     vec![Err(stopped_maybe_applied(&Error::closed())); writes.len()]
                 }
             };
-            core.counters.write_latency.record(env::since(started));
             for (outcome, result) in outcomes.iter().zip(results) {
-                core.counters.wrote(&result);
-                settle(outcome, result, session);
+                settle(outcome, only_result(result));
             }
             let mut state = self.state.lock();
             state.sent = None;
@@ -342,19 +348,21 @@ pub(crate) fn group_len<'a>(writes: impl Iterator<Item = &'a GroupedWrite>) -> u
     fits.count()
 }
 
-/// Returns the result of a grouped write, and advances `session` to its log index.
-pub(crate) fn observe(result: CommandResult, session: &AtomicU64) -> Result<ExecuteResult> {
-    let result = result.and_then(|mut results| results.pop().ok_or_else(Error::closed));
-    let index = match &result {
-        Ok(done) => Some(done.index),
-        Err(error) => error.index(),
-    };
-    session.fetch_max(index.unwrap_or(0), Ordering::AcqRel);
-    result
+/// # Errors
+/// `Config` (`CONFIG_KEY`) for an invalid idempotency key.
+pub(crate) fn grouped_write(statement: Statement, key: Option<&str>) -> Result<GroupedWrite> {
+    let key = key.map(|key| Key::of_write(key, std::slice::from_ref(&statement))).transpose()?;
+    Ok(GroupedWrite { statement, key, id: None })
 }
 
-fn settle(outcome: &watch::Sender<Outcome>, result: CommandResult, session: &AtomicU64) {
-    let result = observe(result, session);
+/// The result of a command with one statement.
+pub(crate) fn only_result(result: CommandResult) -> Result<ExecuteResult> {
+    result?.pop().ok_or_else(|| {
+        Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a write without a result")
+    })
+}
+
+fn settle(outcome: &watch::Sender<Outcome>, result: Result<ExecuteResult>) {
     if let Err(error) = &result
         && outcome.receiver_count() == 0
     {

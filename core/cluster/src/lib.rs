@@ -43,7 +43,8 @@ pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_direc
 pub use lock_file::LockFile;
 pub use registry::{Registry, Slot};
 pub use routing::{
-    GroupedWrite, MAX_COMMAND_BYTES, MAX_STATEMENTS, WaitLimits, WriteGuard, check_size,
+    ExternalId, GroupedWrite, MAX_COMMAND_BYTES, MAX_STATEMENTS, RequestId, RequestIds, WaitLimits,
+    WriteGuard, check_size, group_from_proto, group_to_proto,
 };
 
 pub use self::core::ClusterCore;

@@ -31,6 +31,7 @@ pub struct Replica {
     /// Handles share it because connections to one SQLite file see each other's commits.
     pub session_index: Arc<AtomicU64>,
     /// A random number that almost always distinguishes this run of the node from earlier ones.
+    /// Never 0, which marks the locks of other processes.
     pub incarnation: u16,
     /// The term and index of a committed membership that excludes this node.
     removal: Mutex<Option<(u64, u64)>>,
@@ -48,7 +49,7 @@ impl Replica {
         address: Option<String>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            incarnation: env::random::u32().unwrap_or(0) as u16,
+            incarnation: (env::random::u32().unwrap_or(0) as u16).max(1),
             client,
             consensus,
             server,

@@ -21,8 +21,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::catalog;
 use super::fetcher::{Batch, Fetcher, LOCK_TTL};
-use super::reader::{FeedReader, RETRY_DELAY};
-use crate::local::{LocalNode, WriteOptions};
+use super::reader::RETRY_DELAY;
+use super::source::FeedSource;
+use crate::backend::Backend;
+use crate::local::WriteOptions;
 use crate::lock::{Lock, LockOptions, Queues, release_abandoned, try_lock};
 
 /// A consumer from [`Node::feed`](crate::Node::feed). One consumer of a feed is active in the
@@ -44,8 +46,8 @@ use crate::lock::{Lock, LockOptions, Queues, release_abandoned, try_lock};
 pub struct Feed(Arc<Consumer>);
 
 struct Consumer {
-    node: LocalNode,
-    feed: FeedReader,
+    node: Backend,
+    feed: FeedSource,
     batches: tokio::sync::Mutex<mpsc::Receiver<Batch>>,
     delivery: Mutex<Delivery>,
     closed: AtomicBool,
@@ -93,15 +95,15 @@ impl Delivery {
 }
 
 impl Feed {
-    pub(crate) async fn open(node: LocalNode, queues: Arc<Queues>, name: String) -> Result<Feed> {
-        let state = catalog::find_without_webhook(&node, &name).await?;
+    pub(crate) async fn open(node: Backend, queues: Arc<Queues>, name: String) -> Result<Feed> {
+        let id = catalog::find_without_webhook(&node, &name).await?;
         release_abandoned(&node, &feeds::lock_name(&name)).await?;
         // Try before returning, so that the consumer that opens first is the active one.
         let options = LockOptions { ttl: Some(LOCK_TTL), timeout: None };
         let lock = try_lock(&node, &feeds::lock_name(&name), options).await?;
         let lock = lock.map(Lock::accepting_late_renewals);
         let token = lock.as_ref().map(|lock| lock.token());
-        let feed = FeedReader::new(&node, state)?;
+        let feed = FeedSource::new(&node, id)?;
         let (batches, receiver) = mpsc::channel(1);
         let mut fetcher = Fetcher { node: node.clone(), queues, feed: feed.clone(), batches, lock };
         let consumer = Consumer {
@@ -151,9 +153,9 @@ impl Feed {
     }
 
     /// The next commit of the current batch, if it has one.
-    pub(crate) fn pop(&self) -> Result<Option<Commit>> {
+    fn pop(&self) -> Result<Option<Commit>> {
         self.check_open()?;
-        self.0.delivery.lock().pop(&self.0.feed.name)
+        self.0.delivery.lock().pop(self.0.feed.name())
     }
 
     async fn receive(&self) -> Result<Commit> {
@@ -183,11 +185,8 @@ impl Feed {
     pub fn ack(&self, position: u64) -> impl Future<Output = Result<()>> + Send {
         boxed(async move {
             let (node, token) = (&self.0.node, self.token_for(position)?);
-            let database = node.core()?.consensus.database();
-            let statement = feeds::acknowledge(&self.0.feed.name, position, Some(token));
-            let results = node.write([statement].into(), WriteOptions::default()).await?;
-            database.note_claim(results.last().map_or(0, |last| last.index));
-            Ok(())
+            let statement = feeds::acknowledge(self.0.feed.name(), position, Some(token));
+            node.write([statement].into(), WriteOptions::default()).await.map(drop)
         })
     }
 
@@ -199,14 +198,14 @@ impl Feed {
     /// `Conflict` (`CONFLICT_FEED`) on a standby; `Closed` after [`Feed::close`]; the permanent
     /// errors of [`Feed::next`].
     pub fn ack_statement(&self, position: u64) -> Result<Statement> {
-        Ok(feeds::acknowledge_once(&self.0.feed.name, position, self.token_for(position)?))
+        Ok(feeds::acknowledge_once(self.0.feed.name(), position, self.token_for(position)?))
     }
 
     fn token_for(&self, position: u64) -> Result<u64> {
         self.check_open()?;
         let mut delivery = self.0.delivery.lock();
         delivery.outstanding = delivery.outstanding.filter(|delivered| *delivered > position);
-        let name = &self.0.feed.name;
+        let name = self.0.feed.name();
         delivery.token.ok_or_else(|| {
             conflict(format!(
                 "this consumer of the feed {name:?} is a standby and cannot acknowledge"
@@ -215,7 +214,7 @@ impl Feed {
     }
 
     fn check_open(&self) -> Result<()> {
-        self.0.stop.reason().map_or_else(|| self.0.feed.positions().map(drop), Err)
+        self.0.stop.reason().map_or_else(|| self.0.feed.check(), Err)
     }
 
     /// Closes this consumer and waits until a standby can take over. The feed keeps recording.
@@ -250,7 +249,7 @@ impl Drop for Consumer {
 
 impl fmt::Debug for Feed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Feed").field("name", &self.0.feed.name).finish_non_exhaustive()
+        f.debug_struct("Feed").field("name", &self.0.feed.name()).finish_non_exhaustive()
     }
 }
 

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use quorumlite_base::changes::Commit;
 use quorumlite_base::env;
-use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Effect, Error, Result};
 use quorumlite_sqlite::feeds;
 use tokio::sync::mpsc;
 
-use super::reader::{FeedReader, RETRY_DELAY};
-use crate::local::LocalNode;
+use super::reader::RETRY_DELAY;
+use super::source::FeedSource;
+use crate::backend::{Backend, Route};
 use crate::lock::{Lock, LockOptions, Queues, lock};
 
 /// A standby takes over at most this long after the active consumer has died.
@@ -29,9 +29,9 @@ pub(super) struct Batch {
 }
 
 pub(super) struct Fetcher {
-    pub node: LocalNode,
+    pub node: Backend,
     pub queues: Arc<Queues>,
-    pub feed: FeedReader,
+    pub feed: FeedSource,
     pub batches: mpsc::Sender<Batch>,
     /// `None` on a standby.
     pub lock: Option<Arc<Lock>>,
@@ -40,10 +40,9 @@ pub(super) struct Fetcher {
 impl Fetcher {
     /// Runs until a permanent error. The caller must then call [`Fetcher::release`].
     pub(super) async fn run(&mut self) -> Result<Infallible> {
-        let (consensus, feed) = (self.node.core()?.consensus.clone(), self.feed.clone());
+        let feed = self.feed.clone();
         tokio::select! {
             biased;
-            error = consensus.stopped() => Err(error),
             error = feed.ended() => error,
             error = self.fetch_when_active() => error,
         }
@@ -73,9 +72,11 @@ impl Fetcher {
     }
 
     async fn acquire(&self) -> Result<Lock> {
-        let name = feeds::lock_name(&self.feed.name);
+        let name = feeds::lock_name(self.feed.name());
         loop {
-            self.node.core()?.replica.check_running()?;
+            if let Route::Local(node) = self.node.route() {
+                node.core()?.replica.check_running()?;
+            }
             let options = LockOptions { ttl: Some(LOCK_TTL), timeout: Some(LOCK_TIMEOUT) };
             match lock(&self.node, &self.queues, &name, options).await {
                 Err(error) if error.retryable() || error.effect() == Effect::Unknown => {}
@@ -86,23 +87,13 @@ impl Fetcher {
     }
 
     async fn fetch(&self, lock: &Arc<Lock>) -> Result<Infallible> {
-        // The token is a log index that no acknowledgement of an earlier consumer follows.
-        self.node.core()?.replica.wait_applied(lock.token(), env::now() + FOREVER).await?;
-        let (mut feed, mut after) = (self.feed.clone(), 0);
+        let mut after = 0;
         loop {
             // Wait for room before reading, so that a slow consumer gets full batches.
             let permit = self.batches.reserve().await.map_err(|_| Error::closed())?;
-            let (acknowledged, newest) = feed.positions()?;
-            after = acknowledged.max(after);
-            let commits =
-                if newest > after { feed.read(&self.node, after).await? } else { Vec::new() };
-            if commits.first().is_some_and(|first| first.position == after + 1) {
-                after += commits.len() as u64;
-                permit.send(Batch { lock: lock.clone(), commits: commits.into() });
-            } else {
-                // A gap means that an acknowledgement or a drop was applied since `positions`.
-                feed.changed().await?;
-            }
+            let commits = self.feed.fetch(lock.token(), after).await?;
+            after = commits.last().map_or(after, |last| last.position);
+            permit.send(Batch { lock: lock.clone(), commits: commits.into() });
         }
     }
 }

@@ -1,6 +1,7 @@
 //! [`FeedReader`]: follows one feed on the local replica, and reads its records.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::time::Duration;
 
 use quorumlite_base::changes::Commit;
@@ -13,64 +14,87 @@ use tokio::sync::watch;
 
 use super::catalog;
 use crate::local::LocalNode;
+use crate::protocol::FeedId;
 
 /// The encoded size of a batch. A consumer has at most two batches in memory.
 const BATCH_BYTES: usize = 1 << 20;
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
-pub(super) struct FeedReader {
-    pub name: String,
-    /// Distinguishes the feed from a later one with the same name.
-    start: u64,
+pub(crate) struct FeedReader {
+    node: LocalNode,
+    pub(super) id: FeedId,
     states: watch::Receiver<Vec<FeedState>>,
 }
 
 impl FeedReader {
-    pub(super) fn new(node: &LocalNode, feed: FeedState) -> Result<FeedReader> {
+    pub(crate) fn new(node: &LocalNode, id: FeedId) -> Result<FeedReader> {
         let states = node.core()?.consensus.database().watch_feeds();
-        Ok(FeedReader { name: feed.name, start: feed.start, states })
+        Ok(FeedReader { node: node.clone(), id, states })
     }
 
     /// The acknowledged and the newest position. Fails if the feed was dropped or is lost.
     pub(super) fn positions(&self) -> Result<(u64, u64)> {
         let states = self.states.borrow();
-        match states.iter().find(|feed| feed.name == self.name && feed.start == self.start) {
+        match states.iter().find(|feed| feed.name == self.id.name && feed.start == self.id.start) {
             None => {
-                let message = format!("the feed {:?} was dropped while it was open", self.name);
+                let message = format!("the feed {:?} was dropped while it was open", self.id.name);
                 Err(Error::config("CONFIG_FEED_UNKNOWN", message))
             }
-            Some(feed) if feed.lost => Err(feeds::lost(&self.name)),
+            Some(feed) if feed.lost => Err(feeds::lost(&self.id.name)),
             Some(feed) => Ok((feed.acknowledged, feed.position)),
         }
     }
 
-    pub(super) async fn changed(&mut self) -> Result<()> {
+    async fn changed(&mut self) -> Result<()> {
         self.states.changed().await.map_err(|_| Error::closed())
     }
 
-    /// Waits until the feed is dropped or lost.
-    pub(super) async fn ended(mut self) -> Result<Infallible> {
+    /// Waits until the feed is dropped or lost, or the node stops.
+    pub(crate) async fn ended(mut self) -> Result<Infallible> {
+        let consensus = self.node.core()?.consensus.clone();
+        let mut stopped = pin!(consensus.stopped());
         loop {
             self.positions()?;
+            tokio::select! {
+                biased;
+                error = &mut stopped => return Err(error),
+                changed = self.changed() => changed?,
+            }
+        }
+    }
+
+    /// Waits for unacknowledged commits after `after`, for the consumer with this fencing token.
+    /// Also returns the feed's newest position before they were read.
+    pub(crate) async fn fetch(mut self, token: u64, after: u64) -> Result<(Vec<Commit>, u64)> {
+        // The token is a log index that no acknowledgement of an earlier consumer follows.
+        self.node.core()?.replica.wait_applied(token, env::now() + FOREVER).await?;
+        loop {
+            let (acknowledged, newest) = self.positions()?;
+            let after = acknowledged.max(after);
+            let commits = if newest > after { self.read(after).await? } else { Vec::new() };
+            if commits.first().is_some_and(|first| first.position == after + 1) {
+                return Ok((commits, newest));
+            }
+            // A gap means that an acknowledgement or a drop was applied since `positions`.
             self.changed().await?;
         }
     }
 
     /// The stored commits after `after`. Retries a read that a checkpoint or a snapshot
     /// installation interrupts.
-    pub(super) async fn read(&self, node: &LocalNode, after: u64) -> Result<Vec<Commit>> {
+    async fn read(&self, after: u64) -> Result<Vec<Commit>> {
         use ErrorKind::{Closed, Config, Corruption};
         loop {
-            let database = node.core()?.consensus.database().clone();
-            let (name, read_guard) = (self.name.clone(), node.reads().token());
+            let database = self.node.core()?.consensus.database().clone();
+            let (name, read_guard) = (self.id.name.clone(), self.node.reads().token());
             let read = blocking::run(move || {
                 let _read_guard = read_guard;
                 database.feed_records(&name, after, BATCH_BYTES)
             });
             match read.await.map_err(|e| Error::closed().with_source(e))? {
                 Err(error) if !matches!(error.kind(), Closed | Config | Corruption) => {
-                    tracing::warn!(feed = self.name, %error, "cannot read a feed; retrying");
+                    tracing::warn!(feed = self.id.name, %error, "cannot read a feed; retrying");
                 }
                 result => return result,
             }
@@ -87,7 +111,8 @@ pub(crate) async fn read(
     timeout: Option<Duration>,
 ) -> Result<Vec<Commit>> {
     let deadline = env::now() + timeout.unwrap_or(FOREVER).min(FOREVER);
-    let mut feed = FeedReader::new(node, catalog::find(node, name).await?)?;
+    let start = catalog::find(node, name).await?.start;
+    let mut feed = FeedReader::new(node, FeedId { name: name.to_owned(), start })?;
     loop {
         let (acknowledged, newest) = feed.positions()?;
         let after = after.unwrap_or(acknowledged);
@@ -98,7 +123,7 @@ pub(crate) async fn read(
             );
             return Err(Error::config("CONFIG_FEED", message));
         }
-        let commits = if newest > after { feed.read(node, after).await? } else { Vec::new() };
+        let commits = if newest > after { feed.read(after).await? } else { Vec::new() };
         if commits.first().is_some_and(|first| first.position == after + 1) {
             return Ok(commits);
         }

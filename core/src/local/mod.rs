@@ -1,11 +1,11 @@
 //! [`LocalNode`]: the state of one handle to a node in this process: its lifetime, default options
 //! and write queue. Transactions, sessions, locks and backups are built on it.
 
-mod grouped_writes;
 mod lazy_timers;
 mod open;
 mod options;
 mod read;
+mod writes;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,16 +21,15 @@ use quorumlite_base::env;
 use quorumlite_base::env::{FOREVER, InjectedBug};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::memory_folder::Claim;
-use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::config::Config;
-use quorumlite_cluster::{ClusterCore, GroupedWrite, Slot, WaitLimits};
-use quorumlite_sqlite::Key;
+use quorumlite_cluster::{ClusterCore, Slot};
 pub(crate) use read::STREAM_IDLE;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::write_queue::{PendingAdmission, WriteQueue};
+use crate::protocol::DatabaseSettings;
+use crate::write_queue::WriteQueue;
 
 /// A handle to a node in this process. Clones close together.
 #[derive(Clone)]
@@ -41,7 +40,7 @@ pub(crate) struct LocalNode {
 struct Handle {
     core: Arc<ClusterCore>,
     slot: Slot,
-    /// This handle does not keep the node open: see [`crate::ipc`].
+    /// This handle does not keep the node open.
     is_weak: bool,
     /// Holds the name of an in-memory node until `close` is called.
     memory: Mutex<Option<Arc<Claim>>>,
@@ -125,21 +124,16 @@ impl LocalNode {
         &self.handle.writes
     }
 
-    pub(crate) fn queue(&self) -> &WriteQueue {
+    pub(crate) fn queue(&self) -> &Arc<WriteQueue> {
         &self.handle.queue
     }
 
-    /// Gives a write its position in the queue.
-    pub(crate) fn enqueue(
-        &self,
-        statement: Statement,
-        key: Option<&str>,
-    ) -> Result<PendingAdmission> {
-        let core = self.core()?;
-        let key =
-            key.map(|key| Key::of_write(key, std::slice::from_ref(&statement))).transpose()?;
-        let Handle { queue, runtime, .. } = &*self.handle;
-        queue.enter(GroupedWrite { statement, key }, core, &core.replica.session_index, runtime)
+    pub(crate) fn database_settings(&self) -> Result<DatabaseSettings> {
+        let database = self.core()?.consensus.database();
+        Ok(DatabaseSettings {
+            feature_version: database.feature_version().load(Ordering::Acquire),
+            checks_foreign_keys: self.checks_foreign_keys(),
+        })
     }
 
     pub(crate) fn lazy_timers(&self) -> &LazyTimers {
@@ -193,43 +187,6 @@ impl LocalNode {
     /// The index that another node must have applied to keep this handle's reads monotonic.
     pub(crate) fn position_upper_bound(&self) -> u64 {
         self.position().max(self.handle.read_upper_bound.load(Ordering::Acquire))
-    }
-
-    /// On the leader, `statements` is shared with the apply thread.
-    pub(crate) fn write(
-        &self,
-        statements: Arc<[Statement]>,
-        options: WriteOptions,
-    ) -> impl Future<Output = Result<Vec<ExecuteResult>>> {
-        self.write_within(statements, options.key, self.deadline(options.timeout).into())
-    }
-
-    /// As [`LocalNode::write`], with a session's limits.
-    pub(crate) async fn write_within(
-        &self,
-        statements: Arc<[Statement]>,
-        key: Option<String>,
-        limits: WaitLimits,
-    ) -> Result<Vec<ExecuteResult>> {
-        let _in_flight = self.handle.writes.token();
-        let core = self.core()?;
-        if statements.is_empty() {
-            return Ok(Vec::new());
-        }
-        let key = key.as_deref().map(|key| Key::of_write(key, &statements)).transpose()?;
-        let started = env::now();
-        let results = core.writes.execute(&statements, key.as_ref(), limits).await;
-        core.counters.write_latency.record(env::since(started));
-        core.counters.wrote(&results);
-        let seen = match &results {
-            Ok(results) => results.last().map(|last| last.index),
-            // The caller may want to read the conflicting row.
-            Err(error) => error.index(),
-        };
-        if let Some(index) = seen {
-            self.advance_to(index);
-        }
-        results
     }
 
     /// See [`Node::close`](crate::Node::close).

@@ -8,12 +8,14 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::random::random_u64;
-use quorumlite_sqlite::leases::Claim;
 
 use super::held::Lock;
-use super::keeper::{AcquireResult, take};
+use super::keeper::{AcquireResult, CLIENT_INCARNATION, take};
 use super::watch::{LeaseWatcher, check_name};
-use crate::local::{LocalNode, WriteOptions};
+use crate::backend::{Backend, Route};
+use crate::local::WriteOptions;
+use crate::protocol::subscription_call::Call;
+use crate::protocol::{Claim, WaitUntilFree, to_micros};
 
 const DEFAULT_TTL: Duration = Duration::from_secs(15);
 const MIN_TTL: Duration = Duration::from_millis(100);
@@ -54,7 +56,7 @@ impl Queues {
 
 /// See [`Node::lock`](crate::Node::lock).
 pub(crate) async fn lock(
-    node: &LocalNode,
+    node: &Backend,
     queues: &Queues,
     name: &str,
     options: LockOptions,
@@ -80,7 +82,7 @@ pub(crate) async fn lock(
 
 /// See [`Node::try_lock`](crate::Node::try_lock).
 pub(crate) async fn try_lock(
-    node: &LocalNode,
+    node: &Backend,
     name: &str,
     options: LockOptions,
 ) -> Result<Option<Lock>> {
@@ -92,13 +94,19 @@ pub(crate) async fn try_lock(
 }
 
 /// Releases the lock `name` if an earlier run of this node holds it. That run has ended, because
-/// this one has its data directory.
-pub(crate) async fn release_abandoned(node: &LocalNode, name: &str) -> Result<()> {
+/// this one has its data directory. Its clients may still be running, and keep their locks.
+pub(crate) async fn release_abandoned(node: &Backend, name: &str) -> Result<()> {
+    let node = match node.route() {
+        Route::Local(node) => node,
+        Route::Remote(node) => {
+            return node.look_up(Call::ReleaseAbandoned(name.to_owned())).await.map(drop);
+        }
+    };
     let replica = &node.core()?.replica;
     let lease = LeaseWatcher::new(node, name)?.now().await?;
     if let Some(claim) = lease.map(|lease| lease.into_claim(name))
         && claim.node_id == replica.node_id()
-        && claim.holder as u16 != replica.incarnation
+        && ![replica.incarnation, CLIENT_INCARNATION].contains(&(claim.holder as u16))
     {
         node.write([claim.release()].into(), WriteOptions::default()).await?;
     }
@@ -106,7 +114,7 @@ pub(crate) async fn release_abandoned(node: &LocalNode, name: &str) -> Result<()
 }
 
 async fn request_lock(
-    node: &LocalNode,
+    node: &Backend,
     name: &str,
     options: &LockOptions,
     deadline: Instant,
@@ -118,25 +126,40 @@ async fn request_lock(
     })
 }
 
-fn claim(node: &LocalNode, name: &str, options: &LockOptions) -> Result<Claim> {
+fn claim(node: &Backend, name: &str, options: &LockOptions) -> Result<Claim> {
     check_name(name)?;
     let ttl = options.ttl.unwrap_or(DEFAULT_TTL);
     if !(MIN_TTL..=MAX_TTL).contains(&ttl) {
         let message = format!("the ttl of a lock must be 0.1 s to a day, not {ttl:?}");
         return Err(Error::config("CONFIG_LOCK", message));
     }
-    let replica = &node.core()?.replica;
+    let incarnation = match node.route() {
+        Route::Local(node) => node.core()?.replica.incarnation,
+        Route::Remote(_) => CLIENT_INCARNATION,
+    };
     Ok(Claim {
         name: name.to_owned(),
         // `release_abandoned` reads the low bits.
-        holder: (random_u64()? << 16 | u64::from(replica.incarnation)).cast_signed(),
+        holder: (random_u64()? << 16 | u64::from(incarnation)).cast_signed(),
         ttl_us: ttl.as_micros() as i64,
-        node_id: replica.node_id().to_owned(),
     })
 }
 
-/// Waits until the local replica shows the lock as released, or not renewed within `left`.
-async fn wait_until_free(node: &LocalNode, name: &str, left: Duration) -> Result<()> {
+/// Waits until the node's replica shows the lock as released, or not renewed within `left`.
+pub(crate) async fn wait_until_free(node: &Backend, name: &str, left: Duration) -> Result<()> {
+    let node = match node.route() {
+        Route::Local(node) => node,
+        Route::Remote(node) => {
+            let call = WaitUntilFree { name: name.to_owned(), left_us: to_micros(left) };
+            let link = node.link(env::now() + env::FOREVER).await?;
+            return tokio::select! {
+                biased;
+                // A new owner would wait for all of `left` again, so request the lock instead.
+                () = link.ended() => Ok(()),
+                free = node.long_poll(Call::WaitUntilFree(call), None) => free.map(drop),
+            };
+        }
+    };
     let mut expires_at = env::now() + left;
     let mut watcher = LeaseWatcher::new(node, name)?;
     let Some(mut known) = watcher.now().await? else { return Ok(()) };

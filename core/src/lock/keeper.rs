@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
-use quorumlite_base::statement::Statement;
-use quorumlite_cluster::ClusterCore;
-use quorumlite_sqlite::leases::{Claim, ClaimResult};
+use quorumlite_sqlite::leases::ClaimResult;
 use tokio::sync::oneshot;
 
 use super::held::{BootInstant, LeaseState, Lock};
-use crate::local::LocalNode;
+use crate::backend::{Backend, Route};
+use crate::protocol::{Claim, ClaimAction};
 
+/// The low 16 bits of a client's holder IDs. No run of a node has this incarnation.
+pub(super) const CLIENT_INCARNATION: u16 = 0;
 /// The delay before retrying a failed renewal.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -28,15 +29,12 @@ pub(super) enum AcquireResult {
 }
 
 /// Requests the lock once.
-pub(super) async fn take(
-    node: &LocalNode,
-    claim: Claim,
-    deadline: Instant,
-) -> Result<AcquireResult> {
+pub(super) async fn take(node: &Backend, claim: Claim, deadline: Instant) -> Result<AcquireResult> {
     // Closing waits for the release as for any write.
     let in_flight = node.writes().token();
+    node.check_open()?;
     let ttl = Duration::from_micros(claim.ttl_us.cast_unsigned());
-    let keeper = RenewalTask { core: node.core()?.clone(), node: node.clone(), claim, ttl };
+    let keeper = RenewalTask { node: node.clone(), claim, ttl };
     let (sender, receiver) = oneshot::channel();
     node.runtime().spawn(async move {
         keeper.run(deadline, sender).await;
@@ -46,9 +44,7 @@ pub(super) async fn take(
 }
 
 struct RenewalTask {
-    node: LocalNode,
-    /// Stays usable while the handle closes.
-    core: Arc<ClusterCore>,
+    node: Backend,
     claim: Claim,
     ttl: Duration,
 }
@@ -58,7 +54,7 @@ impl RenewalTask {
         let mut may_hold = false;
         let (token, requested, state) = loop {
             let requested = BootInstant::now();
-            let error = match self.send(self.claim.take(), deadline).await {
+            let error = match self.send(ClaimAction::Take, deadline).await {
                 Ok(ClaimResult::Refused { left_us }) => {
                     let left = Duration::from_micros(left_us.cast_unsigned());
                     return drop(sender.send(Ok(AcquireResult::Contended { left })));
@@ -110,7 +106,7 @@ impl RenewalTask {
             env::sleep(pause.min(left)).await;
             let Some(left) = state.renewal_timeout() else { break };
             let requested = BootInstant::now();
-            let renewal = self.send(self.claim.renew(), env::now() + left);
+            let renewal = self.send(ClaimAction::Renew, env::now() + left);
             pause = match env::timeout(left, renewal).await {
                 Ok(Ok(ClaimResult::Held { .. })) => {
                     state.renewed(requested);
@@ -125,24 +121,33 @@ impl RenewalTask {
 
     async fn release(&self) {
         let deadline = env::now() + self.node.timeout(None).min(self.ttl);
-        if let Err(e) = self.send(self.claim.release(), deadline).await {
+        if let Err(e) = self.send(ClaimAction::Release, deadline).await {
             tracing::info!(lock = self.claim.name, error = %e, "cannot release a lock; it will expire");
+        }
+    }
+
+    /// A client's claim still uses the socket after a takeover, because both sides track it.
+    fn route(&self) -> Route<'_> {
+        match &self.node {
+            Backend::Remote(node) if self.claim.holder as u16 == CLIENT_INCARNATION => {
+                Route::Remote(node)
+            }
+            node => node.route(),
         }
     }
 
     fn send(
         &self,
-        statement: Statement,
+        action: ClaimAction,
         deadline: Instant,
     ) -> impl Future<Output = Result<ClaimResult>> + Send {
         boxed(async move {
-            let results =
-                self.core.writes.execute(&[statement].into(), None, deadline.into()).await?;
-            self.core.consensus.database().note_claim(results.last().map_or(0, |last| last.index));
-            let answer = results.last().and_then(|result| {
-                self.node.advance_to(result.index);
-                ClaimResult::of(&result.rows)
-            });
+            let claim = self.claim.clone();
+            let results = match self.route() {
+                Route::Local(node) => node.write_claim(claim, action, deadline, None).await?,
+                Route::Remote(node) => node.write_claim(claim, action, deadline).await?,
+            };
+            let answer = results.last().and_then(|result| ClaimResult::of(&result.rows));
             answer.ok_or_else(|| {
                 Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a lock without a result")
             })

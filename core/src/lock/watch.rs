@@ -1,4 +1,4 @@
-//! Reads a lock's holder from the local replica, without going through the log.
+//! Reads a lock's holder from the node's replica, without going through the log.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,7 +9,10 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_sqlite::leases::{LONGEST_NAME, Lease};
 use tokio::sync::watch;
 
+use crate::backend::{Backend, Route};
 use crate::local::{LocalNode, ReadOptions};
+use crate::protocol::subscription_call::Call;
+use crate::protocol::{Holder, NextLockHolder, reply, unexpected};
 use crate::transaction::command_time;
 
 /// The minimum time between two polls.
@@ -27,19 +30,32 @@ pub struct LockHolder {
 }
 
 /// See [`Node::lock_holder`](crate::Node::lock_holder).
-pub(crate) async fn lock_holder(node: &LocalNode, name: &str) -> Result<Option<LockHolder>> {
+pub(crate) async fn lock_holder(node: &Backend, name: &str) -> Result<Option<LockHolder>> {
     check_name(name)?;
+    let node = match node.route() {
+        Route::Local(node) => node,
+        Route::Remote(node) => {
+            return decode(node.look_up(Call::LockHolder(name.to_owned())).await?);
+        }
+    };
     let rows = node.query_with(Lease::query(name), ReadOptions::default()).await?;
     Ok(holder_of(node, Lease::of(&rows))?.0)
 }
 
 /// See [`Node::next_lock_holder`](crate::Node::next_lock_holder).
 pub(crate) async fn next_lock_holder(
-    node: &LocalNode,
+    node: &Backend,
     name: &str,
     known: Option<u64>,
 ) -> Result<Option<LockHolder>> {
     check_name(name)?;
+    let node = match node.route() {
+        Route::Local(node) => node,
+        Route::Remote(node) => {
+            let call = Call::NextLockHolder(NextLockHolder { name: name.to_owned(), known });
+            return decode(node.long_poll(call, None).await?);
+        }
+    };
     let mut watcher = LeaseWatcher::new(node, name)?;
     loop {
         let (holder, lasts) = holder_of(node, watcher.now().await?)?;
@@ -47,6 +63,16 @@ pub(crate) async fn next_lock_holder(
             return Ok(holder);
         }
         watcher.wait(env::now() + lasts).await?;
+    }
+}
+
+fn decode(body: Option<reply::Body>) -> Result<Option<LockHolder>> {
+    match body {
+        None => Ok(None),
+        Some(reply::Body::Holder(Holder { node_id, token })) => {
+            Ok(Some(LockHolder { node_id, token }))
+        }
+        Some(_) => Err(unexpected()),
     }
 }
 

@@ -8,7 +8,7 @@ use quorumlite_base::error::Result;
 use quorumlite_base::status::FeedInfo;
 
 use super::Node;
-use crate::feed::{Feed, catalog, reader};
+use crate::feed::{Feed, catalog, source};
 
 impl Node {
     /// Creates the feed `name`, which records each later change until it is acknowledged. Does
@@ -24,7 +24,7 @@ impl Node {
         options: FeedOptions,
     ) -> impl Future<Output = Result<()>> + Send {
         let name = name.to_owned();
-        boxed(async move { catalog::create(self.backend.unported(), &name, &options).await })
+        boxed(async move { catalog::create(&self.backend, &name, &options).await })
     }
 
     /// Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.
@@ -33,7 +33,7 @@ impl Node {
     /// `Config` (`CONFIG_FEED_UNKNOWN`); as [`Node::execute`].
     pub fn drop_feed(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
         let name = name.to_owned();
-        boxed(async move { catalog::remove(self.backend.unported(), &name).await })
+        boxed(async move { catalog::remove(&self.backend, &name).await })
     }
 
     /// Lets a cluster that was restored from a backup send the webhook of the feed `name`.
@@ -42,7 +42,7 @@ impl Node {
     /// As [`Node::drop_feed`].
     pub fn resume_feed(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
         let name = name.to_owned();
-        boxed(async move { catalog::resume(self.backend.unported(), &name).await })
+        boxed(async move { catalog::resume(&self.backend, &name).await })
     }
 
     /// Lists the feeds by name. The answer is as fresh as this handle's reads.
@@ -50,7 +50,7 @@ impl Node {
     /// # Errors
     /// As [`Node::query`].
     pub fn feeds(&self) -> impl Future<Output = Result<Vec<FeedInfo>>> + Send {
-        boxed(catalog::list(self.backend.unported()))
+        boxed(catalog::list(&self.backend))
     }
 
     /// Opens a consumer of the feed `name`, which starts after the last acknowledgement. If another
@@ -60,11 +60,7 @@ impl Node {
     /// `Config`: `CONFIG_FEED_UNKNOWN`, or `CONFIG_FEED` if the feed has a webhook. `Unavailable`
     /// or `Timeout` without a quorum; `Closed`.
     pub fn feed(&self, name: &str) -> impl Future<Output = Result<Feed>> + Send {
-        boxed(Feed::open(
-            self.backend.unported().clone(),
-            self.lock_queues.clone(),
-            name.to_owned(),
-        ))
+        boxed(Feed::open(self.backend.clone(), self.lock_queues.clone(), name.to_owned()))
     }
 
     /// Reads about 1 MiB of the commits after the position `after`, by default the acknowledged
@@ -81,8 +77,7 @@ impl Node {
         after: Option<u64>,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<Vec<Commit>>> + Send {
-        let name = name.to_owned();
-        boxed(async move { reader::read(self.backend.unported(), &name, after, timeout).await })
+        boxed(source::read(&self.backend, name.to_owned(), after, timeout))
     }
 
     /// Acknowledges all commits up to `position`, for callers of [`Node::read_feed`]. Unlike
@@ -92,6 +87,6 @@ impl Node {
     /// As [`Node::feed`] and [`Node::execute`]; `CONFIG_FEED` if the feed has not reached `position`.
     pub fn ack_feed(&self, name: &str, position: u64) -> impl Future<Output = Result<()>> + Send {
         let name = name.to_owned();
-        boxed(async move { catalog::acknowledge(self.backend.unported(), &name, position).await })
+        boxed(async move { catalog::acknowledge(&self.backend, &name, position).await })
     }
 }

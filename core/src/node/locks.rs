@@ -22,7 +22,7 @@ impl Node {
         options: LockOptions,
     ) -> impl Future<Output = Result<Lock>> + Send {
         let name = name.to_owned();
-        boxed(async move { lock(self.backend.unported(), &self.lock_queues, &name, options).await })
+        boxed(async move { lock(&self.backend, &self.lock_queues, &name, options).await })
     }
 
     /// Like [`Node::lock`], but returns `None` if the lock is held. The timeout limits the wait for
@@ -36,7 +36,7 @@ impl Node {
         options: LockOptions,
     ) -> impl Future<Output = Result<Option<Lock>>> + Send {
         let name = name.to_owned();
-        boxed(async move { try_lock(self.backend.unported(), &name, options).await })
+        boxed(async move { try_lock(&self.backend, &name, options).await })
     }
 
     /// Returns the holder of the lock `name`, or `None` if it is free or has expired by this node's
@@ -49,7 +49,7 @@ impl Node {
         name: &str,
     ) -> impl Future<Output = Result<Option<LockHolder>>> + Send {
         let name = name.to_owned();
-        boxed(async move { lock_holder(self.backend.unported(), &name).await })
+        boxed(async move { lock_holder(&self.backend, &name).await })
     }
 
     /// Waits without a timeout until the [holder](Node::lock_holder)'s token differs from `known`
@@ -64,10 +64,7 @@ impl Node {
     ) -> impl Future<Output = Result<Option<LockHolder>>> + Send {
         let name = name.to_owned();
         boxed(async move {
-            self.backend
-                .closing()
-                .unless(next_lock_holder(self.backend.unported(), &name, known))
-                .await
+            self.backend.closing().unless(next_lock_holder(&self.backend, &name, known)).await
         })
     }
 }

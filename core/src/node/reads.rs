@@ -67,7 +67,7 @@ impl Node {
     /// # Errors
     /// As [`Node::query`].
     pub async fn watch(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Watch> {
-        Watch::open(self.backend.unported(), &self.dispatcher, Statement::new(sql, params)).await
+        Watch::open(&self.backend, &self.dispatcher, Statement::new(sql, params)).await
     }
 
     /// Runs a read on the calling thread, without a runtime, if it needs no waiting: at `none`, at

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{ExecuteResult, Params, Statement};
 use quorumlite_cluster::check_size;
 
@@ -16,7 +16,7 @@ use super::Node;
 use crate::bulk;
 use crate::local::WriteOptions;
 use crate::script::{ScriptSummary, run_script, unreadable};
-use crate::write_queue::QueuedWrite;
+use crate::write_queue::{QueuedWrite, only_result};
 
 impl Node {
     /// Runs one write, on any node. On return it is durable on a majority of the voters and
@@ -31,7 +31,7 @@ impl Node {
         params: impl Into<Params>,
     ) -> Result<ExecuteResult> {
         let statement = Statement::new(sql, params);
-        only(self.backend.write(Arc::new([statement]), WriteOptions::default()).await?)
+        only_result(self.backend.write(Arc::new([statement]), WriteOptions::default()).await)
     }
 
     /// Like [`Node::execute`], with options.
@@ -40,7 +40,7 @@ impl Node {
         statement: Statement,
         options: WriteOptions,
     ) -> Result<ExecuteResult> {
-        only(self.backend.write(Arc::new([statement]), options).await?)
+        only_result(self.backend.write(Arc::new([statement]), options).await)
     }
 
     /// Runs several statements as one atomic write, and returns a result for each.
@@ -68,7 +68,7 @@ impl Node {
     ) -> Result<Vec<ExecuteResult>> {
         let bytes = statements.iter().map(Statement::size).sum();
         if statements.len() > 1 && check_size(bytes, statements.len()).is_err() {
-            return bulk::execute_batch(self.backend.unported(), statements, options).await;
+            return bulk::execute_batch(&self.backend, statements, options).await;
         }
         self.backend.write(statements.into(), options).await
     }
@@ -86,7 +86,7 @@ impl Node {
         writes: Vec<(Statement, Option<String>)>,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<Vec<Result<ExecuteResult>>>> + Send {
-        boxed(self.backend.unported().write_each(writes, timeout))
+        boxed(bulk::execute_each(&self.backend, writes, timeout))
     }
 
     /// Queues a write without waiting for its result. [`QueuedWrite::wait`] returns the result, and
@@ -117,7 +117,7 @@ impl Node {
         options: WriteOptions,
     ) -> impl Future<Output = Result<QueuedWrite>> + Send + use<> {
         let deadline = self.backend.deadline(options.timeout);
-        let entering = self.backend.unported().enqueue(statement, options.key.as_deref());
+        let entering = self.backend.enqueue(statement, options.key.as_deref());
         async move { entering?.admitted(deadline).await }
     }
 
@@ -126,8 +126,8 @@ impl Node {
     /// # Errors
     /// `Timeout` (`TIMEOUT_QUEUE`) if some are still pending, which does not cancel them; `Closed`.
     pub async fn flush(&self, timeout: Option<Duration>) -> Result<()> {
-        self.backend.unported().core()?;
-        self.backend.unported().queue().flush(self.backend.deadline(timeout)).await
+        self.backend.check_open()?;
+        self.backend.queue().flush(self.backend.deadline(timeout)).await
     }
 
     /// Runs a SQL script, such as a `.dump`. Unless it has its own BEGIN and COMMIT, it is one
@@ -175,12 +175,6 @@ impl Node {
         script: R,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        run_script(self.backend.unported(), Box::new(script), options).await
+        run_script(&self.backend, Box::new(script), options).await
     }
-}
-
-fn only(mut results: Vec<ExecuteResult>) -> Result<ExecuteResult> {
-    results.pop().ok_or_else(|| {
-        Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a write without a result")
-    })
 }

@@ -1,6 +1,9 @@
 //! The messages between a node's owner and its clients, which `core/proto/ipc.proto` defines.
 
 mod frames;
+mod commits;
+mod writes;
+
 #[allow(clippy::large_enum_variant, clippy::enum_variant_names, reason = "generated code")]
 mod messages {
     include!("../../proto/generated.rs");
@@ -22,6 +25,7 @@ pub(crate) use proxy::{CallbackChannel, proxies};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::status::VERSION;
 use quorumlite_cluster::consensus::codec::malformed;
+pub(crate) use writes::ClaimSet;
 
 /// The name of the socket in the data directory.
 pub(crate) const SOCKET: &str = "quorumlite.sock";
@@ -31,6 +35,8 @@ pub(crate) const PREAMBLE: &[u8; 12] = b"quorumlite\0\x03";
 pub(crate) const VERSIONS: RangeInclusive<u32> = 1..=1;
 /// The limit on one client's direct connections.
 pub(crate) const MAX_DIRECT: usize = 16;
+/// See [`SubscriptionCall`].
+pub(crate) const MAX_POLL_MARGIN: Duration = Duration::from_secs(60);
 
 impl Reply {
     /// Takes the body, or the call's error.

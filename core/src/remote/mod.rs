@@ -11,6 +11,7 @@ mod handle;
 mod handshake;
 mod link;
 mod reads;
+mod subscriptions;
 mod writes;
 
 pub(crate) use callbacks::CallbackGuard;

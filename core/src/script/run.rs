@@ -16,8 +16,9 @@ use quorumlite_sqlite::{last_insert_rowid_directive, location, tokens};
 
 use super::load::{Loader, Next, Part, invalid_script};
 use super::statements::ScriptStatement;
+use crate::backend::Backend;
 use crate::bulk;
-use crate::local::{LocalNode, ReadOptions, WriteOptions};
+use crate::local::{ReadOptions, WriteOptions};
 use crate::session::{CASCADING_TABLES, cascading_drop};
 use crate::transaction::{Attempts, Transaction};
 
@@ -39,7 +40,7 @@ pub struct ScriptSummary {
 
 /// See [`Node::execute_script`](crate::Node::execute_script). The text may be compressed with gzip.
 pub(crate) fn run_script(
-    node: &LocalNode,
+    node: &Backend,
     script: Box<dyn Read + Send>,
     options: WriteOptions,
 ) -> Boxed<'_, Result<ScriptSummary>> {
@@ -50,7 +51,7 @@ pub(crate) fn run_script(
         let timeout = Some(options.timeout.unwrap_or(TIMEOUT));
         let options = WriteOptions { timeout, ..options };
         let mut loader = Loader::new(Box::new(AutoDecompress::new(script)));
-        loader.checks_keys = node.checks_foreign_keys();
+        loader.checks_keys = node.database_settings().await?.checks_foreign_keys;
         let (current, committed) = (Progress::default(), Progress::default());
         let mut runner = Runner { node, options, transaction: None, current, committed };
         loop {
@@ -95,7 +96,7 @@ impl Progress {
 }
 
 struct Runner<'a> {
-    node: &'a LocalNode,
+    node: &'a Backend,
     options: WriteOptions,
     /// Open between the parts of a large transaction.
     transaction: Option<Transaction>,
@@ -181,7 +182,7 @@ impl Runner<'_> {
 }
 
 /// Runs a read to check that it succeeds, and discards the rows. It sees what a write would see.
-async fn run_read(node: &LocalNode, sql: String, options: &WriteOptions) -> Result<()> {
+async fn run_read(node: &Backend, sql: String, options: &WriteOptions) -> Result<()> {
     let read = ReadOptions {
         consistency: Some(Consistency::Linearizable),
         timeout: options.timeout,
@@ -194,7 +195,7 @@ async fn run_read(node: &LocalNode, sql: String, options: &WriteOptions) -> Resu
 
 /// See [`cascading_drop`]. `gone` lists the tables that the script has already dropped.
 async fn check_drop(
-    node: &LocalNode,
+    node: &Backend,
     table: &str,
     gone: &[String],
     options: &WriteOptions,

@@ -15,3 +15,5 @@ mod reads;
 mod tests;
 
 pub(crate) use listener::start;
+mod subscriptions;
+mod writes;

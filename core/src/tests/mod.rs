@@ -9,6 +9,7 @@ mod live_queries;
 mod members;
 mod queue;
 mod reads;
+mod request_ids;
 mod serializable;
 mod sessions;
 mod status;
@@ -19,6 +20,8 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::testing::free_address;
 
+use crate::backend::Route;
+use crate::local::LocalNode;
 use crate::{
     Config, Consistency, ErrorKind, Node, ReadOptions, Statement, TransactionMode,
     TransactionOptions, params,
@@ -291,7 +294,12 @@ async fn opens_before_the_end_of_a_write() -> bool {
 }
 
 impl Node {
+    pub(crate) fn local_for_test(&self) -> &LocalNode {
+        let Route::Local(node) = self.backend.route() else { panic!("the handle is a client") };
+        node
+    }
+
     pub(crate) fn core_for_test(&self) -> &std::sync::Arc<quorumlite_cluster::ClusterCore> {
-        self.backend.unported().core_for_test()
+        self.local_for_test().core_for_test()
     }
 }

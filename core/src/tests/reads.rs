@@ -240,7 +240,7 @@ async fn a_forwarded_read_returns_an_index_that_covers_it() {
             let rows = follower.query_with(read, at(Consistency::Weak, 30_000)).await.unwrap();
             sights.push((
                 rows.get(0).unwrap()[0].as_i64().unwrap() as usize,
-                follower.backend.unported().position(),
+                follower.local_for_test().position(),
             ));
         }
         sights

@@ -16,9 +16,19 @@ use quorumlite_base::sync::Mutex;
 
 use super::dispatcher::LazyDispatcher;
 use super::query::{LiveQuery, is_statement_error, until};
-use crate::local::LocalNode;
+use super::remote::RemoteQuery;
+use crate::backend::{Backend, Route};
 
 type Next = Boxed<'static, Result<Option<Rows>>>;
+
+enum Query {
+    Local {
+        query: LiveQuery,
+        /// Keeps a handle open that was promoted from a client.
+        _node: Backend,
+    },
+    Remote(RemoteQuery),
+}
 
 /// A live query, from [`Node::watch`](crate::Node::watch). Dropping it closes it.
 ///
@@ -26,7 +36,7 @@ type Next = Boxed<'static, Result<Option<Rows>>>;
 /// `Forbidden`, `BUSY_RESULT_TOO_LARGE`), and ends after any other.
 pub struct Watch {
     /// `None` once closed.
-    query: Mutex<Option<Arc<tokio::sync::Mutex<LiveQuery>>>>,
+    query: Mutex<Option<Arc<tokio::sync::Mutex<Query>>>>,
     closed: Cancel,
     /// Cancelled when this is closed, or when the node closes or fails.
     cancel: Cancel,
@@ -36,14 +46,23 @@ pub struct Watch {
 
 impl Watch {
     pub(crate) fn open<'a>(
-        node: &'a LocalNode,
+        node: &'a Backend,
         dispatcher: &'a LazyDispatcher,
         statement: Statement,
     ) -> Boxed<'a, Result<Watch>> {
         boxed(async move {
-            let query = LiveQuery::open(node, dispatcher, statement).await?;
+            let (stopped, query) = match node.route() {
+                Route::Local(local) => {
+                    let query = LiveQuery::open(local, dispatcher, statement).await?;
+                    (query.dispatcher.stopped.clone(), Query::Local { query, _node: node.clone() })
+                }
+                Route::Remote(remote) => {
+                    let query = RemoteQuery::open(remote, statement).await?;
+                    (remote.closing().clone(), Query::Remote(query))
+                }
+            };
             let closed = Cancel::new();
-            let cancel = Cancel::child([&closed, &query.dispatcher.stopped]);
+            let cancel = Cancel::child([&closed, &stopped]);
             let query = Mutex::new(Some(Arc::new(tokio::sync::Mutex::new(query))));
             Ok(Watch { query, closed, cancel, pending: Mutex::new(None) })
         })
@@ -86,7 +105,10 @@ impl Watch {
             let Some(query) = query else { return Ok(None) };
             let work = async {
                 let Some(mut query) = until(deadline, query.lock()).await else { return Ok(None) };
-                query.next(deadline).await
+                match &mut *query {
+                    Query::Local { query, .. } => query.next(deadline).await,
+                    Query::Remote(query) => query.next(deadline).await,
+                }
             };
             let result = cancel.unless(work).await;
             if closed.ended() { Ok(None) } else { result }

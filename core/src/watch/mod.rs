@@ -2,11 +2,13 @@
 //!
 //! One task (`dispatcher`) derives the written tables from the applied SQL, and signals a channel
 //! for each. A live query (`query`) subscribes to the channels of its tables, and runs again only
-//! while its consumer waits in [`Watch::next`].
+//! while its consumer waits in [`Watch::next`]. A client's live query (`remote`) runs in the owner.
 
 mod dispatcher;
 mod handle;
 mod query;
+mod remote;
 
 pub(crate) use dispatcher::LazyDispatcher;
 pub use handle::Watch;
+pub(crate) use remote::ServedQuery;

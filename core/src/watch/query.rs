@@ -29,8 +29,7 @@ pub(super) struct LiveQuery {
     is_stale: bool,
     /// The rows of the read that validated the statement, and the applied index before that read.
     initial: Option<(Rows, u64)>,
-    /// The rows or the error message that the consumer received last.
-    last: Option<Result<Rows, String>>,
+    last: LastResult,
 }
 
 impl LiveQuery {
@@ -43,14 +42,31 @@ impl LiveQuery {
         let index = node.core()?.consensus.database().applied_index();
         let rows = node.query_with(statement.clone(), ReadOptions::default()).await?;
         Ok(LiveQuery {
+            initial: Some((rows, index)),
+            ..LiveQuery::new(node, dispatcher, statement)?
+        })
+    }
+
+    /// Does not run `statement` yet.
+    pub(super) fn new(
+        node: &LocalNode,
+        dispatcher: &LazyDispatcher,
+        statement: Statement,
+    ) -> Result<LiveQuery> {
+        Ok(LiveQuery {
             node: node.clone(),
             dispatcher: dispatcher.get_or_start(node)?,
             statement,
             subscriptions: Vec::new(),
             is_stale: true,
-            initial: Some((rows, index)),
-            last: None,
+            initial: None,
+            last: LastResult::default(),
         })
+    }
+
+    /// Makes the next call return the current result, even if it is unchanged.
+    pub(super) fn forget_result(&mut self) {
+        (self.last, self.is_stale) = (LastResult::default(), true);
     }
 
     /// See [`Watch::next`](super::Watch::next).
@@ -63,7 +79,7 @@ impl LiveQuery {
                 Err(error) if self.subscriptions.is_empty() => return Err(error),
                 result => {
                     self.is_stale = false;
-                    if self.store_if_changed(&result) {
+                    if self.last.store_if_changed(&result) {
                         return result.map(Some);
                     }
                 }
@@ -122,13 +138,19 @@ impl LiveQuery {
         subscriptions.extend(dependencies.into_iter().map(|d| self.dispatcher.subscribe(d)));
         Ok(subscriptions)
     }
+}
 
-    fn store_if_changed(&mut self, result: &Result<Rows>) -> bool {
+/// The rows or the error message that the consumer received last.
+#[derive(Default)]
+pub(super) struct LastResult(Option<Result<Rows, String>>);
+
+impl LastResult {
+    pub(super) fn store_if_changed(&mut self, result: &Result<Rows>) -> bool {
         let result = result.as_ref().map_err(Error::message);
-        let last = self.last.as_ref().map(|last| last.as_ref().map_err(String::as_str));
+        let last = self.0.as_ref().map(|last| last.as_ref().map_err(String::as_str));
         let is_changed = last != Some(result);
         if is_changed {
-            self.last = Some(result.cloned().map_err(str::to_owned));
+            self.0 = Some(result.cloned().map_err(str::to_owned));
         }
         is_changed
     }

@@ -7,3 +7,5 @@ mod ledger;
 mod linger;
 mod support;
 mod takeover;
+mod subscriptions;
+mod writes;

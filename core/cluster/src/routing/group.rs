@@ -12,6 +12,7 @@ use quorumlite_transport::WireError;
 
 use super::deadline::{WaitLimits, deadline, deadline_exceeded};
 use super::leader::{Request, maybe_applied, replaced};
+use super::request_id::ExternalId;
 use super::writes::{Round, Writes, check_size};
 use crate::consensus::{MAX_COMMANDS, Proposed, codec};
 use crate::proto;
@@ -27,6 +28,7 @@ const MAX_MESSAGE: usize = 2000;
 pub struct GroupedWrite {
     pub statement: Statement,
     pub key: Option<Key>,
+    pub id: Option<ExternalId>,
 }
 
 impl Writes {
@@ -42,9 +44,9 @@ impl Writes {
             refusals.push(self.validate(statement, deadline).await.err());
         }
         let accepted = writes.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
-        let command = |(GroupedWrite { statement, key }, _): (&GroupedWrite, _)| proto::Command {
-            key: key.as_ref().map(codec::key_to_proto),
-            ..codec::statements_to_proto(std::slice::from_ref(statement), &[])
+        let command = |(GroupedWrite { statement, key, id }, _): (&GroupedWrite, _)| {
+            let command = codec::statements_to_proto(std::slice::from_ref(statement), &[]);
+            (proto::Command { key: key.as_ref().map(codec::key_to_proto), ..command }, *id)
         };
         let (commands, mut limits): (Vec<_>, _) =
             (accepted.map(command).collect(), deadline.into());
@@ -66,18 +68,20 @@ impl Writes {
     /// Gives `commands` their request IDs and executes them. Returns one result for each.
     pub(super) async fn send_group(
         &self,
-        commands: Vec<proto::Command>,
+        commands: Vec<(proto::Command, Option<ExternalId>)>,
         lease: Option<proto::Lease>,
         limits: WaitLimits,
     ) -> Vec<CommandResult> {
         if commands.is_empty() {
             return Vec::new();
         }
-        let ids: Vec<_> = commands.iter().map(|_| self.request_ids.begin()).collect();
-        let commands = ids.iter().zip(commands).map(|(id, command)| id.identify(command)).collect();
+        let resent = commands.iter().any(|(_, id)| id.is_some_and(|id| id.resent));
+        let ids: Vec<_> = commands.iter().map(|(_, id)| self.request_ids.begin_with(*id)).collect();
+        let commands =
+            ids.iter().zip(commands).map(|(id, (command, _))| id.identify(command)).collect();
         let group = proto::GroupRequest { commands, lease, timeout_ms: 0 };
         let attempt = |round| boxed(self.attempt_group(&group, round));
-        match self.within(limits, attempt).await {
+        match self.within(limits, resent, attempt).await {
             Ok(results) if results.len() == ids.len() => results,
             failed => vec![Err(failed.err().unwrap_or_else(missing_result)); ids.len()],
         }
@@ -99,10 +103,7 @@ impl Writes {
             let commands = commands.collect::<Result<_>>()?;
             self.propose_group(commands, bytes, group.lease.as_ref(), deadline).await
         };
-        let decode = |body| {
-            let response: proto::GroupResponse = codec::decode(body, "the results of writes")?;
-            response.results.into_iter().map(result_from_proto).collect()
-        };
+        let decode = |body| group_from_proto(codec::decode(body, "the results of writes")?);
         let request = Request { timeout, ..Request::new(Method::ExecuteGroup, body.into()) };
         let mut results =
             self.router.track_attempts(&mut unknown, deadline, request, local, decode).await?;
@@ -160,14 +161,20 @@ impl Writes {
                 self.router.unless_replaced(me, Method::ExecuteGroup, at, proposed).await;
             results = proposed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??.into_iter();
         }
-        let mut left = MAX_RESULTS;
-        let next = |refusal: Option<_>| match refusal {
-            Some(e) => Some(result_to_proto(Err(e), &mut left)),
-            None => results.next().map(|result| result_to_proto(result, &mut left)),
-        };
-        let results = refusals.into_iter().map_while(next).collect();
-        Ok(codec::encode(&proto::GroupResponse { results }))
+        let next = |refusal: Option<Error>| refusal.map(Err).or_else(|| results.next());
+        Ok(codec::encode(&group_to_proto(refusals.into_iter().map_while(next))))
     }
+}
+
+/// Encodes the results of a group. Those beyond the size limit become `RESULT_DROPPED`.
+pub fn group_to_proto(results: impl IntoIterator<Item = CommandResult>) -> proto::GroupResponse {
+    let mut left = MAX_RESULTS;
+    let results = results.into_iter().map(|result| result_to_proto(result, &mut left)).collect();
+    proto::GroupResponse { results }
+}
+
+pub fn group_from_proto(response: proto::GroupResponse) -> Result<Vec<CommandResult>> {
+    response.results.into_iter().map(result_from_proto).collect()
 }
 
 fn missing_result() -> Error {

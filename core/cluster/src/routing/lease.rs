@@ -15,6 +15,7 @@ use quorumlite_sqlite::Snapshot;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use super::deadline::WaitLimits;
+use super::request_id::ExternalId;
 use crate::proto;
 
 /// A lease expires this long after the leader received its last renewal.
@@ -93,6 +94,7 @@ pub(super) struct Lineage {
 /// A command without its request ID.
 pub(super) struct Outgoing {
     pub command: proto::Command,
+    pub id: Option<ExternalId>,
     pub limits: WaitLimits,
     /// Receives the log index.
     pub reply: oneshot::Sender<Result<u64>>,

@@ -70,7 +70,7 @@ impl Keeper {
         for outgoing in group {
             limits.deadline = limits.deadline.max(outgoing.limits.deadline);
             limits.long_running |= outgoing.limits.long_running;
-            commands.push(outgoing.command);
+            commands.push((outgoing.command, outgoing.id));
             replies.push(outgoing.reply);
         }
         let lease = self.lease.to_proto(self.writes.replica.node_id());

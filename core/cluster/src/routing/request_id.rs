@@ -15,7 +15,7 @@ use crate::random::random_id;
 
 /// Assigns request IDs and tracks which have completed (the client side of RIFL, Lee et al., SOSP
 /// 2015).
-pub(crate) struct RequestIds {
+pub struct RequestIds {
     instance: u128,
     window: Mutex<Window>,
 }
@@ -33,16 +33,28 @@ struct Window {
 const MAX_WINDOW: u64 = 8192;
 
 /// The ID of one write. Dropping it marks the write as completed.
-pub(crate) struct RequestId {
-    request_ids: Arc<RequestIds>,
+pub struct RequestId {
+    /// `None` if another process tracks its completion.
+    request_ids: Option<Arc<RequestIds>>,
     client: u128,
     sequence: u64,
     /// The answers of all writes below this were seen when it began.
     acked_below: u64,
 }
 
+/// A request ID that another process created, so that it outlives this run of the node. It must
+/// identify at most one command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ExternalId {
+    pub client: u128,
+    pub sequence: u64,
+    pub acked_below: u64,
+    /// An earlier run of this node may have proposed the command.
+    pub resent: bool,
+}
+
 impl RequestIds {
-    pub(crate) fn new() -> Result<Arc<RequestIds>> {
+    pub fn new() -> Result<Arc<RequestIds>> {
         let client = u128::from_be_bytes(random_id()?);
         let window = Window { client, floor: 1, answered: VecDeque::new() };
         Ok(Arc::new(RequestIds { instance: client, window: Mutex::new(window) }))
@@ -53,7 +65,17 @@ impl RequestIds {
         self.instance.to_be_bytes().to_vec()
     }
 
-    pub(crate) fn begin(self: &Arc<Self>) -> RequestId {
+    /// Uses `external` if present, and otherwise a new ID.
+    pub(super) fn begin_with(self: &Arc<Self>, external: Option<ExternalId>) -> RequestId {
+        match external {
+            Some(ExternalId { client, sequence, acked_below, .. }) => {
+                RequestId { request_ids: None, client, sequence, acked_below }
+            }
+            None => self.begin(),
+        }
+    }
+
+    pub fn begin(self: &Arc<Self>) -> RequestId {
         let mut window = self.window.lock();
         if window.answered.len() as u64 >= MAX_WINDOW {
             let client = window.client.wrapping_add(1);
@@ -64,11 +86,17 @@ impl RequestIds {
         let acked_below =
             if InjectedBug::AcknowledgeOpenWrites.is_active() { sequence } else { window.floor };
         drop(window);
-        RequestId { request_ids: self.clone(), client, sequence, acked_below }
+        RequestId { request_ids: Some(self.clone()), client, sequence, acked_below }
     }
 }
 
 impl RequestId {
+    /// This ID, for a node in another process.
+    pub fn to_external(&self) -> ExternalId {
+        let RequestId { client, sequence, acked_below, .. } = *self;
+        ExternalId { client, sequence, acked_below, resent: false }
+    }
+
     /// Adds this ID to `command`.
     pub(crate) fn identify(&self, command: proto::Command) -> proto::Command {
         let (sequence, acked_below) = (self.sequence, self.acked_below);
@@ -100,7 +128,8 @@ impl RequestId {
 
 impl Drop for RequestId {
     fn drop(&mut self) {
-        let mut window = self.request_ids.window.lock();
+        let Some(request_ids) = &self.request_ids else { return };
+        let mut window = request_ids.window.lock();
         if window.client == self.client {
             let at = (self.sequence - window.floor) as usize;
             window.answered[at] = true;

@@ -23,6 +23,7 @@ use super::leader::maybe_applied;
 use super::lease::{Lease, LeaseStatus, Lineage, Outgoing, Overlay, Pipeline};
 use super::lease_keeper;
 use super::lock_queue::locked;
+use super::request_id::ExternalId;
 use super::writes::{Writes, with_key_advice};
 use crate::consensus::{codec, stopped_maybe_applied};
 use crate::proto;
@@ -181,7 +182,8 @@ impl WriteGuard {
         let locked =
             proto::Locked { chunk: codec::encode_chunk(statements, steps), ..self.locked() };
         self.chunks += 1;
-        boxed(self.send(proto::Command { locked: Some(locked), ..Default::default() }, limits))
+        let command = proto::Command { locked: Some(locked), ..Default::default() };
+        boxed(self.send(command, limits, None))
     }
 
     /// Queues the commit with the remaining statements. `used_steps` is the execution budget that
@@ -194,6 +196,7 @@ impl WriteGuard {
         key: Option<Key>,
         used_steps: u64,
         limits: WaitLimits,
+        id: Option<ExternalId>,
     ) -> Boxed<'static, Result<u64>> {
         let command = proto::Command {
             locked: Some(proto::Locked { used_steps, ..self.locked() }),
@@ -202,7 +205,7 @@ impl WriteGuard {
         };
         let versions = &mut self.lineage.versions;
         *versions = *versions.start()..=versions.end() + 1;
-        let sent = self.send(command, limits);
+        let sent = self.send(command, limits, id);
         boxed(async move { sent.await.map_err(|error| with_key_advice(error, key.as_ref())) })
     }
 
@@ -215,10 +218,11 @@ impl WriteGuard {
         &self,
         command: proto::Command,
         limits: WaitLimits,
+        id: Option<ExternalId>,
     ) -> impl Future<Output = Result<u64>> + use<> {
         let (reply, result) = oneshot::channel();
         self.lease.state.pipeline.send_modify(|pipeline| pipeline.sent += 1);
-        _ = self.lease.outbox.send(Outgoing { command, limits, reply });
+        _ = self.lease.outbox.send(Outgoing { command, id, limits, reply });
         async move {
             let result = match limits.long_running {
                 true => result.await,

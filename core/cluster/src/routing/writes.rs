@@ -18,7 +18,7 @@ use super::deadline::{WaitLimits, deadline, deadline_exceeded};
 use super::leader::{MAX_ATTEMPT, Request, Router, is_transient, maybe_applied, replaced};
 use super::lease_arbiter::{LeaseArbiter, REPLY_TIME};
 use super::lock_queue::is_locked;
-use super::request_id::{RequestId, RequestIds};
+use super::request_id::{ExternalId, RequestId, RequestIds};
 use crate::consensus::{Admission, Consensus, Proposed, codec, transfer_time};
 use crate::proto;
 use crate::proto::Method;
@@ -70,16 +70,18 @@ impl Writes {
         key: Option<&Key>,
         limits: WaitLimits,
     ) -> impl Future<Output = Result<Vec<ExecuteResult>>> {
-        self.commit(statements, &[], key, limits)
+        self.commit(statements, &[], key, limits, None)
     }
 
-    /// Like [`Writes::execute`], with the `steps` of an optimistic transaction.
+    /// Like [`Writes::execute`], with the `steps` of an optimistic transaction, and the request ID
+    /// of a caller in another process.
     pub async fn commit(
         &self,
         statements: &Arc<[Statement]>,
         steps: &[Step],
         key: Option<&Key>,
         mut limits: WaitLimits,
+        id: Option<ExternalId>,
     ) -> Result<Vec<ExecuteResult>> {
         let bytes = statements.iter().map(Statement::size).sum::<usize>()
             + steps.iter().map(Step::size).sum::<usize>();
@@ -89,26 +91,34 @@ impl Writes {
         // in turn.
         self.preflight(statements.iter().map(|s| s.sql.as_str()), limits.deadline).await?;
         self.replica.check_not_claimed()?;
-        let _turn = match is_claim(statements) {
+        let is_claim = is_claim(statements);
+        let _turn = match is_claim {
             true => None,
             false => Some(self.arbiter.queue.share(&mut limits).await?),
         };
-        let write = Write { request_id: self.request_ids.begin(), statements, steps, key, bytes };
+        let write =
+            Write { request_id: self.request_ids.begin_with(id), statements, steps, key, bytes };
         let attempt = |round| boxed(self.attempt(&write, round));
-        self.within(limits, attempt).await.map_err(|error| with_key_advice(error, key))
+        let results = self.within(limits, id.is_some_and(|id| id.resent), attempt).await;
+        let results = results.map_err(|error| with_key_advice(error, key))?;
+        if is_claim {
+            self.consensus.database().note_claim(results.last().map_or(0, |last| last.index));
+        }
+        Ok(results)
     }
 
-    /// Repeats `attempt` as far as `limits` allow.
+    /// Repeats `attempt` as far as `limits` allow. `unknown`: the write may already be in the log.
     pub(super) async fn within<T, F>(
         &self,
         limits: WaitLimits,
+        unknown: bool,
         attempt: impl Fn(Round) -> F,
     ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
         let (start, mut was_applying) = (env::now(), false);
-        let mut round = Round { deadline: limits.deadline, unknown: false, was_locked: false };
+        let mut round = Round { deadline: limits.deadline, unknown, was_locked: false };
         loop {
             let error = match attempt(round).await {
                 Ok(value) => return Ok(value),

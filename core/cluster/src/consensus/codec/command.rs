@@ -14,7 +14,7 @@ use super::value::{statement_to_proto, statements_from_proto, value_from_proto, 
 use crate::proto;
 
 /// A client id from its 16 bytes.
-pub(crate) fn client_from_bytes(bytes: &[u8]) -> Result<u128> {
+pub fn client_from_bytes(bytes: &[u8]) -> Result<u128> {
     let bytes: [u8; 16] = bytes.try_into().map_err(|_| malformed("a client id"))?;
     Ok(u128::from_be_bytes(bytes))
 }
@@ -74,11 +74,11 @@ fn decode_chunk(bytes: &[u8]) -> Result<Chunk> {
     Ok((statements_from_proto(chunk.statements)?, steps))
 }
 
-pub(crate) fn key_to_proto(key: &Key) -> proto::Key {
+pub fn key_to_proto(key: &Key) -> proto::Key {
     proto::Key { name: key.name.to_vec(), request: key.request.to_vec() }
 }
 
-fn key_from_proto(key: &proto::Key) -> Result<Key> {
+pub fn key_from_proto(key: &proto::Key) -> Result<Key> {
     match (key.name[..].try_into(), key.request[..].try_into()) {
         (Ok(name), Ok(request)) => Ok(Key { name, request }),
         _ => Err(malformed("an idempotency key")),

@@ -10,7 +10,7 @@ mod raft;
 mod value;
 
 pub use batch::*;
-pub(crate) use command::*;
+pub use command::*;
 pub use entry::*;
 pub(crate) use member::*;
 pub use message::*;

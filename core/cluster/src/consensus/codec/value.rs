@@ -48,7 +48,7 @@ pub fn statement_from_proto(statement: proto::Statement) -> Result<Statement> {
     check_statement(&statement).map(|()| checked_statement(statement))
 }
 
-pub(crate) fn statements_from_proto(statements: Vec<proto::Statement>) -> Result<Arc<[Statement]>> {
+pub fn statements_from_proto(statements: Vec<proto::Statement>) -> Result<Arc<[Statement]>> {
     // Validate first: an infallible iterator is collected with one allocation.
     statements.iter().try_for_each(check_statement)?;
     Ok(statements.into_iter().map(checked_statement).collect())
@@ -101,7 +101,7 @@ pub fn rows_from_proto(rows: Option<proto::Rows>) -> Result<Rows> {
     }
 }
 
-pub(crate) fn results_to_proto(results: &[ExecuteResult]) -> proto::ExecuteResponse {
+pub fn results_to_proto(results: &[ExecuteResult]) -> proto::ExecuteResponse {
     proto::ExecuteResponse {
         results: results
             .iter()
@@ -115,7 +115,7 @@ pub(crate) fn results_to_proto(results: &[ExecuteResult]) -> proto::ExecuteRespo
     }
 }
 
-pub(crate) fn results_from_proto(response: proto::ExecuteResponse) -> Result<Vec<ExecuteResult>> {
+pub fn results_from_proto(response: proto::ExecuteResponse) -> Result<Vec<ExecuteResult>> {
     response
         .results
         .into_iter()
