@@ -65,7 +65,7 @@ impl Node {
 
     /// See [`Attempts`].
     pub fn attempts(&self, options: TransactionOptions) -> Attempts {
-        Attempts::new(self.backend.unported(), options)
+        Attempts::new(&self.backend, options)
     }
 
     /// Begins a [`Transaction`], which holds no resources before its first statement. If the commit
@@ -74,7 +74,7 @@ impl Node {
     /// # Errors
     /// `Closed`; `Config` for an invalid idempotency key.
     pub fn begin(&self, options: TransactionOptions) -> Result<Transaction> {
-        Transaction::new(self.backend.unported(), options, 0)
+        Transaction::new(&self.backend, options, 0)
     }
 
     /// Opens a [`Session`], a SQLite-style connection. There is no limit on their number.
@@ -82,6 +82,6 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn session(&self, options: SessionOptions) -> Result<Session> {
-        Session::new(self.backend.unported(), options)
+        Session::new(&self.backend, options)
     }
 }

@@ -20,3 +20,4 @@ pub(crate) use direct::may_block;
 pub(crate) use attachment::{Attachment, Dialer};
 pub(crate) use handle::RemoteNode;
 pub(crate) use link::{CallError, Link, RemoteObject};
+pub(crate) use writes::PendingRequest;

@@ -17,3 +17,5 @@ mod tests;
 pub(crate) use listener::start;
 mod subscriptions;
 mod writes;
+mod sessions;
+mod transactions;

@@ -4,20 +4,14 @@ use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_sqlite::{Verb, mentions};
 
-use super::handle::{Inner, Session, no_result};
 use super::limited::LimitedWrite;
+use super::local::{Inner, LocalSession, no_result};
 use super::open::Form;
 use crate::row_stream::RowStream;
-use crate::transaction::{Transaction, TransactionMode, TransactionResult};
+use crate::transaction::{LocalTransaction, TransactionMode, TransactionResult};
 
-impl Session {
-    /// Runs `sql` once for each of `rows`, atomically. The result has the total number of changes,
-    /// the last inserted rowid, and no rows. In a transaction this is several times faster than
-    /// [`Session::execute_batch`].
-    ///
-    /// # Errors
-    /// As [`Session::execute_batch`].
-    pub async fn execute_many(
+impl LocalSession {
+    pub(crate) async fn execute_many(
         &self,
         sql: impl Into<String>,
         rows: Vec<Params>,
@@ -39,13 +33,7 @@ impl Session {
         Ok(TransactionResult::total(&self.execute_batch(statements).await?))
     }
 
-    /// As [`Session::execute`], without a limit on the size of a query's result. The rows of a large
-    /// result come from the stream instead, as in [`Transaction::query_stream`]. Later statements,
-    /// COMMIT and ROLLBACK do not affect the stream.
-    ///
-    /// # Errors
-    /// As [`Session::execute`].
-    pub async fn execute_streaming(
+    pub(crate) async fn execute_streaming(
         &self,
         sql: impl Into<String>,
         params: impl Into<Params>,
@@ -65,7 +53,7 @@ impl Session {
     /// Runs a query whose result does not fit in memory, in a transaction of its own.
     pub(super) async fn read_large(&self, statement: Statement) -> Result<TransactionResult> {
         let Inner { node, options, .. } = &*self.inner;
-        let transaction = Transaction::new(
+        let transaction = LocalTransaction::new(
             node,
             options.of_transaction(TransactionMode::Deferred),
             options.after,

@@ -103,6 +103,10 @@ fn near(token: &str) -> Error {
     failed(format!("near \"{token}\": syntax error"))
 }
 
+pub(super) fn nothing_to_commit() -> Error {
+    failed("cannot commit - no transaction is active")
+}
+
 /// An error with SQLite's generic code.
 pub(crate) fn failed(message: impl Into<String>) -> Error {
     const SQLITE_ERROR: i32 = 1;

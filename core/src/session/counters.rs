@@ -10,13 +10,24 @@ use crate::transaction::TransactionResult;
 
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    /// The final values from before those.
+    /// The final values from before the `open` writes.
     settled: ChangeCounters,
     /// The writes whose counters may still change.
     open: Vec<TransactionResult>,
 }
 
+impl From<ChangeCounters> for Counters {
+    fn from(settled: ChangeCounters) -> Counters {
+        Counters { settled, open: Vec::new() }
+    }
+}
+
 impl Counters {
+    /// The values, unless some may still change. This marks none as read.
+    pub(super) fn final_values(&self) -> Option<ChangeCounters> {
+        self.open.is_empty().then_some(self.settled)
+    }
+
     /// Records an INSERT, UPDATE or DELETE.
     pub(super) fn wrote(&mut self, result: &TransactionResult) {
         self.open.push(result.without_rows());

@@ -10,17 +10,13 @@ use quorumlite_sqlite::{StatementInfo, first_statement, is_independent_of_transa
 
 use super::control::control;
 use super::description_cache::{DescriptionCache, SCHEMA_VERSION};
-use super::handle::Session;
 use super::limited::LimitedWrite;
+use super::local::LocalSession;
 use super::pragmas::{PragmaAction, pragma};
 use crate::driver::numbered;
 
-impl Session {
-    /// Returns a statement's parameters and columns without running it.
-    ///
-    /// # Errors
-    /// `Sql` if the statement does not compile.
-    pub async fn describe(&self, sql: impl Into<String>) -> Result<StatementInfo> {
+impl LocalSession {
+    pub(crate) async fn describe(&self, sql: impl Into<String>) -> Result<StatementInfo> {
         self.describe_boxed(sql.into()).await
     }
 
@@ -73,16 +69,7 @@ impl Session {
         })
     }
 
-    /// Like [`Session::describe`], but reuses earlier results while the schema version is
-    /// unchanged. Many query builders prepare every statement again, and describing one costs about
-    /// 30 small reads.
-    ///
-    /// At [`Consistency::Acknowledged`], only a cache miss contacts the leader. A cached result may
-    /// predate another node's schema change until this session next reads.
-    ///
-    /// # Errors
-    /// As [`Session::describe`].
-    pub async fn describe_cached(&self, sql: &str) -> Result<Arc<StatementInfo>> {
+    pub(crate) async fn describe_cached(&self, sql: &str) -> Result<Arc<StatementInfo>> {
         let private = self.in_transaction() || self.has_temporary() || self.callbacks().has_hooks();
         let mut version = None;
         if !private && DescriptionCache::accepts(sql) {

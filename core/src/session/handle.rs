@@ -1,30 +1,21 @@
-//! [`Session`]: the handle.
+//! [`Session`]: the public handle, which forwards to a local or a remote session.
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::statement::{Params, Rows, Statement};
-use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::callbacks::{Callbacks, forbidden_in_write};
-use quorumlite_sqlite::{ChangeCounters, Verb, is_independent_of_transaction};
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::{Params, Statement};
+use quorumlite_sqlite::StatementInfo;
+use quorumlite_sqlite::callbacks::Callbacks;
 
-use super::authorize::is_ignored;
-use super::control::{Control, control};
-use super::counters::Counters;
-use super::description_cache::DescriptionCache;
-use super::limited::{COLUMNS, LimitedWrite};
-use super::open::{Form, OpenTransaction};
+use super::local::LocalSession;
 use super::options::SessionOptions;
-use super::pragmas::{CONTENT_FOREIGN_KEYS, PragmaAction, Settings, pragma};
-use super::temporary::Temporary;
-use crate::driver::numbered;
-use crate::local::{LocalNode, ReadOptions, STREAM_IDLE};
+use super::remote::{RemoteSession, Turn};
+use crate::backend::{Backend, Route};
 use crate::row_stream::RowStream;
 use crate::transaction::TransactionResult;
+use crate::transaction::wire::Parts;
 
 /// A SQLite-style connection, from [`Node::session`](crate::Node::session).
 ///
@@ -36,65 +27,48 @@ use crate::transaction::TransactionResult;
 /// are temporary tables, views and indexes: they are in memory, are not replicated, and cannot be
 /// read by a write to a replicated table.
 ///
+/// If another process owns the node and stops, the session continues under the next owner. An open
+/// transaction may then fail with `Conflict`, and a session with temporary objects is closed.
+///
 /// Clones share the session, which runs one statement at a time. Dropping the last rolls back.
 ///
 /// [`Transaction`]: crate::Transaction
 #[derive(Clone)]
-pub struct Session {
-    pub(super) inner: Arc<Inner>,
-}
+pub struct Session(Kind<LocalSession, Arc<RemoteSession>>);
 
-pub(super) struct Inner {
-    pub(super) node: LocalNode,
-    pub(super) options: SessionOptions,
-    /// One statement at a time.
-    state: tokio::sync::Mutex<State>,
-    pub(super) counters: Mutex<Counters>,
-    callbacks: Mutex<Callbacks>,
-    pub(super) descriptions: Mutex<DescriptionCache>,
-    in_transaction: AtomicBool,
-    pub(super) has_temporary: AtomicBool,
-    /// Cancels the session's reads.
-    pub(super) closing: Cancel,
-    /// Cancels the latest transaction.
-    pub(super) transaction: Mutex<Cancel>,
-}
-
-pub(super) struct State {
-    pub(super) open: Option<OpenTransaction>,
-    pub(super) settings: Settings,
-    pub(super) temporary: Temporary,
-    closed: bool,
-    /// The error of the last statement, if it was a COMMIT that ended its transaction. SQLite would
-    /// have left that open, so libraries send a ROLLBACK next, which must succeed, or another
-    /// COMMIT, which must not.
-    pub(super) failed_commit: Option<Error>,
+#[derive(Clone)]
+enum Kind<L, R> {
+    Local(L),
+    Remote(R),
 }
 
 impl Session {
     /// See [`Node::session`](crate::Node::session).
-    pub(crate) fn new(node: &LocalNode, options: SessionOptions) -> Result<Session> {
-        let in_memory = node.core()?.consensus.database().is_in_memory();
-        Ok(Session {
-            inner: Arc::new(Inner {
-                node: node.clone(),
-                options,
-                state: tokio::sync::Mutex::new(State {
-                    open: None,
-                    settings: Settings::new(in_memory),
-                    temporary: Temporary::default(),
-                    closed: false,
-                    failed_commit: None,
-                }),
-                counters: Mutex::default(),
-                callbacks: Mutex::default(),
-                descriptions: Mutex::default(),
-                in_transaction: AtomicBool::new(false),
-                has_temporary: AtomicBool::new(false),
-                closing: Cancel::new(),
-                transaction: Mutex::default(),
-            }),
-        })
+    pub(crate) fn new(node: &Backend, options: SessionOptions) -> Result<Session> {
+        node.check_open()?;
+        Ok(Session(match node.route() {
+            Route::Local(node) => Kind::Local(LocalSession::new(node, options)?),
+            Route::Remote(node) => Kind::Remote(Arc::new(RemoteSession::new(node, options))),
+        }))
+    }
+
+    /// Where the session's state is now.
+    fn route(&self) -> Kind<&LocalSession, &RemoteSession> {
+        match &self.0 {
+            Kind::Local(local) => Kind::Local(local),
+            Kind::Remote(remote) => remote.promoted().map_or(Kind::Remote(&**remote), Kind::Local),
+        }
+    }
+
+    /// Where the next call runs. A remote session waits for earlier calls, and may then be local.
+    async fn turn(&self) -> Kind<&LocalSession, Turn<'_>> {
+        match self.route() {
+            Kind::Local(local) => Kind::Local(local),
+            Kind::Remote(remote) => {
+                let turn = Turn::new(remote).await;
+                remote.promoted().map_or(Kind::Remote(turn), Kind::Local)
+            }
+        }
     }
 
     /// Runs one statement of any kind.
@@ -112,128 +86,30 @@ impl Session {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<TransactionResult> {
-        self.execute_as(Statement::new(sql, params), Form::Batch).await
-    }
-
-    pub(super) async fn execute_as(
-        &self,
-        statement: Statement,
-        form: Form,
-    ) -> Result<TransactionResult> {
-        let mut guard = self.lock().await;
-        let result = self.run(&mut guard.state, statement, form).await;
-        guard.state.clear_ended();
-        result
-    }
-
-    /// Like [`Node::try_query_blocking`](crate::Node::try_query_blocking), outside a transaction.
-    /// On `None`, call [`Session::execute`].
-    ///
-    /// # Errors
-    /// As [`Node::query`](crate::Node::query).
-    pub fn try_query_blocking(
-        &self,
-        statement: &Statement,
-        cancel: Cancel,
-    ) -> Result<Option<TransactionResult>> {
-        self.try_query(statement, Cancel::child([&cancel, &self.inner.closing]), true)
-    }
-
-    /// As [`Session::try_query_blocking`], within the bounds of
-    /// [`Node::try_query_inline`](crate::Node::try_query_inline).
-    ///
-    /// # Errors
-    /// As [`Node::try_query_inline`](crate::Node::try_query_inline).
-    pub fn try_query_inline(&self, statement: &Statement) -> Result<Option<TransactionResult>> {
-        self.try_query(statement, self.inner.closing.clone(), false)
-    }
-
-    fn try_query(
-        &self,
-        statement: &Statement,
-        cancel: Cancel,
-        may_block: bool,
-    ) -> Result<Option<TransactionResult>> {
-        let Ok(state) = self.inner.state.try_lock() else { return Ok(None) };
-        let callbacks = self.callbacks();
-        if !self.is_stateless_read(&state, &statement.sql)
-            || callbacks.has_hooks()
-            || self.is_behind()?
-        {
-            return Ok(None);
-        }
-        // Unlock first: `cancel` may run a callback on this thread that uses the session.
-        drop(state);
-        match self.inner.node.try_query(statement, &self.read_options(cancel), may_block) {
-            Err(error)
-                if callbacks.missing_callback(&error).is_some()
-                    || self.needs_lossy_retry(&error) =>
-            {
-                Ok(None)
+        match self.turn().await {
+            Kind::Local(local) => local.execute(sql, params).await,
+            Kind::Remote(turn) => {
+                turn.execute(Statement::new(sql, params), false).await.map(|(result, _)| result)
             }
-            rows => Ok(rows?.map(TransactionResult::of_rows)),
         }
     }
 
-    /// Replaces the [`Callbacks`] for subsequent statements.
-    pub fn set_callbacks(&self, callbacks: Callbacks) {
-        *self.inner.callbacks.lock() = callbacks;
-        *self.inner.descriptions.lock() = DescriptionCache::default();
-    }
-
-    pub(super) fn callbacks(&self) -> Callbacks {
-        self.inner.callbacks.lock().clone()
-    }
-
-    /// Like [`Node::query_stream`](crate::Node::query_stream), outside a transaction. Returns
-    /// `None` if the statement needs the session's callbacks or state: call [`Session::execute`].
+    /// As [`Session::execute`], without a limit on the size of a query's result. The rows of a large
+    /// result come from the stream instead, as in [`Transaction::query_stream`]. Later statements,
+    /// COMMIT and ROLLBACK do not affect the stream.
     ///
-    /// Checkpoints and backups do not end the stream. Unless the session has a
-    /// timeout, each batch may take as long as the stream may be idle.
+    /// [`Transaction::query_stream`]: crate::Transaction::query_stream
     ///
     /// # Errors
-    /// As [`Node::query_stream`](crate::Node::query_stream).
-    pub fn query_stream<'a>(
-        &'a self,
-        statement: &'a Statement,
-    ) -> impl Future<Output = Result<Option<RowStream>>> + Send {
-        boxed(async move {
-            let guard = self.lock().await;
-            let callbacks = self.callbacks();
-            if !self.is_stateless_read(&guard.state, &statement.sql) || callbacks.has_hooks() {
-                return Ok(None);
-            }
-            self.catch_up().await?;
-            let read = self.read_options(self.inner.closing.clone());
-            match self.inner.node.open_stream(statement.clone(), read, true).await {
-                Err(error) if callbacks.missing_callback(&error).is_some() => Ok(None),
-                stream => stream.map(Some),
-            }
-        })
-    }
-
-    /// Whether `sql` is a read outside a transaction that depends on no session state.
-    fn is_stateless_read(&self, state: &State, sql: &str) -> bool {
-        Verb::of(sql) == Verb::Read
-            && pragma(sql).is_none()
-            && state.open.is_none()
-            && !state.closed
-            && state.temporary.is_unused_by(sql)
-            && self.inner.counters.lock().named_in(sql) == ChangeCounters::default()
-    }
-
-    /// Whether to retry a failed read with [`SessionOptions::lossy_text`].
-    fn needs_lossy_retry(&self, error: &Error) -> bool {
-        self.inner.options.lossy_text && error.code() == "SQL_INVALID_UTF8"
-    }
-
-    pub(super) fn read_options(&self, cancel: Cancel) -> ReadOptions {
-        ReadOptions {
-            consistency: self.inner.options.consistency,
-            timeout: self.inner.options.timeout,
-            cancel: Some(cancel),
-            idle_timeout: Some(self.inner.options.idle_timeout.max(STREAM_IDLE)),
-            ..ReadOptions::default()
+    /// As [`Session::execute`].
+    pub async fn execute_streaming(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<(TransactionResult, Option<RowStream>)> {
+        match self.turn().await {
+            Kind::Local(local) => local.execute_streaming(sql, params).await,
+            Kind::Remote(turn) => turn.execute(Statement::new(sql, params), true).await,
         }
     }
 
@@ -246,274 +122,176 @@ impl Session {
         statements: impl IntoIterator<Item = S>,
     ) -> Result<Vec<TransactionResult>> {
         let statements: Vec<Statement> = statements.into_iter().map(Into::into).collect();
-        let mut guard = self.lock().await;
-        let callbacks = self.callbacks();
-        for statement in statements.iter().take_while(|_| callbacks.has_hooks()) {
-            if is_ignored(&callbacks, &statement.sql).await? {
-                return Err(forbidden_in_write("what the authorizer ignores"));
+        match self.turn().await {
+            Kind::Local(local) => local.execute_batch(statements).await,
+            Kind::Remote(turn) => turn.execute_batch(Parts::of_batch(statements)).await,
+        }
+    }
+
+    /// Runs `sql` once for each of `rows`, atomically. The result has the total number of changes,
+    /// the last inserted rowid, and no rows. In a transaction this is several times faster than
+    /// [`Session::execute_batch`].
+    ///
+    /// # Errors
+    /// As [`Session::execute_batch`].
+    pub async fn execute_many(
+        &self,
+        sql: impl Into<String>,
+        rows: Vec<Params>,
+    ) -> Result<TransactionResult> {
+        match self.turn().await {
+            Kind::Local(local) => local.execute_many(sql, rows).await,
+            Kind::Remote(turn) => {
+                let results = turn.execute_batch(Parts::of_many(sql.into(), rows)).await?;
+                Ok(TransactionResult::total(&results))
             }
         }
-        let result = self.write(&mut guard.state, statements, Form::Batch).await;
-        guard.state.clear_ended();
-        result
+    }
+
+    /// Like [`Node::try_query_blocking`](crate::Node::try_query_blocking), outside a transaction.
+    /// On `None`, call [`Session::execute`].
+    ///
+    /// # Errors
+    /// As [`Node::query`](crate::Node::query).
+    pub fn try_query_blocking(
+        &self,
+        statement: &Statement,
+        cancel: Cancel,
+    ) -> Result<Option<TransactionResult>> {
+        match self.route() {
+            Kind::Local(local) => local.try_query_blocking(statement, cancel),
+            Kind::Remote(remote) => remote.try_query(statement, Some(&cancel)),
+        }
+    }
+
+    /// As [`Session::try_query_blocking`], within the bounds of
+    /// [`Node::try_query_inline`](crate::Node::try_query_inline).
+    ///
+    /// # Errors
+    /// As [`Node::try_query_inline`](crate::Node::try_query_inline).
+    pub fn try_query_inline(&self, statement: &Statement) -> Result<Option<TransactionResult>> {
+        match self.route() {
+            Kind::Local(local) => local.try_query_inline(statement),
+            Kind::Remote(remote) => remote.try_query(statement, None),
+        }
+    }
+
+    /// Like [`Node::query_stream`](crate::Node::query_stream), outside a transaction. Returns
+    /// `None` if the statement needs the session's callbacks or state: call [`Session::execute`].
+    ///
+    /// Checkpoints and backups do not end the stream. Unless the session has a
+    /// timeout, each batch may take as long as the stream may be idle.
+    ///
+    /// # Errors
+    /// As [`Node::query_stream`](crate::Node::query_stream).
+    pub async fn query_stream(&self, statement: &Statement) -> Result<Option<RowStream>> {
+        match self.turn().await {
+            Kind::Local(local) => local.query_stream(statement).await,
+            Kind::Remote(turn) => turn.query_stream(statement).await,
+        }
+    }
+
+    /// Returns a statement's parameters and columns without running it.
+    ///
+    /// # Errors
+    /// `Sql` if the statement does not compile.
+    pub async fn describe(&self, sql: impl Into<String>) -> Result<StatementInfo> {
+        match self.turn().await {
+            Kind::Local(local) => local.describe(sql).await,
+            Kind::Remote(turn) => turn.describe(sql.into(), false).await,
+        }
+    }
+
+    /// Like [`Session::describe`], but reuses earlier results while the schema version is
+    /// unchanged. Many query builders prepare every statement again, and describing one costs about
+    /// 30 small reads.
+    ///
+    /// At [`Consistency::Acknowledged`], only a cache miss contacts the leader. A cached result may
+    /// predate another node's schema change until this session next reads.
+    ///
+    /// # Errors
+    /// As [`Session::describe`].
+    ///
+    /// [`Consistency::Acknowledged`]: crate::Consistency::Acknowledged
+    pub async fn describe_cached(&self, sql: &str) -> Result<Arc<StatementInfo>> {
+        match self.turn().await {
+            Kind::Local(local) => local.describe_cached(sql).await,
+            Kind::Remote(turn) => turn.describe(sql.into(), true).await.map(Arc::new),
+        }
+    }
+
+    /// Replaces the [`Callbacks`] for subsequent statements.
+    pub fn set_callbacks(&self, callbacks: Callbacks) {
+        match self.route() {
+            Kind::Local(local) => local.set_callbacks(callbacks),
+            Kind::Remote(remote) => remote.set_callbacks(callbacks),
+        }
     }
 
     /// Whether a transaction is open. Some errors end one, such as that of INSERT OR ROLLBACK.
     pub fn in_transaction(&self) -> bool {
-        self.inner.in_transaction.load(Ordering::Acquire)
+        match self.route() {
+            Kind::Local(local) => local.in_transaction(),
+            Kind::Remote(remote) => remote.in_transaction(),
+        }
+    }
+
+    /// Whether the session has temporary tables or views, or a rollback could restore some. Names
+    /// may then resolve differently than in other sessions, which matters to pools and metadata
+    /// caches.
+    pub fn has_temporary(&self) -> bool {
+        match self.route() {
+            Kind::Local(local) => local.has_temporary(),
+            Kind::Remote(remote) => remote.has_temporary(),
+        }
     }
 
     /// The rowid of this session's last insert, or 0. After BEGIN CONCURRENT, reading it can
     /// cause a conflict: see [`TransactionResult`].
     pub fn last_insert_rowid(&self) -> i64 {
-        self.inner.counters.lock().last_insert_rowid()
+        match self.route() {
+            Kind::Local(local) => local.last_insert_rowid(),
+            Kind::Remote(remote) => remote.counters.lock().last_insert_rowid(),
+        }
     }
 
     /// The rows that the last INSERT, UPDATE or DELETE of this session changed.
     pub fn changes(&self) -> u64 {
-        self.inner.counters.lock().changes()
+        match self.route() {
+            Kind::Local(local) => local.changes(),
+            Kind::Remote(remote) => remote.counters.lock().changes(),
+        }
     }
 
     /// The total number of rows that this session has changed.
     pub fn total_changes(&self) -> u64 {
-        self.inner.counters.lock().total_changes()
+        match self.route() {
+            Kind::Local(local) => local.total_changes(),
+            Kind::Remote(remote) => remote.counters.lock().total_changes(),
+        }
     }
 
     /// A log index that covers all that was written and read through this node's handle. Another
     /// session, on any node, that was opened [`after`](SessionOptions::after) it sees at least
     /// that.
     pub fn index(&self) -> u64 {
-        self.inner.node.position_upper_bound().max(self.inner.options.after)
-    }
-
-    /// Whether this node has yet to apply [`SessionOptions::after`].
-    fn is_behind(&self) -> Result<bool> {
-        let Inner { node, options, .. } = &*self.inner;
-        Ok(node.core()?.consensus.database().applied_index() < options.after)
-    }
-
-    /// Rewrites `sql` if it is a [`LimitedWrite`]. `by_position`: its parameters are bound by
-    /// position.
-    pub(super) async fn without_limit(
-        &self,
-        state: &State,
-        sql: &str,
-        by_position: bool,
-    ) -> Result<Option<String>> {
-        let Some(limited) = LimitedWrite::of(sql) else { return Ok(None) };
-        let Some((table, _)) = limited.table() else { return Ok(None) };
-        let columns = match &state.open {
-            Some(open) if open.begun => open.transaction.query(COLUMNS, [table.into()]).await?,
-            _ => boxed(self.read(&Statement::new(COLUMNS, [table.into()]))).await?,
-        };
-        if by_position && limited.moves_parameters() {
-            return Ok(
-                numbered(sql).and_then(|(sql, _)| LimitedWrite::of(&sql)?.rewritten(&columns))
-            );
+        match self.route() {
+            Kind::Local(local) => local.index(),
+            Kind::Remote(remote) => remote.index(),
         }
-        Ok(limited.rewritten(&columns))
     }
 
     /// Rolls back any transaction and cancels the running statement, unless that is an autocommit
     /// write. Later calls fail with `Closed`. Idempotent.
     pub async fn close(&self) {
-        self.inner.closing.cancel();
-        self.inner.transaction.lock().cancel();
-        let mut guard = self.lock().await;
-        guard.state.closed = true;
-        guard.state.temporary = Temporary::default();
-        if let Some(open) = guard.state.open.take() {
-            open.transaction.rollback().await;
+        if let Kind::Remote(remote) = &self.0 {
+            remote.closed.cancel();
+        }
+        match self.turn().await {
+            Kind::Local(local) => local.close().await,
+            Kind::Remote(turn) => turn.close().await,
         }
     }
-
-    pub(super) async fn lock(&self) -> SessionGuard<'_> {
-        let mut state = self.inner.state.lock().await;
-        let in_transaction = state.open.is_some();
-        state.temporary.settle(in_transaction).await;
-        SessionGuard { inner: &self.inner, state }
-    }
-
-    /// Each statement copies this future, so its large branches are boxed.
-    fn run<'a>(
-        &'a self,
-        state: &'a mut State,
-        statement: Statement,
-        form: Form,
-    ) -> Boxed<'a, Result<TransactionResult>> {
-        boxed(async move {
-            state.check()?;
-            let control = control(&statement.sql);
-            match (&control, state.failed_commit.take()) {
-                (Some(Ok(Control::Rollback)), Some(_)) => {
-                    return Ok(TransactionResult::of_rows(Rows::default()));
-                }
-                (Some(Ok(Control::Commit)), Some(error)) => {
-                    return Err(state.failed_commit.insert(error).clone());
-                }
-                (Some(Ok(Control::Commit | Control::Rollback)), None) => {}
-                _ => state.check_open()?,
-            }
-            if is_ignored(&self.callbacks(), &statement.sql).await? {
-                return Ok(TransactionResult::of_rows(Rows::default()));
-            }
-            if let Some(control) = control {
-                boxed(self.control_all(state, control?)).await?;
-                return Ok(TransactionResult::of_rows(Rows::default()));
-            }
-            let mut outside_transaction = is_independent_of_transaction(&statement.sql);
-            let mut writes = Verb::of(&statement.sql) != Verb::Read;
-            if let Some(pragma) = pragma(&statement.sql) {
-                let pragma = pragma?;
-                match state.settings.apply(&pragma, state.open.is_some())? {
-                    PragmaAction::Rows(rows) => {
-                        let of_content = || self.inner.node.checks_foreign_keys();
-                        if let Some(open) = &mut state.open
-                            && let Some(on) = pragma.foreign_keys_value()
-                            && state.settings.foreign_keys.unwrap_or_else(of_content)
-                        {
-                            open.foreign_keys_off_ignored = !on;
-                        }
-                        return Ok(TransactionResult::of_rows(rows));
-                    }
-                    PragmaAction::Read => {}
-                    PragmaAction::ReadLocal if pragma.name == "data_version" => {
-                        // SQLite's value is per connection, and reads use any pooled connection.
-                        let index = self.inner.node.core()?.consensus.database().applied_index();
-                        let index = i64::try_from(index).unwrap_or(i64::MAX);
-                        let rows = Rows::new(vec![pragma.name], vec![vec![index.into()]]);
-                        return Ok(TransactionResult::of_rows(rows));
-                    }
-                    PragmaAction::ReadLocal => {
-                        let is_new = state.open.as_ref().is_some_and(|open| open.changed_schema);
-                        if is_new && pragma.name == "table_list" {
-                            return Err(no_list());
-                        }
-                        outside_transaction = true;
-                    }
-                    PragmaAction::Write => {
-                        if state.settings.get("query_only") != 0
-                            && pragma.name != "defer_foreign_keys"
-                        {
-                            return Err(read_only());
-                        }
-                        if let Some(open) = state
-                            .open
-                            .as_ref()
-                            .filter(|_| ["user_version", "application_id"].contains(&&*pragma.name))
-                        {
-                            open.transaction.prepare_to_write().await?;
-                        }
-                        writes = true;
-                    }
-                    PragmaAction::ForeignKeys => {
-                        let rows = boxed(self.read(&CONTENT_FOREIGN_KEYS.into())).await?;
-                        let rows = Rows::new(vec![pragma.name], rows.into_values());
-                        return Ok(TransactionResult::of_rows(rows));
-                    }
-                }
-            }
-            if writes
-                || (state.open.is_some() && !outside_transaction)
-                || state.temporary.is_used_by(&statement.sql)
-            {
-                return self.write(state, vec![statement], form).await?.pop().ok_or_else(no_result);
-            }
-            match (boxed(self.read(&statement)).await, form) {
-                (Err(error), Form::Streaming) if error.code() == "BUSY_RESULT_TOO_LARGE" => {
-                    boxed(self.read_large(statement)).await
-                }
-                (rows, _) => rows.map(TransactionResult::of_rows),
-            }
-        })
-    }
-
-    /// Waits until this node has applied [`SessionOptions::after`].
-    pub(super) async fn catch_up(&self) -> Result<()> {
-        let Inner { node, options, closing, .. } = &*self.inner;
-        if !self.is_behind()? {
-            return Ok(());
-        }
-        // Leave the handle's position alone: a wrong index must delay only this session.
-        let deadline = node.deadline(options.timeout);
-        closing.unless(node.core()?.replica.wait_applied(options.after, deadline)).await
-    }
-
-    pub(super) async fn read(&self, statement: &Statement) -> Result<Rows> {
-        let Inner { node, counters, closing, .. } = &*self.inner;
-        self.catch_up().await?;
-        let counted = counters.lock().named_in(&statement.sql);
-        let read = self.read_options(closing.clone());
-        let callbacks = self.callbacks();
-        if counted == ChangeCounters::default() && callbacks.is_empty() {
-            match node.query_with(statement.clone(), read.clone()).await {
-                Err(error) if self.needs_lossy_retry(&error) => {}
-                rows => return rows,
-            }
-        }
-        let lossy = self.inner.options.lossy_text;
-        node.query_for_session(statement.clone(), counted, callbacks, lossy, read).await
-    }
-}
-
-/// Exclusive access to the session for one call.
-pub(super) struct SessionGuard<'a> {
-    inner: &'a Inner,
-    pub(super) state: tokio::sync::MutexGuard<'a, State>,
-}
-
-impl Drop for SessionGuard<'_> {
-    /// Publishes the session's state, even if the call was cancelled.
-    fn drop(&mut self) {
-        let is_open = self.state.open.is_some();
-        if !is_open {
-            self.inner.counters.lock().settle();
-        }
-        self.inner.in_transaction.store(is_open, Ordering::Release);
-        self.inner.has_temporary.store(self.state.temporary.may_exist(), Ordering::Release);
-    }
-}
-
-impl State {
-    /// Clears a failed transaction once its error was returned. After a cancelled call it stays
-    /// open until then, so that its remaining statements are not autocommitted.
-    pub(super) fn clear_ended(&mut self) {
-        if self.open.as_ref().is_some_and(|open| open.transaction.has_ended()) {
-            self.open = None;
-        }
-    }
-
-    pub(super) fn check(&self) -> Result<()> {
-        if self.closed { Err(session_closed()) } else { Ok(()) }
-    }
-
-    /// Fails if the transaction has ended without the caller's knowledge. Even statements that do
-    /// not use it must fail, or the caller would apply the rest of it without the start.
-    pub(super) fn check_open(&self) -> Result<()> {
-        self.open.as_ref().map_or(Ok(()), |open| open.transaction.check())
-    }
-}
-
-pub(super) fn no_result() -> Error {
-    Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a statement without a result")
-}
-
-fn no_list() -> Error {
-    Error::new(
-        ErrorKind::Forbidden,
-        "FORBIDDEN_PRAGMA",
-        "PRAGMA table_list cannot see this transaction's schema changes: read sqlite_schema instead",
-    )
-}
-
-pub(super) fn session_closed() -> Error {
-    Error::new(ErrorKind::Closed, "CLOSED", "the session is closed: open another one")
-}
-
-pub(super) fn read_only() -> Error {
-    const SQLITE_READONLY: i32 = 8;
-    Error::new(ErrorKind::Forbidden, "SQLITE_READONLY", "attempt to write a readonly database")
-        .with_sqlite_code(SQLITE_READONLY)
 }
 
 impl fmt::Debug for Session {

@@ -6,10 +6,10 @@ use quorumlite_base::value::Value;
 use quorumlite_sqlite::{dropped_table, last_insert_rowid_directive};
 
 use super::control::failed;
-use crate::transaction::{Transaction, TransactionResult};
+use crate::transaction::{LocalTransaction, TransactionResult};
 
 pub(super) struct OpenTransaction {
-    pub(super) transaction: Transaction,
+    pub(super) transaction: LocalTransaction,
     /// Each name, and whether the savepoint exists yet: it is created before the next statement.
     pub(super) savepoints: Vec<(String, bool)>,
     /// It was opened by a SAVEPOINT, and ends with its RELEASE.

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::Error;
 
+use crate::local::{ReadOptions, STREAM_IDLE};
 use crate::transaction::{TransactionMode, TransactionOptions};
 
 /// The options of a session. Unset fields default to the node's configuration.
@@ -45,6 +48,21 @@ impl Default for SessionOptions {
 }
 
 impl SessionOptions {
+    /// Whether to retry a failed read with [`SessionOptions::lossy_text`].
+    pub(super) fn needs_lossy_retry(&self, error: &Error) -> bool {
+        self.lossy_text && error.code() == "SQL_INVALID_UTF8"
+    }
+
+    pub(super) fn of_read(&self, cancel: Cancel) -> ReadOptions {
+        ReadOptions {
+            consistency: self.consistency,
+            timeout: self.timeout,
+            cancel: Some(cancel),
+            idle_timeout: Some(self.idle_timeout.max(STREAM_IDLE)),
+            ..ReadOptions::default()
+        }
+    }
+
     pub(super) fn of_transaction(&self, mode: TransactionMode) -> TransactionOptions {
         TransactionOptions {
             mode,

@@ -13,6 +13,7 @@ use quorumlite_base::value::Value;
 use quorumlite_sqlite::{journal_mode, multiple_statements, tokens, unquote};
 
 use super::control::failed;
+use crate::protocol::{SessionSettings, Setting};
 
 /// A PRAGMA as it was written.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,6 +24,11 @@ pub(crate) struct Pragma {
 }
 
 impl Pragma {
+    /// Whether this PRAGMA goes through the log outside a transaction.
+    pub(super) fn is_replicated_write(&self) -> bool {
+        matches!(Settings::new(false).apply(self, false), Ok(PragmaAction::Write))
+    }
+
     /// The new value, if this PRAGMA sets `foreign_keys`.
     pub(crate) fn foreign_keys_value(&self) -> Option<bool> {
         let value = self.value.as_deref().filter(|_| self.name == "foreign_keys");
@@ -145,7 +151,7 @@ const CONTENT: &[&str] = &["user_version", "application_id"];
 pub(crate) const PRAGMA_PREFIX: &str = "quorumlite_";
 
 /// A session's PRAGMA values.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Settings {
     values: HashMap<&'static str, i64>,
     /// The node is in memory.
@@ -160,6 +166,28 @@ impl Settings {
     pub(crate) fn new(in_memory: bool) -> Settings {
         let values = HashMap::new();
         Settings { values, in_memory, foreign_keys: None, defer_foreign_keys: false }
+    }
+
+    pub(super) fn to_proto(&self) -> SessionSettings {
+        let values = self.values.iter().map(|(&name, &value)| Setting { name: name.into(), value });
+        SessionSettings {
+            values: values.collect(),
+            foreign_keys: self.foreign_keys,
+            defer_foreign_keys: self.defer_foreign_keys,
+        }
+    }
+
+    /// Ignores the PRAGMAs that only another version knows.
+    pub(super) fn from_proto(settings: &SessionSettings) -> Settings {
+        let known = |setting: &Setting| {
+            Some((STORED.iter().find(|stored| stored.name == setting.name)?.name, setting.value))
+        };
+        Settings {
+            values: settings.values.iter().filter_map(known).collect(),
+            in_memory: false,
+            foreign_keys: settings.foreign_keys,
+            defer_foreign_keys: settings.defer_foreign_keys,
+        }
     }
 
     /// The value of `name`, or its default.

@@ -13,17 +13,14 @@ use quorumlite_sqlite::{
 };
 
 use super::control::Control;
-use super::handle::{Inner, Session, State};
 use super::limited::{COLUMNS, LimitedWrite};
+use super::local::{Inner, LocalSession, State};
 use super::temporary::InUse;
 use crate::driver::numbered;
 use crate::transaction::TransactionResult;
 
-impl Session {
-    /// Whether the session has temporary tables or views, or a rollback could restore some. Names
-    /// may then resolve differently than in other sessions, which matters to pools and metadata
-    /// caches.
-    pub fn has_temporary(&self) -> bool {
+impl LocalSession {
+    pub(crate) fn has_temporary(&self) -> bool {
         self.inner.has_temporary.load(Ordering::Acquire)
     }
 

@@ -2,19 +2,19 @@
 
 use quorumlite_base::error::Result;
 
-use super::control::{Control, failed};
-use super::handle::{Session, State};
+use super::control::{Control, failed, nothing_to_commit};
+use super::local::{LocalSession, State};
 use super::open::{OpenTransaction, no_savepoint};
-use crate::transaction::{Transaction, TransactionMode};
+use crate::transaction::{LocalTransaction, TransactionMode};
 
-impl Session {
+impl LocalSession {
     pub(super) async fn control(&self, state: &mut State, control: Control) -> Result<()> {
         let inner = &*self.inner;
         let Some(open) = &mut state.open else {
             let (mode, savepoint) = match control {
                 Control::Begin { mode } => (mode, None),
                 Control::Savepoint(name) => (None, Some(name)),
-                Control::Commit => return Err(failed("cannot commit - no transaction is active")),
+                Control::Commit => return Err(nothing_to_commit()),
                 Control::Rollback => {
                     return Err(failed("cannot rollback - no transaction is active"));
                 }
@@ -26,7 +26,7 @@ impl Session {
                 0 => inner.options.transaction_mode,
                 _ => TransactionMode::Deferred,
             });
-            let transaction = Transaction::new(
+            let transaction = LocalTransaction::new(
                 &inner.node,
                 inner.options.of_transaction(mode),
                 inner.options.after,
@@ -83,8 +83,8 @@ impl State {
         }
         let Some(open) = self.open.take() else { return Ok(()) };
         // This stays if the call is cancelled.
-        self.failed_commit = Some(failed("cannot commit - no transaction is active"));
-        self.failed_commit = open.transaction.commit().await.err();
+        self.failed_commit = Some(nothing_to_commit());
+        self.failed_commit = open.transaction.commit(self.request_id.take()).await.err();
         self.failed_commit.clone().map_or(Ok(()), Err)
     }
 }

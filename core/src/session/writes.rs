@@ -7,8 +7,8 @@ use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
-use quorumlite_cluster::WaitLimits;
 use quorumlite_cluster::consensus::stopped_maybe_applied;
+use quorumlite_cluster::{ExternalId, WaitLimits};
 use quorumlite_sqlite::callbacks::Callbacks;
 use quorumlite_sqlite::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, Verb, last_insert_rowid_directive,
@@ -16,12 +16,13 @@ use quorumlite_sqlite::{
 };
 
 use super::counters::Replaced;
-use super::handle::{Inner, Session, State, read_only, session_closed};
+use super::local::{Inner, LocalSession, State, no_result, read_only, session_closed};
 use super::open::{Form, OpenTransaction};
 use super::pragmas::Settings;
+use crate::backend::Backend;
 use crate::transaction::{Attempts, Transaction, TransactionMode, TransactionResult};
 
-impl Session {
+impl LocalSession {
     /// Writes in autocommit mode, or in the open transaction, which also accepts reads.
     pub(super) fn write<'a>(
         &'a self,
@@ -63,14 +64,22 @@ impl Session {
                 }
                 callbacks.explain(error)
             };
-            let State { open, settings, .. } = state;
+            let State { open, settings, request_id, needs_transaction, .. } = state;
             let mut results = match open {
                 None => {
                     let asks = |s: &Statement| mentions(&s.sql, "last_insert_rowid");
                     let before = self.before(settings, statements.iter().any(asks));
-                    let written =
-                        self.autocommit(before, statements, &callbacks, settings.busy_timeout());
-                    let written = boxed(written).await.map_err(failed)?;
+                    let written = self.autocommit(
+                        before,
+                        statements,
+                        &callbacks,
+                        settings.busy_timeout(),
+                        request_id.take(),
+                    );
+                    let Some(written) = boxed(written).await.map_err(failed)? else {
+                        *needs_transaction = true;
+                        return Err(no_result());
+                    };
                     settings.defer_foreign_keys = false;
                     written
                 }
@@ -113,14 +122,16 @@ impl Session {
         Ok(())
     }
 
-    /// Sends one command if possible, and otherwise runs a transaction.
+    /// Sends one command if possible, and otherwise runs a transaction. With the request `id` of a
+    /// client it returns `None` instead, because the client needs the results before the commit.
     async fn autocommit(
         &self,
         before: Vec<Statement>,
         statements: Vec<Statement>,
         callbacks: &Callbacks,
         busy_timeout: Duration,
-    ) -> Result<Vec<TransactionResult>> {
+        id: Option<ExternalId>,
+    ) -> Result<Option<Vec<TransactionResult>>> {
         let Inner { node, options, closing, .. } = &*self.inner;
         let skipped = before.len();
         let all: Arc<[_]> = before.into_iter().chain(statements).collect();
@@ -140,7 +151,7 @@ impl Session {
             };
             let written = tokio::select! {
                 biased;
-                written = node.write_within(all.clone(), None, limits) => written,
+                written = node.write_within(all.clone(), None, limits, id) => written,
                 () = abandoned => Err(stopped_maybe_applied(&session_closed())),
             };
             match written {
@@ -149,23 +160,25 @@ impl Session {
                     if callbacks.missing_write_function(&error).is_some()
                         || matches!(error.code(), "BUSY_COMMAND_TOO_LARGE" | "SQL_TOO_LONG") => {}
                 written => {
-                    return Ok(written?
-                        .into_iter()
-                        .skip(skipped)
-                        .map(TransactionResult::committed)
-                        .collect());
+                    let results = written?.into_iter().skip(skipped);
+                    return Ok(Some(results.map(TransactionResult::committed).collect()));
                 }
             }
         }
+        if id.is_some() {
+            return Ok(None);
+        }
         let (before, statements) = all.split_at(skipped);
         let attempt = |transaction: Transaction| async move {
+            let transaction = transaction.into_local().ok_or_else(no_result)?;
             *self.inner.transaction.lock() = transaction.canceller();
             transaction.set_busy_timeout(busy_timeout);
             transaction.execute_batch(before.to_vec()).await?;
             transaction.set_callbacks(callbacks.clone());
             transaction.execute_batch(statements.to_vec()).await
         };
-        Attempts::new(node, options.of_transaction(TransactionMode::Immediate)).run(attempt).await
+        let options = options.of_transaction(TransactionMode::Immediate);
+        Attempts::new(&Backend::Local(node.clone()), options).run(attempt).await.map(Some)
     }
 
     /// Statements that set up the session's state, including its last rowid if `rowid` is set.

@@ -8,9 +8,10 @@ use std::time::Duration;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 
-use super::handle::{Transaction, is_conflict};
+use super::handle::Transaction;
+use super::local::is_conflict;
 use super::options::{TransactionMode, TransactionOptions};
-use crate::local::LocalNode;
+use crate::backend::Backend;
 
 /// After this many conflicts, attempts take the write lock.
 const OPTIMISTIC_ATTEMPTS: u32 = 2;
@@ -21,7 +22,7 @@ const MAX_BACKOFF: Duration = Duration::from_millis(64);
 /// The retry policy of [`Node::transaction`](crate::Node::transaction), for callers that write
 /// their own loop. After a `Conflict`, [`Attempts::prepare_retry`] decides whether to retry.
 pub struct Attempts {
-    node: LocalNode,
+    node: Backend,
     options: TransactionOptions,
     conflicts: AtomicU32,
     /// The log index of the last conflict, which the next attempt's snapshot must include.
@@ -30,7 +31,7 @@ pub struct Attempts {
 
 impl Attempts {
     /// See [`Node::attempts`](crate::Node::attempts).
-    pub(crate) fn new(node: &LocalNode, options: TransactionOptions) -> Attempts {
+    pub(crate) fn new(node: &Backend, options: TransactionOptions) -> Attempts {
         Attempts {
             node: node.clone(),
             options,

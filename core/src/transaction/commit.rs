@@ -1,48 +1,23 @@
 //! Ends a transaction: commits it with or without the write lock, or rolls it back.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use quorumlite_base::boxed::boxed;
+use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{Error, Result};
-use quorumlite_cluster::ClusterCore;
+use quorumlite_cluster::{ClusterCore, ExternalId};
 
-use super::handle::{Inner, Transaction};
+use super::local::{Inner, LocalTransaction};
 use super::locking::STEP_TIME;
 use super::progress::{MAX_INLINE_DROP, Progress, into_steps, over};
 
 /// Freeing more bytes of statements than this takes milliseconds, so it runs in the background.
 const BACKGROUND_DROP_BYTES: usize = 1 << 20;
 
-impl Transaction {
-    /// Commits and returns the log index. The commit is then durable on a majority of the voters
-    /// and applied on the leader. A transaction without writes sends nothing and returns its
-    /// snapshot's index.
-    ///
-    /// # Errors
-    /// `Conflict` (`CONFLICT`): nothing was applied, run the transaction again. `Constraint`: a
-    /// deferred foreign key is violated. Otherwise as [`Node::execute`](crate::Node::execute): a
-    /// `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may still be applied.
-    pub fn commit(&self) -> impl Future<Output = Result<u64>> + Send {
-        boxed(async move {
-            if self.inner.is_managed.load(Ordering::Acquire) {
-                let message = "a migration must not commit its transaction: just return";
-                return Err(Error::config("CONFIG_MIGRATION", message));
-            }
-            self.inner.commit().await
-        })
-    }
-
-    /// Forbids `commit`, so a migration function cannot commit partial work or a dry run.
-    pub(crate) fn managed(self) -> Transaction {
-        self.inner.is_managed.store(true, Ordering::Release);
-        self
-    }
-
-    /// Commits a [managed](Transaction::managed) transaction.
-    pub(crate) fn commit_managed(&self) -> impl Future<Output = Result<u64>> + Send {
-        boxed(self.inner.commit())
+impl LocalTransaction {
+    /// Commits with the request ID of a client, or else with one of this node.
+    pub(crate) fn commit(&self, id: Option<ExternalId>) -> Boxed<'_, Result<u64>> {
+        boxed(self.inner.commit(id))
     }
 
     /// Fails if a deferred foreign key is violated, and leaves the transaction open.
@@ -52,13 +27,11 @@ impl Transaction {
             .map_or(Ok(()), Err)
     }
 
-    /// Discards the transaction's writes and ends it. Idempotent.
-    pub fn rollback(&self) -> impl Future<Output = ()> + Send {
+    pub(crate) fn rollback(&self) -> impl Future<Output = ()> + Send {
         boxed(async move { _ = self.try_rollback().await })
     }
 
-    /// As [`Transaction::rollback`]. Fails with `Conflict` if the transaction has seen changes that
-    /// did not commit.
+    /// Rolls back. Fails with `Conflict` if the transaction has seen changes that did not commit.
     pub(crate) async fn try_rollback(&self) -> Result<()> {
         // An open cursor spools its rows in the background, without the write lock.
         let progress = std::mem::take(&mut *self.inner.progress.lock().await);
@@ -70,7 +43,7 @@ impl Transaction {
 }
 
 impl Inner {
-    async fn commit(self: &Arc<Self>) -> Result<u64> {
+    async fn commit(self: &Arc<Self>, id: Option<ExternalId>) -> Result<u64> {
         let _in_flight = self.node.writes().token();
         let mut progress = std::mem::take(&mut *self.progress().await);
         self.end()?;
@@ -87,8 +60,8 @@ impl Inner {
         }
         let started = env::now();
         let result = match progress.lock {
-            Some(_) => self.commit_locked(progress).await,
-            None => boxed(self.commit_optimistic(core, progress)).await,
+            Some(_) => self.commit_locked(progress, id).await,
+            None => boxed(self.commit_optimistic(core, progress, id)).await,
         };
         core.counters.write_latency.record(env::since(started));
         core.counters.wrote(&result);
@@ -98,7 +71,7 @@ impl Inner {
         Ok(*self.committed.get_or_init(|| index))
     }
 
-    async fn commit_locked(&self, mut progress: Progress) -> Result<u64> {
+    async fn commit_locked(&self, mut progress: Progress, id: Option<ExternalId>) -> Result<u64> {
         // A failure during apply would also fail the transactions that follow.
         if let Some(violation) = deferred_violation(&progress) {
             return boxed(self.discard(progress)).await.and(Err(violation));
@@ -108,19 +81,24 @@ impl Inner {
         limits.deadline += STEP_TIME.mul_f64(used as f64);
         let (statements, steps) = into_steps(progress.take_record(), 0);
         let lock = progress.lock.as_mut().ok_or_else(over)?;
-        let committed = lock.commit(&statements, &steps, self.key, used, limits);
+        let committed = lock.commit(&statements, &steps, self.key, used, limits, id);
         progress.may_be_large |= steps.len() > MAX_INLINE_DROP;
         progress.pass_on();
         committed.await
     }
 
-    async fn commit_optimistic(&self, core: &ClusterCore, mut progress: Progress) -> Result<u64> {
+    async fn commit_optimistic(
+        &self,
+        core: &ClusterCore,
+        mut progress: Progress,
+        id: Option<ExternalId>,
+    ) -> Result<u64> {
         let (read, bytes) = (progress.release_snapshot(), progress.bytes);
         let counts: Vec<_> = progress.recorded.iter().map(|r| r.counts.clone()).collect();
         let (statements, steps) = into_steps(progress.take_record(), read);
         let statements: Arc<[_]> = statements.into();
         let result =
-            core.writes.commit(&statements, &steps, self.key.as_ref(), self.limits()).await;
+            core.writes.commit(&statements, &steps, self.key.as_ref(), self.limits(), id).await;
         if bytes > BACKGROUND_DROP_BYTES {
             drop(blocking::run(move || drop(statements)));
         }

@@ -1,27 +1,21 @@
-//! [`Transaction`]: the handle of one interactive transaction.
+//! [`Transaction`]: the public handle, which forwards to a local or a remote transaction.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::Arc;
 
 use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
-use quorumlite_base::sync::Mutex;
-use quorumlite_cluster::ClusterCore;
-use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_sqlite::{Key, SnapshotReader, StatementInfo};
 
-use super::call::CallKind;
-use super::clock::Clock;
+use super::local::LocalTransaction;
 use super::options::TransactionOptions;
-use super::progress::{OVER, Progress, over};
+use super::progress::OVER;
 use super::record::TransactionResult;
-use crate::local::{LocalNode, ReadOptions};
+use super::remote::RemoteTransaction;
+use super::wire::Parts;
+use crate::backend::{Backend, Route};
+use crate::protocol::unexpected;
+use crate::row_stream::RowStream;
 
 /// An interactive transaction, from [`Node::begin`](crate::Node::begin) or
 /// [`Node::transaction`](crate::Node::transaction). It may have any size.
@@ -41,67 +35,37 @@ use crate::local::{LocalNode, ReadOptions};
 /// its idle timeout if a writer is waiting.
 ///
 /// Dropping the last clone, or a statement's future, rolls back.
+///
+/// If another process owns the node and is killed, the transaction fails with `Conflict`, unless its
+/// commit was already applied.
 #[derive(Clone)]
 pub struct Transaction {
-    pub(super) inner: Arc<Inner>,
+    kind: Kind,
+    /// The application may not commit this transaction.
+    is_managed: bool,
 }
 
-pub(super) struct Inner {
-    pub(super) node: LocalNode,
-    pub(super) options: TransactionOptions,
-    pub(super) key: Option<Key>,
-    /// The snapshot must include this log index.
-    pub(super) after: u64,
-    /// The session's `PRAGMA busy_timeout`; `None` outside sessions.
-    pub(super) busy_timeout: Mutex<Option<Duration>>,
-    pub(super) cancel: Cancel,
-    /// One statement at a time. Before using the snapshot, lock it through [`Inner::progress`].
-    pub(super) progress: tokio::sync::Mutex<Progress>,
-    /// The error for further statements, once the transaction has ended.
-    over: Mutex<Option<Error>>,
-    /// The log index of its conflict, if any; 0 if unknown.
-    conflict: Mutex<Option<u64>>,
-    /// The log index of its commit.
-    pub(super) committed: OnceLock<u64>,
-    /// The session's callbacks.
-    pub(super) callbacks: Mutex<Callbacks>,
-    pub(super) clock: Mutex<Clock>,
-    pub(super) seeds: AtomicU64,
-    /// The application may not commit this transaction.
-    pub(super) is_managed: AtomicBool,
+#[derive(Clone)]
+enum Kind {
+    Local(LocalTransaction),
+    Remote(Arc<RemoteTransaction>),
 }
 
 impl Transaction {
     /// As [`Node::begin`](crate::Node::begin), with a snapshot that includes the log index `after`.
     pub(crate) fn new(
-        node: &LocalNode,
+        node: &Backend,
         options: TransactionOptions,
         after: u64,
     ) -> Result<Transaction> {
-        node.core()?;
-        let seed = env::random::u64().map_err(|e| {
-            let message = format!("cannot get random bytes from the operating system: {e}");
-            Error::new(ErrorKind::Unavailable, "NO_RANDOMNESS", message)
-        })?;
-        let key = options.key.as_deref().map(Key::of_transaction).transpose()?;
-        Ok(Transaction {
-            inner: Arc::new(Inner {
-                key,
-                cancel: Cancel::child([node.closing()]),
-                node: node.clone(),
-                options,
-                after,
-                busy_timeout: Mutex::new(None),
-                progress: tokio::sync::Mutex::default(),
-                over: Mutex::new(None),
-                conflict: Mutex::new(None),
-                committed: OnceLock::new(),
-                callbacks: Mutex::default(),
-                clock: Mutex::new(Clock::new()),
-                seeds: AtomicU64::new(seed),
-                is_managed: AtomicBool::new(false),
-            }),
-        })
+        node.check_open()?;
+        let kind = match node.route() {
+            Route::Local(node) => Kind::Local(LocalTransaction::new(node, options, after)?),
+            Route::Remote(node) => {
+                Kind::Remote(Arc::new(RemoteTransaction::new(node, options, after)?))
+            }
+        };
+        Ok(Transaction { kind, is_managed: false })
     }
 
     /// Runs a read that sees this transaction's writes.
@@ -111,8 +75,36 @@ impl Transaction {
     /// transaction is [`read_only`](TransactionOptions::read_only). A failed statement has no
     /// effect. `Conflict`, `Busy` or `Timeout` if the snapshot was released or the call timed out.
     pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
-        let mut results = self.run(vec![Statement::new(sql, params)], CallKind::Read).await?;
-        Ok(results.pop().ok_or_else(over)?.take_rows())
+        match &self.kind {
+            Kind::Local(local) => local.query(sql, params).await,
+            Kind::Remote(remote) => remote.query(Statement::new(sql, params)).await,
+        }
+    }
+
+    /// Streams a result of any size. Streams and other statements can be interleaved.
+    ///
+    /// In a transaction that may write, rows after the first 4 MiB are computed on demand. The next
+    /// statement or the commit moves an open stream's remaining rows to a temporary file, so the
+    /// stream is independent of the transaction from then on.
+    ///
+    /// In a [`read_only`](crate::TransactionOptions::read_only) one, rows are computed on demand.
+    /// A stream ends at its last row, or when closed or dropped. Once the transaction ends, it
+    /// fails with `CONFIG_TRANSACTION_OVER`. The transaction is not idle while the stream is read;
+    /// a stream left unread for [`idle_timeout`](crate::TransactionOptions::idle_timeout) fails
+    /// with `BUSY_STREAM_IDLE`. [`total_timeout`](crate::TransactionOptions::total_timeout) ends
+    /// both.
+    ///
+    /// # Errors
+    /// As [`Transaction::query`] and [`Node::query_stream`](crate::Node::query_stream).
+    pub async fn query_stream(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<RowStream> {
+        match &self.kind {
+            Kind::Local(local) => local.query_stream(sql, params).await,
+            Kind::Remote(remote) => remote.query_stream(Statement::new(sql, params)).await,
+        }
     }
 
     /// Runs a write in this transaction.
@@ -125,8 +117,13 @@ impl Transaction {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<TransactionResult> {
-        let mut results = self.run(vec![Statement::new(sql, params)], CallKind::Write).await?;
-        results.pop().ok_or_else(over)
+        match &self.kind {
+            Kind::Local(local) => local.execute(sql, params).await,
+            Kind::Remote(remote) => {
+                let parts = Parts::of_batch([Statement::new(sql, params)]);
+                remote.execute(parts).await?.pop().ok_or_else(unexpected)
+            }
+        }
     }
 
     /// Runs several writing statements atomically.
@@ -138,188 +135,174 @@ impl Transaction {
         statements: impl IntoIterator<Item = S>,
     ) -> Result<Vec<TransactionResult>> {
         let statements: Vec<Statement> = statements.into_iter().map(Into::into).collect();
-        if statements.is_empty() {
-            self.inner.check()?;
-            return Ok(Vec::new());
+        match &self.kind {
+            Kind::Local(local) => local.execute_batch(statements).await,
+            Kind::Remote(remote) => remote.execute(Parts::of_batch(statements)).await,
         }
-        self.run(statements, CallKind::Write).await
+    }
+
+    /// Runs `sql` once for each of `rows`, atomically, and several times faster than
+    /// [`Transaction::execute_batch`]. Takes the write lock. The result has the total number of
+    /// changes, the last inserted rowid, and no rows.
+    ///
+    /// # Errors
+    /// As [`Transaction::execute_batch`].
+    pub async fn execute_many(
+        &self,
+        sql: impl Into<String>,
+        rows: Vec<Params>,
+    ) -> Result<TransactionResult> {
+        match &self.kind {
+            Kind::Local(local) => local.execute_many(sql, rows).await,
+            Kind::Remote(remote) => {
+                let results = remote.execute(Parts::of_many(sql.into(), rows)).await?;
+                Ok(TransactionResult::total(&results))
+            }
+        }
+    }
+
+    /// Creates a savepoint for [`Transaction::rollback_to_savepoint`]. Savepoints nest.
+    ///
+    /// # Errors
+    /// As [`Transaction::query`].
+    pub async fn savepoint(&self) -> Result<()> {
+        match &self.kind {
+            Kind::Local(local) => local.savepoint().await,
+            Kind::Remote(remote) => remote.begin_savepoint().await.map(drop),
+        }
+    }
+
+    /// Rolls back to the latest savepoint and releases it.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_SAVEPOINT`) if there is no savepoint. Otherwise as [`Transaction::query`],
+    /// after which the transaction cannot commit.
+    pub async fn rollback_to_savepoint(&self) -> Result<()> {
+        match &self.kind {
+            Kind::Local(local) => local.rollback_to_savepoint().await,
+            Kind::Remote(remote) => remote.end_savepoint(None, false).await,
+        }
+    }
+
+    /// Releases the latest savepoint, keeping the writes made since.
+    ///
+    /// # Errors
+    /// As [`Transaction::rollback_to_savepoint`].
+    pub async fn release_savepoint(&self) -> Result<()> {
+        match &self.kind {
+            Kind::Local(local) => local.release_savepoint().await,
+            Kind::Remote(remote) => remote.end_savepoint(None, true).await,
+        }
+    }
+
+    /// Creates a savepoint and returns its number for [`Transaction::end_savepoint`]. Bindings use
+    /// this for nested blocks, which a caller might wrongly overlap.
+    ///
+    /// # Errors
+    /// As [`Transaction::query`].
+    pub async fn begin_savepoint(&self) -> Result<u64> {
+        match &self.kind {
+            Kind::Local(local) => local.begin_savepoint().await,
+            Kind::Remote(remote) => remote.begin_savepoint().await,
+        }
+    }
+
+    /// Ends the numbered savepoint, keeping or rolling back its writes.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_SAVEPOINT`) if a later savepoint is open; else as [`Transaction::query`].
+    /// After any error the transaction cannot commit, since it may contain a failed block's writes.
+    pub async fn end_savepoint(&self, number: u64, keep: bool) -> Result<()> {
+        match &self.kind {
+            Kind::Local(local) => local.end_savepoint(number, keep).await,
+            Kind::Remote(remote) => remote.end_savepoint(Some(number), keep).await,
+        }
+    }
+
+    /// Commits and returns the log index. The commit is then durable on a majority of the voters
+    /// and applied on the leader. A transaction without writes sends nothing and returns its
+    /// snapshot's index.
+    ///
+    /// # Errors
+    /// `Conflict` (`CONFLICT`): nothing was applied, run the transaction again. `Constraint`: a
+    /// deferred foreign key is violated. Otherwise as [`Node::execute`](crate::Node::execute): a
+    /// `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may still be applied.
+    pub fn commit(&self) -> impl Future<Output = Result<u64>> + Send {
+        if self.is_managed {
+            let message = "a migration must not commit its transaction: just return";
+            return boxed(std::future::ready(Err(Error::config("CONFIG_MIGRATION", message))));
+        }
+        self.commit_managed()
+    }
+
+    /// Forbids `commit` on this handle and its later clones, so a migration function cannot commit
+    /// partial work or a dry run.
+    pub(crate) fn managed(self) -> Transaction {
+        Transaction { is_managed: true, ..self }
+    }
+
+    /// Commits even a [managed](Transaction::managed) transaction.
+    pub(crate) fn commit_managed(&self) -> Boxed<'_, Result<u64>> {
+        match &self.kind {
+            Kind::Local(local) => local.commit(None),
+            Kind::Remote(remote) => remote.commit(),
+        }
+    }
+
+    /// Discards the transaction's writes and ends it. Idempotent.
+    pub fn rollback(&self) -> impl Future<Output = ()> + Send {
+        boxed(async move { _ = self.try_rollback().await })
+    }
+
+    /// As [`Transaction::rollback`]. Fails with `Conflict` if the transaction has seen changes that
+    /// did not commit.
+    pub(crate) async fn try_rollback(&self) -> Result<()> {
+        match &self.kind {
+            Kind::Local(local) => local.try_rollback().await,
+            Kind::Remote(remote) => remote.try_rollback().await,
+        }
     }
 
     /// The index that [`Transaction::commit`] returned, or `None` before then. Useful on a clone
     /// kept from [`Node::transaction`](crate::Node::transaction).
     pub fn index(&self) -> Option<u64> {
-        self.inner.committed.get().copied()
-    }
-
-    /// Whether it was committed or rolled back by its user.
-    pub(super) fn is_over(&self) -> bool {
-        self.inner.over.lock().as_ref().is_some_and(|reason| reason.code() == OVER)
-    }
-
-    /// Ends the transaction so that it cannot commit.
-    pub(crate) fn fail(&self, cause: &Error) {
-        self.inner.abort(rolled_back(cause));
-    }
-
-    /// Sets how long subsequent statements wait for a transaction of this node.
-    pub(crate) fn set_busy_timeout(&self, timeout: Duration) {
-        *self.inner.busy_timeout.lock() = Some(timeout);
-    }
-
-    /// Sets the callbacks for subsequent statements.
-    pub(crate) fn set_callbacks(&self, callbacks: Callbacks) {
-        *self.inner.callbacks.lock() = callbacks;
-    }
-
-    /// A token that cancels the running statement and the transaction.
-    pub(crate) fn canceller(&self) -> Cancel {
-        self.inner.cancel.clone()
+        match &self.kind {
+            Kind::Local(local) => local.index(),
+            Kind::Remote(remote) => remote.index(),
+        }
     }
 
     /// Fails with the reason if the transaction has ended.
     pub(crate) fn check(&self) -> Result<()> {
-        self.inner.check()
-    }
-
-    /// Whether the transaction has ended in a way that SQLite's can. An application does not expect
-    /// to lose the write lock, and would continue with the rest of the transaction.
-    pub(crate) fn has_ended(&self) -> bool {
-        self.inner.over.lock().as_ref().is_some_and(|reason| reason.code() != LOCK_LOST)
-    }
-
-    /// Returns a statement's parameters and columns, using this transaction's schema.
-    pub(crate) fn describe(
-        &self,
-        sql: String,
-        callbacks: Callbacks,
-    ) -> Boxed<'_, Result<StatementInfo>> {
-        boxed(async move {
-            let inner = &self.inner;
-            let progress = inner.progress().await;
-            inner.check()?;
-            let Some(snapshot) = progress.snapshot.clone() else {
-                let (consistency, timeout) = (inner.options.consistency, inner.options.timeout);
-                let cancel = Some(inner.cancel.clone());
-                let options =
-                    ReadOptions { consistency, timeout, cancel, ..ReadOptions::default() };
-                return inner.node.describe(sql, callbacks, options).await;
-            };
-            let (deadline, cancel) = (inner.deadline(), inner.cancel.clone());
-            let work =
-                blocking::run(move || snapshot.describe(&sql, &callbacks, deadline, &cancel));
-            work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
-        })
-    }
-
-    /// A concurrent reader of this transaction's snapshot.
-    pub(super) async fn snapshot_reader(&self) -> Result<SnapshotReader> {
-        if self.inner.progress().await.snapshot.is_none() {
-            self.run(Vec::new(), CallKind::Read).await?;
+        match &self.kind {
+            Kind::Local(local) => local.check(),
+            Kind::Remote(remote) => remote.check(),
         }
-        let progress = self.inner.progress().await;
-        self.inner.check()?;
-        progress.snapshot.as_ref().ok_or_else(over)?.snapshot_reader()
+    }
+
+    /// Whether it was committed or rolled back by its user.
+    pub(super) fn is_over(&self) -> bool {
+        self.check().is_err_and(|reason| reason.code() == OVER)
     }
 
     /// The log index of its conflict, if any.
     pub(super) fn conflict(&self) -> Option<u64> {
-        *self.inner.conflict.lock()
-    }
-}
-
-impl Inner {
-    /// Waits for earlier statements. A query whose rows are still being read spools the rest.
-    pub(super) async fn progress(self: &Arc<Self>) -> tokio::sync::MutexGuard<'_, Progress> {
-        let mut progress = self.progress.lock().await;
-        if let Some(query) = &mut progress.query {
-            let _running = self.running();
-            query.backpressure = None;
-            if let Err(error) = (&mut query.done).await {
-                self.snapshot_ended(&error);
-            }
-            progress.query = None;
-        }
-        progress
-    }
-
-    /// Makes further statements fail with `reason`. The timer task releases the write lock.
-    pub(super) fn abort(&self, reason: Error) {
-        self.over.lock().get_or_insert(reason);
-        self.cancel.cancel();
-    }
-
-    pub(super) fn check(&self) -> Result<()> {
-        self.over.lock().clone().map_or(Ok(()), Err)
-    }
-
-    /// Remembers whether `error` is a reason to run the transaction again.
-    pub(super) fn record_conflict(&self, error: &Error) {
-        if is_conflict(error) {
-            *self.conflict.lock() = Some(error.index().unwrap_or(0));
+        match &self.kind {
+            Kind::Local(local) => local.conflict(),
+            Kind::Remote(remote) => remote.conflict(),
         }
     }
 
-    /// Ends the transaction. Fails with the reason if it had already ended.
-    pub(super) fn end(&self) -> Result<()> {
-        self.clock.lock().stop();
-        let before = self.over.lock().replace(over());
-        before.map_or(Ok(()), Err)
-    }
-}
-
-/// Aborts the transaction if a statement's future is dropped: the caller cannot know whether it
-/// ran.
-pub(super) struct AbortOnDrop<'a>(pub(super) Option<&'a Inner>);
-
-impl Drop for AbortOnDrop<'_> {
-    fn drop(&mut self) {
-        if let Some(inner) = self.0 {
-            inner.abort(statement_cancelled());
+    pub(crate) fn into_local(self) -> Option<LocalTransaction> {
+        match self.kind {
+            Kind::Local(local) => Some(local),
+            Kind::Remote(_) => None,
         }
-    }
-}
-
-impl Drop for Inner {
-    fn drop(&mut self) {
-        self.clock.lock().stop();
     }
 }
 
 impl fmt::Debug for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Transaction").field("over", &self.inner.over.lock().is_some()).finish()
+        f.debug_struct("Transaction").field("over", &self.check().is_err()).finish()
     }
-}
-
-/// The value of `'now'`: the local clock, but never earlier than the last applied entry.
-pub(crate) fn command_time(core: &ClusterCore) -> i64 {
-    let consensus = &core.consensus;
-    let recorded = consensus.database().applied().timestamp_us;
-    consensus.clock().stamp_us(recorded).max(recorded)
-}
-
-fn statement_cancelled() -> Error {
-    Error::new(
-        ErrorKind::Timeout,
-        "CANCELLED",
-        "a statement of the transaction was cancelled while it ran, which rolled it back: begin another one",
-    )
-}
-
-const LOCK_LOST: &str = "BUSY_WRITE_LOCK_LOST";
-
-pub(super) fn lock_lost(because: impl fmt::Display) -> Error {
-    let message = format!(
-        "the transaction lost the write lock, and nothing of it was applied: {because}. Roll it back and \
-         run it again"
-    );
-    Error::new(ErrorKind::Busy, LOCK_LOST, message)
-}
-
-pub(super) fn rolled_back(cause: &Error) -> Error {
-    cause.clone().context("the transaction was rolled back by an earlier statement")
-}
-
-pub(super) fn is_conflict(error: &Error) -> bool {
-    error.kind() == ErrorKind::Conflict && error.retryable()
 }

@@ -13,7 +13,7 @@ use quorumlite_base::error::Result;
 use quorumlite_cluster::WriteGuard;
 use quorumlite_sqlite::{ReadKind, ReadSet, Snapshot};
 
-use super::handle::{Inner, Transaction, is_conflict};
+use super::local::{Inner, LocalTransaction, is_conflict};
 use super::options::TransactionMode;
 use super::progress::Progress;
 use super::record::{Recorded, Validation};
@@ -26,7 +26,7 @@ const READ_SET_ROUND_TRIPS: u32 = 2;
 /// At most this many brief statements are repeated inline.
 const MAX_INLINE: usize = 16;
 
-impl Transaction {
+impl LocalTransaction {
     /// Takes the write lock now, unless the transaction is optimistic.
     pub(crate) async fn prepare_to_write(&self) -> Result<()> {
         let mut progress = self.inner.progress().await;

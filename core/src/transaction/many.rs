@@ -5,18 +5,12 @@ use quorumlite_base::statement::{Params, Statement};
 use quorumlite_sqlite::{Repeats, Verb, mentions};
 
 use super::call::CallKind;
-use super::handle::Transaction;
+use super::local::LocalTransaction;
 use super::progress::chunk_bytes;
 use super::record::TransactionResult;
 
-impl Transaction {
-    /// Runs `sql` once for each of `rows`, atomically, and several times faster than
-    /// [`Transaction::execute_batch`]. Takes the write lock. The result has the total number of
-    /// changes, the last inserted rowid, and no rows.
-    ///
-    /// # Errors
-    /// As [`Transaction::execute_batch`].
-    pub async fn execute_many(
+impl LocalTransaction {
+    pub(crate) async fn execute_many(
         &self,
         sql: impl Into<String>,
         rows: Vec<Params>,

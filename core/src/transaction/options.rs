@@ -21,6 +21,16 @@ pub enum TransactionMode {
     Immediate,
 }
 
+impl TransactionMode {
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            TransactionMode::Optimistic => "optimistic",
+            TransactionMode::Deferred => "deferred",
+            TransactionMode::Immediate => "immediate",
+        }
+    }
+}
+
 impl FromStr for TransactionMode {
     type Err = Error;
 

@@ -93,6 +93,9 @@ impl Progress {
             self.bytes += size;
             self.steps += recorded.steps + size as u64;
             self.has_writes |= recorded.writes;
+            if let Some(counts) = recorded.counts.as_ref().filter(|_| recorded.writes) {
+                counts.set_step(self.recorded.len() as u64);
+            }
             self.recorded.push(recorded);
         }
     }

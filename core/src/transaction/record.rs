@@ -2,8 +2,7 @@
 //! validated at commit.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::{ExecuteResult, Rows, Statement};
@@ -11,6 +10,8 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::{
     CallbackEffect, Observed, SpeculativeOutcome, Spool, Step, StepKind, digest, digest_error,
 };
+
+use super::counts::{Counter, WriteCounts};
 
 /// The result of one write in a transaction.
 ///
@@ -24,17 +25,21 @@ use quorumlite_sqlite::{
 #[derive(Clone)]
 pub struct TransactionResult {
     rows: Rows,
-    counts: Arc<WriteCounts>,
+    pub(super) counts: Arc<WriteCounts>,
     /// The rows after `rows`, until a stream takes them.
     rest: Option<Arc<Mutex<Option<Spool>>>>,
 }
 
 impl TransactionResult {
+    pub(super) fn new(rows: Rows, counts: WriteCounts) -> TransactionResult {
+        TransactionResult { rows, counts: Arc::new(counts), rest: None }
+    }
+
     /// The result of an autocommitted statement.
     pub(crate) fn committed(result: ExecuteResult) -> TransactionResult {
         let counts = WriteCounts::new(0, 0);
         counts.commit(&result);
-        TransactionResult { rows: result.rows, counts: Arc::new(counts), rest: None }
+        TransactionResult::new(result.rows, counts)
     }
 
     /// The result of a read.
@@ -83,13 +88,13 @@ impl TransactionResult {
 
     /// Rows inserted, updated or deleted by the statement itself.
     pub fn rows_affected(&self) -> u64 {
-        self.counts.observe(&self.counts.rows_affected_observed).0
+        self.counts.observe(Counter::RowsAffected).0
     }
 
     /// The rowid of the last row that the statement inserted, or 0. Using `last_insert_rowid()` in
     /// SQL instead avoids conflicts.
     pub fn last_insert_rowid(&self) -> i64 {
-        self.counts.observe(&self.counts.rowid_observed).1
+        self.counts.observe(Counter::Rowid).1
     }
 
     /// The rows of a RETURNING clause. They have to be the same when the transaction commits,
@@ -108,39 +113,6 @@ impl fmt::Debug for TransactionResult {
     /// Omits the counters, because reading them can cause a conflict.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TransactionResult").finish_non_exhaustive()
-    }
-}
-
-/// `rows_affected` and `last_insert_rowid` of a write.
-pub(super) struct WriteCounts {
-    speculative: (u64, i64),
-    committed: OnceLock<(u64, i64)>,
-    rows_affected_observed: AtomicBool,
-    rowid_observed: AtomicBool,
-}
-
-impl WriteCounts {
-    fn new(rows_affected: u64, last_insert_rowid: i64) -> WriteCounts {
-        WriteCounts {
-            speculative: (rows_affected, last_insert_rowid),
-            committed: OnceLock::new(),
-            rows_affected_observed: AtomicBool::new(false),
-            rowid_observed: AtomicBool::new(false),
-        }
-    }
-
-    /// The committed values, or else the speculative ones, which are then marked as read.
-    fn observe(&self, observed: &AtomicBool) -> (u64, i64) {
-        self.committed.get().copied().unwrap_or_else(|| {
-            observed.store(true, Ordering::Release);
-            self.speculative
-        })
-    }
-
-    /// Stores the committed values.
-    pub(super) fn commit(&self, result: &ExecuteResult) {
-        // A transaction commits once.
-        _ = self.committed.set((result.rows_affected, result.last_insert_rowid));
     }
 }
 
@@ -248,8 +220,8 @@ impl Recorded {
     pub(super) fn observed(&self) -> Observed {
         let mut seen = self.step.seen.clone();
         if let Some(counts) = &self.counts {
-            seen.rows_affected.take_if(|_| !counts.rows_affected_observed.load(Ordering::Acquire));
-            seen.last_insert_rowid.take_if(|_| !counts.rowid_observed.load(Ordering::Acquire));
+            seen.rows_affected.take_if(|_| !counts.is_observed(Counter::RowsAffected));
+            seen.last_insert_rowid.take_if(|_| !counts.is_observed(Counter::Rowid));
         }
         seen
     }

@@ -17,7 +17,7 @@ use quorumlite_sqlite::{
 };
 
 use super::call::{Call, CallKind, is_snapshot_gone};
-use super::handle::{AbortOnDrop, Inner, Transaction, command_time, lock_lost, rolled_back};
+use super::local::{AbortOnDrop, Inner, LocalTransaction, command_time, lock_lost, rolled_back};
 use super::options::TransactionMode;
 use super::progress::{Progress, over};
 use super::record::TransactionResult;
@@ -29,7 +29,7 @@ const RECORD_OVERHEAD: usize = 200;
 /// The savepoint steps around a batch.
 const SAVEPOINTS: usize = 2;
 
-impl Transaction {
+impl LocalTransaction {
     /// Returns one result for each statement.
     pub(super) fn run(
         &self,

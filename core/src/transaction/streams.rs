@@ -10,28 +10,13 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{Spool, StreamTimeouts, is_query};
 
 use super::call::{Call, CallKind, CallResult};
-use super::handle::{Inner, Transaction};
+use super::local::{Inner, LocalTransaction};
 use super::progress::{Progress, RunningQuery, over};
 use super::record::{Recorded, TransactionResult};
 use crate::row_stream::RowStream;
 
-impl Transaction {
-    /// Streams a result of any size. Streams and other statements can be interleaved.
-    ///
-    /// In a transaction that may write, rows after the first 4 MiB are computed on demand. The next
-    /// statement or the commit moves an open stream's remaining rows to a temporary file, so the
-    /// stream is independent of the transaction from then on.
-    ///
-    /// In a [`read_only`](crate::TransactionOptions::read_only) one, rows are computed on demand.
-    /// A stream ends at its last row, or when closed or dropped. Once the transaction ends, it
-    /// fails with `CONFIG_TRANSACTION_OVER`. The transaction is not idle while the stream is read;
-    /// a stream left unread for [`idle_timeout`](crate::TransactionOptions::idle_timeout) fails
-    /// with `BUSY_STREAM_IDLE`. [`total_timeout`](crate::TransactionOptions::total_timeout) ends
-    /// both.
-    ///
-    /// # Errors
-    /// As [`Transaction::query`] and [`Node::query_stream`](crate::Node::query_stream).
-    pub async fn query_stream(
+impl LocalTransaction {
+    pub(crate) async fn query_stream(
         &self,
         sql: impl Into<String>,
         params: impl Into<Params>,
@@ -80,7 +65,7 @@ impl Transaction {
         RowStream::spooled(first, rest, closing, Box::new(on_fetch))
     }
 
-    /// As [`Transaction::execute_batch`], but a query may leave rows for
+    /// As [`LocalTransaction::execute_batch`], but a query may leave rows for
     /// [`TransactionResult::take_rest`].
     pub(crate) async fn execute_streaming(
         &self,

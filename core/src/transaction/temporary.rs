@@ -9,11 +9,11 @@ use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{Locked, ReadKind, Snapshot, TemporaryOutcome};
 
 use super::call::CallKind;
-use super::handle::{AbortOnDrop, Transaction};
+use super::local::{AbortOnDrop, LocalTransaction};
 use super::progress::over;
 use super::record::{Recorded, Validation};
 
-impl Transaction {
+impl LocalTransaction {
     /// Awaits `statement`. Dropping the future aborts the transaction, as the outcome is unknown.
     pub(crate) async fn abort_if_dropped<T>(&self, statement: impl Future<Output = T>) -> T {
         let mut abort_guard = AbortOnDrop(Some(&*self.inner));
@@ -25,7 +25,7 @@ impl Transaction {
     /// Calls `work` with the transaction's snapshot and the writes made since.
     ///
     /// # Errors
-    /// As [`Transaction::query`].
+    /// As [`LocalTransaction::query`].
     pub(crate) async fn run_on_snapshot(
         &self,
         work: impl FnOnce(&Snapshot, &[Statement], Instant, &Cancel) -> Result<TemporaryOutcome>

@@ -10,7 +10,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_cluster::WaitLimits;
 use quorumlite_sqlite::Backpressure;
 
-use super::handle::{Inner, lock_lost};
+use super::local::{Inner, lock_lost};
 use crate::local::Timed;
 
 /// The limit of a long-running statement, for work that the step budget does not count.

@@ -9,3 +9,4 @@ mod support;
 mod takeover;
 mod subscriptions;
 mod writes;
+mod sessions;

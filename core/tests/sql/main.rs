@@ -1,5 +1,6 @@
 //! SQL tests: statements, scripts, sessions, transactions and reads.
 
+mod client;
 mod conformance;
 mod feeds;
 mod large_transactions;
@@ -13,3 +14,8 @@ mod support;
 mod temporary;
 mod transactions;
 mod write_lock;
+
+/// The options of a standalone node in the modules that [`client`] repeats.
+fn config(dir: &std::path::Path) -> quorumlite::Config {
+    quorumlite::Config::new(dir)
+}

@@ -3,15 +3,13 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorumlite::{
-    Cancel, Config, ErrorKind, Node, Session, SessionOptions, Value, first_row_only, params,
-};
+use quorumlite::{Cancel, ErrorKind, Node, Session, SessionOptions, Value, first_row_only, params};
 
 use crate::support::{Cluster, equal_content};
 
 async fn standalone() -> (tempfile::TempDir, Node) {
     let dir = tempfile::tempdir().expect("a directory");
-    let node = Node::open(Config::new(dir.path())).await.expect("it opens");
+    let node = Node::open(super::config(dir.path())).await.expect("it opens");
     (dir, node)
 }
 

@@ -18,7 +18,7 @@ const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 F
 /// With the replicated table `t`, whose rows are 1 and 2.
 async fn standalone() -> (tempfile::TempDir, Node, Session) {
     let dir = tempfile::tempdir().expect("a directory");
-    let node = Node::open(Config::new(dir.path())).await.expect("it opens");
+    let node = Node::open(super::config(dir.path())).await.expect("it opens");
     let session = open(&node);
     run(&session, "CREATE TABLE t(a); INSERT INTO t VALUES (1), (2)").await;
     (dir, node, session)

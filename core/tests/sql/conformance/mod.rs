@@ -236,6 +236,15 @@ async fn standalone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn in_a_client() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let config = Config::new(directory.path()).timeout(TIMEOUT).through_socket(true);
+    let node = Node::open(config).await.expect("the node opens");
+    let (failures, runs) = run_all(&[node], "in a client").await;
+    report(&failures, runs);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_node_of_a_cluster() {
     let directory = tempfile::tempdir().expect("a directory");
     let nodes = open_cluster(directory.path()).await;

@@ -1,5 +1,6 @@
 //! Interactive transactions read their own writes, validate their reads at commit, and block no other caller.
 
+mod client;
 mod conflicts;
 mod functions;
 mod inline;
