@@ -63,6 +63,11 @@ bench-transactions: python-release $(TARGET)/slow_disk.so
 	$(PIP) psycopg2-binary
 	$(BIN)/python benchmarks/transactions --dir $(TARGET) --slow-disk $(TARGET)/slow_disk.so $(BENCH_FLAGS)
 
+# Measures several processes on one node. Needs wrk and Debian's PostgreSQL. See BENCH_FLAGS=--help.
+bench-processes: python-release
+	$(PIP) psycopg2-binary django gunicorn
+	$(BIN)/python benchmarks/processes.py $(BENCH_FLAGS)
+
 bench-backups: python-release
 	$(BIN)/python benchmarks/backups.py --megabytes $(MEGABYTES) --dir $(TARGET)
 

@@ -74,6 +74,7 @@ class Client:
         self.pipe, theirs = context.Pipe()
         self.process = context.Process(target=serve, args=(theirs, make, arguments))
         self.process.start()
+        stack.callback(self.pipe.close)
         stack.callback(self.process.join)
         stack.callback(self.process.kill)
         theirs.close()

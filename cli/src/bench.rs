@@ -6,8 +6,7 @@
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-use quorumlite::ipc::Client;
-use quorumlite::{SessionOptions, Statement, Value};
+use quorumlite::{Node, ReadOptions, SessionOptions, Statement, Value};
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -27,10 +26,10 @@ pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
     require_database(&args.dir)?;
     let write = Statement::new("SELECT length(?)", [Value::Blob(noise(args.bytes as usize))]);
     let read = Statement::from(args.query.as_str());
-    let (reads, writes) = NodeConnection::new(&args.dir, &args.node)?.once(async |client| {
+    let (reads, writes) = NodeConnection::new(&args.dir, &args.node)?.once(async |node| {
         // Reads come first, since the user's query may be rejected.
-        let reads = measure(client, &args, Work::Read, &read).await?;
-        Ok((reads, measure(client, &args, Work::Write, &write).await?))
+        let reads = measure(node, &args, Work::Read, &read).await?;
+        Ok((reads, measure(node, &args, Work::Write, &write).await?))
     })?;
     let mut out = io::stdout();
     if json {
@@ -53,27 +52,24 @@ pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
 
 /// Runs each client in a closed loop, for at least one request.
 async fn measure(
-    client: &Client,
+    node: &Node,
     args: &BenchArgs,
     work: Work,
     statement: &Statement,
 ) -> Result<Latencies, Failure> {
     let (consistency, timeout) = (args.node.consistency, args.node.timeout);
     let options = SessionOptions { consistency, timeout, ..SessionOptions::default() };
-    let mut sessions = Vec::new();
-    for _ in 0..args.clients {
-        sessions.push(client.session(&options).await?);
-    }
     let (begun, time, mut clients) = (Instant::now(), args.seconds, JoinSet::new());
-    for session in sessions {
-        let statement = statement.clone();
+    for _ in 0..args.clients {
+        let session = node.session(options.clone())?;
+        let (node, statement) = (node.clone(), statement.clone());
         clients.spawn(async move {
             let mut times = Vec::new();
             while times.is_empty() || begun.elapsed() < time {
-                let requested = Instant::now();
+                let (statement, requested) = (statement.clone(), Instant::now());
                 match work {
-                    Work::Write => session.execute_batch(std::slice::from_ref(&statement)).await?,
-                    Work::Read => drop(session.read(&statement, timeout).await?),
+                    Work::Write => drop(session.execute_batch([statement]).await?),
+                    Work::Read => drop(node.query_with(statement, ReadOptions::default()).await?),
                 }
                 times.push(requested.elapsed());
             }

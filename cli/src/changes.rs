@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use quorumlite::ipc::{Client, ClientFeed};
-use quorumlite::{Change, Commit, Value};
+use quorumlite::{Change, Commit, ErrorKind, Feed, Node, TemporaryFeed, Value};
 use serde_json::json;
 
 use crate::connect::NodeConnection;
@@ -18,6 +17,9 @@ use crate::output::Output;
 use crate::run::require_database;
 use crate::shell::json_value;
 use crate::system::shutdown_signal;
+
+/// A batch is printed and acknowledged once it has this many changes.
+const BATCH_CHANGES: usize = 4096;
 
 #[derive(Debug, Args)]
 pub struct ChangesArgs {
@@ -39,47 +41,66 @@ pub struct ChangesArgs {
 pub fn changes(args: ChangesArgs) -> Result<(), Failure> {
     require_database(&args.dir)?;
     let connection = NodeConnection::new(&args.dir, &args.node)?;
-    let done = connection.threads.block_on(consume(&connection.client, args));
+    let done = connection.threads.block_on(consume(&connection.node, args));
     done.and(connection.close())
 }
 
 /// Closes the feed even after Ctrl-C, SIGTERM or an error.
-async fn consume(client: &Client, args: ChangesArgs) -> Result<(), Failure> {
-    let mut feed = client.feed().await?;
-    let mut temporary = None;
+async fn consume(node: &Node, args: ChangesArgs) -> Result<(), Failure> {
+    let (mut temporary, mut consumer) = (None, None);
     let signal = shutdown_signal()?;
     let printing = async {
         let name = match args.feed {
             Some(name) => name,
             None => {
-                let name = feed.create_temporary(args.capture.into_options(None)).await?;
-                temporary = Some(name.clone());
+                let guard = node.temporary_feed().await?;
+                let name = guard.name.clone();
+                // Set first, because an interrupted call may still create the feed.
+                temporary = Some(guard);
+                node.create_feed(&name, args.capture.into_options(None)).await?;
                 name
             }
         };
-        feed.open(&name).await?;
-        print_changes(&mut feed, args.idle_timeout).await
+        let feed = node.feed(&name).await?;
+        consumer = Some(feed.clone());
+        print_changes(&feed, args.idle_timeout).await
     };
     let printed = tokio::select! {
         printed = printing => printed,
         () = signal => Err(Failure::Interrupted),
     };
-    match (feed.close().await, temporary) {
-        (Err(error), Some(name)) => {
+    if let Some(feed) = consumer {
+        feed.close().await;
+    }
+    let Some(TemporaryFeed { name, .. }) = &temporary else { return printed };
+    match node.drop_feed(name).await {
+        // The feed was never created, or is gone already.
+        Err(error) if error.kind() == ErrorKind::Config => printed,
+        Err(error) => {
             let advice =
                 format!("run `quorumlite feeds DIR drop {name}` to remove the temporary feed");
             Err(error.with_advice(advice).into())
         }
-        _ => printed,
+        Ok(()) => printed,
     }
 }
 
-async fn print_changes(
-    feed: &mut ClientFeed,
-    idle_timeout: Option<Duration>,
-) -> Result<(), Failure> {
+/// Waits for one commit, and adds those that are ready. Returns none at the timeout.
+async fn next_batch(feed: &Feed, mut timeout: Option<Duration>) -> Result<Vec<Commit>, Failure> {
+    let (mut commits, mut changes) = (Vec::new(), 0);
+    while changes < BATCH_CHANGES
+        && let Some(commit) = feed.next(timeout).await?
+    {
+        changes += commit.changes.len();
+        commits.push(commit);
+        timeout = Some(Duration::ZERO);
+    }
+    Ok(commits)
+}
+
+async fn print_changes(feed: &Feed, idle_timeout: Option<Duration>) -> Result<(), Failure> {
     loop {
-        let commits = feed.next_batch(idle_timeout).await?;
+        let commits = next_batch(feed, idle_timeout).await?;
         let Some(position) = commits.last().map(|commit| commit.position) else { return Ok(()) };
         // On another thread, so that Ctrl-C works while the pipe is full.
         let printed = tokio::task::spawn_blocking(move || {

@@ -4,30 +4,36 @@
 use std::path::Path;
 
 use quorumlite::host::Runtime;
-use quorumlite::ipc::Client;
+use quorumlite::{Config, Node};
 
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
-use crate::run::{Opened, threads, unless_interrupted};
+use crate::run::{threads, unless_interrupted};
 
-/// A client, and the node itself if this command opened it.
+/// An open handle and its runtime.
 pub struct NodeConnection {
-    pub client: Client,
+    pub node: Node,
     pub threads: &'static Runtime,
-    /// `None` if the node runs in another process.
-    opened: Option<Opened>,
 }
 
 impl NodeConnection {
     /// Opens the node in `dir`, or attaches to it if the directory is locked.
     pub fn new(dir: &Path, options: &NodeOptions) -> Result<NodeConnection, Failure> {
-        match Opened::new(dir, options) {
-            Ok(opened) => {
-                let client = Client::of(opened.node.clone(), options.timeout);
-                Ok(NodeConnection { client, threads: opened.threads, opened: Some(opened) })
-            }
-            Err(failure) => NodeConnection::attach_if_in_use(failure, dir, options),
+        NodeConnection::exclusive(dir, options)
+            .or_else(|failure| NodeConnection::attach_if_in_use(failure, dir, options))
+    }
+
+    /// Opens the node in this process, creating `dir` if it is missing.
+    pub fn exclusive(dir: &Path, options: &NodeOptions) -> Result<NodeConnection, Failure> {
+        if dir.is_file() {
+            let file = dir.display();
+            let message = format!(
+                "{file} is a file, and Quorumlite keeps a database in a directory: \
+                 `quorumlite load DIR {file}` creates one from an SQLite file"
+            );
+            return Err(Failure::usage(message));
         }
+        NodeConnection::open(options.config(dir)?.exclusive(true))
     }
 
     /// Attaches if `failure` means that `dir` is in use.
@@ -44,32 +50,31 @@ impl NodeConnection {
             let reason = "to attach to the running node, pass no node options except --timeout and --consistency";
             return Err(in_use.context(reason).into());
         }
+        // The command lacks the application's options, so it must never take over.
+        NodeConnection::open(options.config(dir)?.client_only(true))
+    }
+
+    fn open(config: Config) -> Result<NodeConnection, Failure> {
         let threads = threads()?;
-        let attach = async { Ok(Client::attach(dir, options.timeout).await?) };
-        let Some(client) = threads.block_on(unless_interrupted(attach))? else {
-            let reason = "cannot attach (the node is still starting, was opened without a socket, or runs in a \
-                       container with a network of its own: run the tool there)";
-            return Err(in_use.context(reason).into());
-        };
-        Ok(NodeConnection { client, threads, opened: None })
+        let node = threads.block_on(unless_interrupted(async { Ok(Node::open(config).await?) }))?;
+        Ok(NodeConnection { node, threads })
     }
 
     /// Whether the node runs in another process.
     pub fn is_attached(&self) -> bool {
-        self.opened.is_none()
+        !self.node.is_owner()
     }
 
-    /// Closes the node if this command opened it.
     pub fn close(self) -> Result<(), Failure> {
-        self.opened.map_or(Ok(()), Opened::close)
+        self.threads.block_on(unless_interrupted(async { Ok(self.node.close().await?) }))
     }
 
     /// Runs `work` until it ends or Ctrl-C is pressed, then closes the node even on failure.
     pub fn once<T>(
         self,
-        work: impl AsyncFnOnce(&Client) -> Result<T, Failure>,
+        work: impl AsyncFnOnce(&Node) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let done = self.threads.block_on(unless_interrupted(work(&self.client)));
+        let done = self.threads.block_on(unless_interrupted(work(&self.node)));
         let closed = self.close();
         let done = done?;
         closed.map(|()| done)

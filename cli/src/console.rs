@@ -15,7 +15,7 @@ pub fn console(args: NodeArgs, port: u16, json: bool) -> Result<(), Failure> {
     require_database(&args.dir)?;
     let connection = NodeConnection::new(&args.dir, &args.node)?;
     let serve = async {
-        let console = connection.client.console(port).await?;
+        let console = connection.node.console(port).await?;
         let url = &console.url;
         match json {
             true => writeln!(io::stdout(), "{}", json!({ "url": url }))?,

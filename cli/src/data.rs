@@ -5,8 +5,11 @@ use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorumlite::ipc::{AutoDecompress, Client};
-use quorumlite::{BackupFormat, BackupOptions, BackupProgress, BackupSummary, Node};
+use quorumlite::driver::AutoDecompress;
+use quorumlite::{
+    BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions, Node,
+    WriteOptions,
+};
 use serde_json::json;
 use tokio::runtime::Handle;
 
@@ -14,7 +17,7 @@ use crate::args::{BackupArgs, LoadArgs, NodeArgs};
 use crate::connect::NodeConnection;
 use crate::failure::{Failure, print_error};
 use crate::output::Output;
-use crate::run::{require_database, with_node};
+use crate::run::require_database;
 
 /// The magic bytes of a SQLite file.
 const DATABASE: &[u8] = b"SQLite format 3\0";
@@ -32,7 +35,7 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     let options =
         BackupOptions { overwrite, vacuum, format, compress, after, ..Default::default() };
     let mut last_report = ("", Instant::now());
-    let progress = |BackupProgress { stage, done, total }| {
+    let mut progress = |BackupProgress { stage, done, total }| {
         if args.progress
             && (stage != last_report.0
                 || done == total
@@ -45,25 +48,32 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
             }
         }
     };
-    if file != Path::new(STANDARD) {
-        let connection = NodeConnection::new(&args.dir, &args.node)?;
-        let made =
-            connection.once(async |node| Ok(node.backup(file, options, progress).await?))?;
-        return report(file, made, json, io::stdout());
-    }
-    if io::stdout().is_terminal() {
+    let path = (file != Path::new(STANDARD)).then(|| file.clone());
+    if path.is_none() && io::stdout().is_terminal() {
         return Err(Failure::usage(
             "cannot write a backup to a terminal: send it to a file or a pipe",
         ));
     }
-    // Write on a thread that Ctrl-C can abandon, since the reader may have stalled.
-    let write = async |bytes: Vec<u8>| {
-        let write = move || io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush());
-        Ok(tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??)
-    };
-    let connection = NodeConnection::new(&args.dir, &args.node)?;
-    let made = connection.once(async |node| node.backup_to(&options, progress, write).await)?;
-    report(file, made, json, io::stderr())
+    let made = NodeConnection::new(&args.dir, &args.node)?.once(async |node| {
+        let backup = node.begin_backup(path.clone(), options);
+        loop {
+            match backup.next().await? {
+                BackupStep::Progress(now) => progress(now),
+                BackupStep::Bytes(bytes) => write_stdout(bytes).await?,
+                BackupStep::Done(made) => return Ok(made),
+            }
+        }
+    })?;
+    match path {
+        Some(_) => report(file, made, json, io::stdout()),
+        None => report(file, made, json, io::stderr()),
+    }
+}
+
+/// Writes on a thread that Ctrl-C can abandon, since the reader may have stalled.
+async fn write_stdout(bytes: Vec<u8>) -> io::Result<()> {
+    let write = move || io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush());
+    tokio::task::spawn_blocking(write).await.map_err(io::Error::other)?
 }
 
 /// Prints the size and log index of the backup.
@@ -96,11 +106,7 @@ pub fn dump(args: NodeArgs, json: bool) -> Result<(), Failure> {
 }
 
 /// Writes the database as SQL: all of it, or the tables that are `LIKE` one of `tables`.
-pub async fn write_dump(
-    node: &Client,
-    tables: Vec<String>,
-    out: &mut Output,
-) -> Result<(), Failure> {
+pub async fn write_dump(node: &Node, tables: Vec<String>, out: &mut Output) -> Result<(), Failure> {
     copy(make_dump(node, tables).await?.0, out).await
 }
 
@@ -137,11 +143,11 @@ fn unusable(error: io::Error) -> Failure {
 
 /// Dumps into a temporary file that is deleted however the process exits. Also returns the log
 /// index.
-async fn make_dump(node: &Client, tables: Vec<String>) -> Result<(File, u64), Failure> {
+async fn make_dump(node: &Node, tables: Vec<String>) -> Result<(File, u64), Failure> {
     let folder = tempfile::tempdir().map_err(unusable)?;
     let file = folder.path().join("dump.sql");
     let options = BackupOptions { format: BackupFormat::Sql, tables, ..Default::default() };
-    let made = node.backup(&file, options, |_| {}).await?;
+    let made = node.backup(&file, options).await?;
     let dump = quorumlite::host::open_before_removal(&file).map_err(unusable)?;
     folder.close().map_err(unusable)?;
     Ok((dump, made.index))
@@ -165,7 +171,7 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     }
     let connection = NodeConnection::new(&args.dir, &args.node)?;
     let done = connection.once(async |node| {
-        let done = node.execute_script(content).await?;
+        let done = node.execute_script_from(content, WriteOptions::default()).await?;
         print_load_warnings(node.load_warnings().await, json);
         Ok(done)
     })?;
@@ -195,7 +201,7 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
             print_load_warnings(node.load_warnings().await, json);
             Ok(node.status()?.applied_index)
         };
-        let index = with_node(&args.dir, &args.node, opened)?;
+        let index = NodeConnection::exclusive(&args.dir, &args.node)?.once(opened)?;
         let bytes = std::fs::metadata(&args.file).map_or(0, |file| file.len());
         return report(
             &args.file,
@@ -214,13 +220,12 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
         return Err(Failure::usage(message));
     }
     let done = NodeConnection::new(dir, node)?.once(async |node| {
-        let done = match stream {
-            Some(stream) => node.load_from(stream).await?,
-            None => node.load(file).await?,
-        };
-        print_load_warnings(node.load_warnings().await, json);
-        Ok(done)
+        Ok(match stream {
+            Some(stream) => node.load_from(stream, LoadOptions::default()).await?,
+            None => node.load(file, LoadOptions::default()).await?,
+        })
     })?;
+    print_load_warnings(Ok(done.warnings.clone()), json);
     report(file, done, json, io::stdout())
 }
 

@@ -78,18 +78,18 @@ impl CaptureArgs {
 pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
     let FeedsArgs { dir, action, node } = args;
     require_database(&dir)?;
-    let feeds = NodeConnection::new(&dir, &node)?.once(async move |client| {
+    let feeds = NodeConnection::new(&dir, &node)?.once(async move |node| {
         match action {
             Some(Action::Create { name, capture, webhook, credential, format }) => {
                 let format = format.unwrap_or_default();
                 let webhook = webhook.map(|url| Webhook { url, credential, format });
-                client.create_feed(&name, capture.into_options(webhook)).await?;
+                node.create_feed(&name, capture.into_options(webhook)).await?;
             }
-            Some(Action::Drop { name }) => client.drop_feed(&name).await?,
-            Some(Action::Resume { name }) => client.resume_feed(&name).await?,
+            Some(Action::Drop { name }) => node.drop_feed(&name).await?,
+            Some(Action::Resume { name }) => node.resume_feed(&name).await?,
             None => {}
         }
-        Ok(client.feeds().await?)
+        Ok(node.feeds().await?)
     })?;
     let mut out = Output::standard();
     if json {

@@ -4,8 +4,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite::ipc::Client;
-use quorumlite::{Error, ErrorKind};
+use quorumlite::{Config, Error, ErrorKind, Node};
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -15,10 +14,16 @@ use crate::run::threads;
 /// directory could lock out a node that is starting.
 pub fn health(dir: &Path, timeout: Duration, json: bool) -> Result<(), Failure> {
     let ask = async {
-        Ok::<_, Error>(match Client::attach(dir, Some(timeout)).await? {
-            Some(client) => client.status().await?.not_serving,
-            None => Some(format!("no node is running in {}, or it has no socket", dir.display())),
-        })
+        match Node::open(Config::new(dir).client_only(true).timeout(timeout)).await {
+            Ok(node) => {
+                let status = node.status();
+                node.close().await.and(status).map(|status| status.not_serving)
+            }
+            Err(error) if matches!(error.code(), "CONFIG_PERMISSION" | "CONFIG_ATTACH") => {
+                Err(error)
+            }
+            Err(error) => Ok(Some(error.message().to_owned())),
+        }
     };
     let answer = threads()?.block_on(async { tokio::time::timeout(timeout, ask).await });
     if let Some(reason) = answer.unwrap_or_else(|_| Ok(Some("the node does not answer".into())))? {

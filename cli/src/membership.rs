@@ -34,5 +34,5 @@ fn admin(name: &str, args: &MemberArgs, force: bool) -> Result<(), Failure> {
     require_database(&args.dir)?;
     let command = AdminCommand { name: name.into(), node_id: args.member.clone(), index: 0, force };
     NodeConnection::new(&args.dir, &args.node)?
-        .once(async |client| Ok(client.admin(command).await?))
+        .once(async |node| Ok(node.admin(command, None).await?))
 }

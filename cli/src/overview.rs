@@ -17,7 +17,7 @@ use crate::run::require_database;
 pub fn status(args: NodeArgs, json: bool) -> Result<(), Failure> {
     require_database(&args.dir)?;
     let status =
-        NodeConnection::new(&args.dir, &args.node)?.once(async |node| Ok(node.status().await?))?;
+        NodeConnection::new(&args.dir, &args.node)?.once(async |node| Ok(node.status()?))?;
     let mut out = Output::standard();
     write_status(&status, json, &mut out)?;
     Ok(out.flush()?)
@@ -50,6 +50,7 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     let mut line = |name: &str, value: &str| writeln!(out, "{name:<9}{value}");
     line("node", &format!("{}, {}", status.node_id, status.role.as_str()))?;
     line("state", status.state)?;
+    line("process", &status.owner_pid.to_string())?;
     line("cluster", &status.cluster_id)?;
     line("leader", status.leader_id.as_deref().unwrap_or("none"))?;
     line("serves", status.not_serving.as_deref().map_or("yes", |_| "no"))?;

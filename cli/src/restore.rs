@@ -9,9 +9,10 @@ use jiff::Timestamp;
 use quorumlite::{Node, Restore, StoredBackup};
 use serde_json::json;
 
+use crate::connect::NodeConnection;
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
-use crate::run::{threads, with_node};
+use crate::run::threads;
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
@@ -53,7 +54,7 @@ pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     }
     node.stores.requested = Some(restore);
     let opened = async |node: &Node| Ok((node.restored()?, node.status()?.cluster_id));
-    let (restored, cluster_id) = with_node(&dir, &node, opened)?;
+    let (restored, cluster_id) = NodeConnection::exclusive(&dir, &node)?.once(opened)?;
     let (mut out, dir) = (io::stdout(), dir.display());
     match restored {
         _ if json => {

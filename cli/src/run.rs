@@ -1,13 +1,12 @@
-//! [`Opened`]: a node that was opened for one command.
+//! The runtime, and other helpers for running a command.
 
 use std::path::Path;
 use std::sync::OnceLock;
 
+use quorumlite::Error;
 use quorumlite::host::{Runtime, runtime};
-use quorumlite::{Error, Node};
 
 use crate::failure::Failure;
-use crate::node_options::NodeOptions;
 
 /// The process's runtime. It is never shut down, because a thread may be blocked on standard input.
 ///
@@ -20,47 +19,6 @@ pub fn threads() -> Result<&'static Runtime, Failure> {
     }
     let threads = runtime()?;
     Ok(THREADS.get_or_init(|| threads))
-}
-
-/// An open node and its runtime.
-pub struct Opened {
-    pub node: Node,
-    pub threads: &'static Runtime,
-}
-
-impl Opened {
-    /// Opens the node in `dir`, creating it if missing.
-    pub fn new(dir: &Path, options: &NodeOptions) -> Result<Opened, Failure> {
-        if dir.is_file() {
-            let file = dir.display();
-            let message = format!(
-                "{file} is a file, and Quorumlite keeps a database in a directory: \
-                 `quorumlite load DIR {file}` creates one from an SQLite file"
-            );
-            return Err(Failure::usage(message));
-        }
-        let config = options.config(dir)?;
-        let threads = threads()?;
-        let node = threads.block_on(unless_interrupted(async { Ok(Node::open(config).await?) }))?;
-        Ok(Opened { node, threads })
-    }
-
-    pub fn close(self) -> Result<(), Failure> {
-        self.threads.block_on(unless_interrupted(async { Ok(self.node.close().await?) }))
-    }
-}
-
-/// Opens the node in `dir`, runs `work` (Ctrl-C cancels it), and closes the node even on failure.
-pub fn with_node<T>(
-    dir: &Path,
-    options: &NodeOptions,
-    work: impl AsyncFnOnce(&Node) -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    let opened = Opened::new(dir, options)?;
-    let done = opened.threads.block_on(unless_interrupted(work(&opened.node)));
-    let closed = opened.close();
-    let done = done?;
-    closed.map(|()| done)
 }
 
 /// # Errors

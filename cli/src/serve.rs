@@ -26,7 +26,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
     args.node.timeout.get_or_insert(DEFAULT_TIMEOUT);
     args.node.role.get_or_insert(Role::Voter);
-    let config = args.node.config(&args.dir)?;
+    let config = args.node.config(&args.dir)?.exclusive(true);
     let lines = Lines::new()?;
     let served: Result<(), Failure> = threads()?.block_on(async {
         let shutdown_signal = system::shutdown_signal()?;

@@ -1,4 +1,4 @@
-"""Rust: the conversions of the three native modules, the command line tool and its socket.
+"""Rust: the conversions of the three native modules, the command line tool and the protocol.
 
 Each of them gets a copy of the core's structs with the derive macro that it needs.
 """
@@ -185,12 +185,12 @@ def http():
     yield from outputs(STATUS, "#[derive(serde::Serialize)] pub", PLAIN)
 
 
-def ipc():
+def protocol():
     def attribute(f: Field) -> str:
         types = {"bool": "bool", "u32": "uint32", "u64": "uint64", "i64": "sint64"}
         wire = "message" if f.kind == "struct" else types.get(f.kind, "string")
         wire += ", repeated" if f.repeated else ", optional" if f.optional else ""
-        # A tag depends only on the name, so adding or moving a field does not confuse a tool of
+        # A tag depends only on the name, so adding or moving a field does not confuse a client of
         # another version. Protobuf reserves tags just below 20,000; prost rejects duplicates.
         return f'#[prost({wire}, tag = "{20_000 + zlib.crc32(f.name.encode()) % 10**8}")]'
 
@@ -199,10 +199,8 @@ def ipc():
         return "Into::into" if f.kind == "struct" else special.get(f.type, "")
 
     core = "quorumlite_base::status"
-    yield "use quorumlite_base::role::Role;\n\nuse super::status::intern;"
-    derive = "#[derive(Clone, PartialEq, prost::Message)] pub(super)"
-    members = Type("Members", "", [Field("members", "", "Member", repeated=True)])
-    yield from declare(members, derive, PLAIN, attribute)
+    yield "use quorumlite_base::role::Role;\n\nuse super::intern;"
+    derive = "#[derive(Clone, PartialEq, prost::Message)] pub(crate)"
     yield from outputs(STATUS, derive, PLAIN, core, attribute)
     for name in STATUS:
         yield from convert(OUTPUTS[name], name, f"{core}::{name}", conversion)
@@ -224,5 +222,5 @@ FILES = {
     "bindings-python/src/generated.rs": python,
     "cli/src/generated.rs": cli,
     "core/http/src/cluster/generated.rs": http,
-    "core/src/ipc/generated.rs": ipc,
+    "core/src/protocol/status/generated.rs": protocol,
 }

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{BufReader, Write};
 
-use quorumlite::BackupOptions;
+use quorumlite::{BackupOptions, LoadOptions};
 
 use super::input::Input;
 use super::{Shell, schema};
@@ -105,9 +105,9 @@ impl Shell {
             ("databases", []) => writeln!(self.output, "main: {} r/w", self.directory)?,
             ("dump", tables) if !tables.iter().any(is_option) => {
                 let tables = tables.iter().map(|table| table.to_string()).collect();
-                let Shell { node, interrupts, output, .. } = self;
-                node.threads.block_on(interrupts.unless(write_dump(
-                    &node.client,
+                let Shell { connection, interrupts, output, .. } = self;
+                connection.threads.block_on(interrupts.unless(write_dump(
+                    &connection.node,
                     tables,
                     output,
                 )))?;
@@ -130,7 +130,7 @@ impl Shell {
             ("indexes", []) => self.list(schema::INDEXES, "%")?,
             ("indexes", [table]) => self.list(schema::INDEXES, table)?,
             ("members", []) => {
-                let members = self.wait(self.node.client.members())?;
+                let members = self.wait(self.connection.node.members())?;
                 write_members(&members, self.json, &mut self.output)?;
             }
             ("mode", []) => {
@@ -171,13 +171,13 @@ impl Shell {
             }
             ("show", []) => self.show()?,
             ("status", []) => {
-                write_status(&self.wait(self.node.client.status())?, self.json, &mut self.output)?;
+                write_status(&self.connection.node.status()?, self.json, &mut self.output)?;
             }
             ("tables", []) => self.list(schema::TABLES, "%")?,
             ("tables", [table]) => self.list(schema::TABLES, table)?,
             ("timeout", [time]) => {
                 let time: u32 = time.parse().map_err(|_| usage(command))?;
-                self.wait(self.session.execute(&format!("PRAGMA busy_timeout = {time}").into()))?;
+                self.wait(self.session.execute(format!("PRAGMA busy_timeout = {time}"), ()))?;
             }
             ("timer", [on]) => self.timer = switch(on)?,
             ("version", []) => self.show_version()?,
@@ -203,11 +203,11 @@ impl Shell {
             _ => return Err(Failure::usage("the database is called main")),
         };
         let options = BackupOptions { overwrite, ..BackupOptions::default() };
-        self.wait(self.node.client.backup(file.as_ref(), options, |_| {})).map(|_| ())
+        self.wait(self.connection.node.backup(file, options)).map(|_| ())
     }
 
     fn restore(&mut self, file: &str, replace: bool) -> Result<(), Failure> {
-        if self.wait(self.session.in_transaction())? {
+        if self.session.in_transaction() {
             return Err(Failure::usage("cannot restore within a transaction: end it first"));
         }
         if !replace && !self.texts(schema::TABLES, "%")?.is_empty() {
@@ -215,11 +215,9 @@ impl Shell {
                 "this replaces all data in the whole cluster: use .restore --replace FILE to confirm",
             ));
         }
-        self.wait(async {
-            self.node.client.load(file.as_ref()).await?;
-            print_load_warnings(self.node.client.load_warnings().await, self.json);
-            Ok::<(), Failure>(())
-        })
+        let loaded = self.wait(self.connection.node.load(file, LoadOptions::default()))?;
+        print_load_warnings(Ok(loaded.warnings), self.json);
+        Ok(())
     }
 
     fn system(&mut self, command: &str) -> Result<(), Failure> {
@@ -235,13 +233,14 @@ impl Shell {
     /// it.
     fn set_consistency(&mut self, level: &str) -> Result<(), Failure> {
         let level = level.parse()?;
-        if self.wait(self.session.in_transaction())? {
+        if self.session.in_transaction() {
             return Err(Failure::usage(
                 "cannot change consistency within a transaction: end it first",
             ));
         }
         self.options.consistency = Some(level);
-        self.consistency = self.wait(self.session.begin(&self.options))?;
+        self.session = self.connection.node.session(self.options.clone())?;
+        self.consistency = level;
         Ok(())
     }
 

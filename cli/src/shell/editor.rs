@@ -6,8 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorumlite::host::Runtime;
-use quorumlite::ipc::Client;
-use quorumlite::{Consistency, SessionOptions};
+use quorumlite::{Consistency, Node, ReadOptions};
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -51,7 +50,7 @@ impl Editor {
     /// # Errors
     /// The terminal cannot be used.
     pub fn new(
-        node: Client,
+        node: Node,
         threads: &'static Runtime,
         commands: Vec<&'static str>,
     ) -> Result<Editor, Failure> {
@@ -125,7 +124,7 @@ fn unusable(error: ReadlineError) -> Failure {
 }
 
 struct Completion {
-    node: Client,
+    node: Node,
     threads: &'static Runtime,
     commands: Vec<&'static str>,
     files: FilenameCompleter,
@@ -184,15 +183,14 @@ impl Completion {
     fn names(&self) -> Vec<String> {
         const NAMES: &str = "SELECT name FROM sqlite_schema UNION SELECT c.name \
              FROM sqlite_schema AS s, pragma_table_info(s.name) AS c WHERE s.type IN ('table', 'view')";
-        let options = SessionOptions {
+        let options = ReadOptions {
             // Read locally, so that completion never waits for the cluster.
             consistency: Some(Consistency::None),
             timeout: Some(Duration::from_secs(10)),
-            ..SessionOptions::default()
+            ..ReadOptions::default()
         };
-        let rows = self
-            .threads
-            .block_on(async { self.node.session(&options).await?.execute(&NAMES.into()).await });
+        let rows =
+            self.threads.block_on(async { self.node.query_with(NAMES.into(), options).await });
         let rows = rows.unwrap_or_default();
         let names = rows.iter().filter_map(|row| row[0].as_str().map(String::from));
         // The terminal would interpret control characters.

@@ -61,7 +61,7 @@ impl Shell {
             });
             let is_full = batch.len() > ROWS || (bytes > 0 && bytes + size > BYTES);
             if (is_full || row.is_none()) && !batch.is_empty() {
-                let written = self.wait(self.session.execute_batch(&std::mem::take(&mut batch)));
+                let written = self.wait(self.session.execute_batch(std::mem::take(&mut batch)));
                 written.map_err(|failure| after(inserted, failure))?;
                 (inserted, bytes) = (read, 0);
             }
@@ -95,7 +95,7 @@ impl Shell {
     /// The table's column count, or 0 if it does not exist.
     fn columns(&self, table: &str) -> Result<usize, Failure> {
         let count = "SELECT count(*) FROM pragma_table_info(?)";
-        let rows = self.wait(self.session.execute(&Statement::new(count, [Value::from(table)])))?;
+        let rows = self.wait(self.session.execute(count, [Value::from(table)]))?.take_rows();
         let count = rows.get(0).and_then(|row| row[0].as_i64()).unwrap_or(0);
         Ok(usize::try_from(count).unwrap_or(0))
     }

@@ -18,8 +18,7 @@ mod separated;
 use std::io::{self, BufReader, Cursor, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use quorumlite::ipc::ClientSession;
-use quorumlite::{Consistency, Error, ErrorKind, SessionOptions, complete_statements};
+use quorumlite::{Consistency, Error, ErrorKind, Session, SessionOptions, complete_statements};
 
 use self::editor::{Editor, Next};
 pub use self::format::json_value;
@@ -53,15 +52,15 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     style.null = args.nullvalue.unwrap_or_default();
     let (consistency, timeout) = (args.node.consistency, args.node.timeout);
     let mut options = SessionOptions { consistency, timeout, ..SessionOptions::default() };
-    let node = NodeConnection::new(&args.dir, &args.node)?;
-    if args.node.flags.listen.is_none() && !node.is_attached() {
+    let connection = NodeConnection::new(&args.dir, &args.node)?;
+    if args.node.flags.listen.is_none() && !connection.is_attached() {
         options.timeout.get_or_insert(STANDALONE_TIMEOUT);
         options.idle_timeout = STANDALONE_TIMEOUT;
     }
-    let interrupts = node.threads.block_on(async { Interrupts::new() })?;
-    let session = node.threads.block_on(node.client.session(&options))?;
+    let interrupts = connection.threads.block_on(async { Interrupts::new() })?;
+    let session = connection.node.session(options.clone())?;
     let mut shell = Shell {
-        consistency: node.threads.block_on(session.begin(&options))?,
+        consistency: consistency.unwrap_or_default(),
         session,
         options,
         interrupts,
@@ -77,7 +76,7 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
         errors: 0,
         status: 0,
         depth: 0,
-        node,
+        connection,
     };
     let ended = shell.run_first(args.init, args.cmd).and_then(|()| match is_interactive {
         true => shell.greet_and_run(),
@@ -85,16 +84,16 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     });
     let errors = shell.errors;
     let ended = ended.and(shell.output.settle().map_err(Failure::from));
-    drop(shell.session);
-    let closed = shell.node.close();
+    shell.connection.threads.block_on(shell.session.close());
+    let closed = shell.connection.close();
     ended?;
     closed?;
     if errors > 0 { Err(Failure::Ended(1)) } else { Ok(()) }
 }
 
 struct Shell {
-    node: NodeConnection,
-    session: ClientSession,
+    connection: NodeConnection,
+    session: Session,
     options: SessionOptions,
     consistency: Consistency,
     interrupts: Interrupts,
@@ -129,12 +128,12 @@ impl Shell {
         if self.directory == ":memory:" {
             writeln!(self.output, "The database is in memory and is lost on exit.")?;
         }
-        if self.node.is_attached() {
+        if self.connection.is_attached() {
             writeln!(self.output, "Attached to the node that runs in {}.", self.directory)?;
         }
         self.output.flush()?;
         let names = commands::COMMANDS.iter().map(|command| command.name).collect();
-        let editor = Editor::new(self.node.client.clone(), self.node.threads, names)?;
+        let editor = Editor::new(self.connection.node.clone(), self.connection.threads, names)?;
         self.run(Input::Terminal(Box::new(editor)))?;
         // End the prompt's line before exiting.
         Ok(writeln!(self.output)?)
@@ -251,10 +250,6 @@ impl Shell {
             self.interrupts.check().and_then(|()| command(self))
         };
         let Err(failure) = done else { return Ok(()) };
-        if matches!(failure, Failure::Interrupted | Failure::Output(_)) {
-            // If the node is gone, the next statement reports it.
-            _ = self.node.threads.block_on(self.session.cancel());
-        }
         // Flush the output first, so that the error appears after it.
         let settled = match failure {
             Failure::Output(_) => Ok(()),
@@ -298,7 +293,7 @@ impl Shell {
         &self,
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
-        self.node.threads.block_on(self.interrupts.unless(work))
+        self.connection.threads.block_on(self.interrupts.unless(work))
     }
 
     /// Runs statements that came together, up to the first error.
@@ -322,7 +317,7 @@ impl Shell {
             return Ok(());
         }
         if self.changes {
-            let (changes, total) = self.wait(self.session.changes())?;
+            let (changes, total) = (self.session.changes(), self.session.total_changes());
             writeln!(self.output, "changes: {changes}   total_changes: {total}")?;
         }
         if self.timer {
@@ -333,12 +328,14 @@ impl Shell {
 
     /// Runs one statement, and shows its rows as they come.
     fn statement(&mut self, sql: &str) -> Result<(), Failure> {
-        let answer = self.wait(self.session.run(&sql.into()))?;
-        let mut printer = Printer::new(&self.style, sql, answer.rows.columns());
-        printer.rows(answer.rows.values(), &mut self.output)?;
-        while answer.has_more
-            && let Some(rows) = self.wait(self.session.more_rows())?
-        {
+        let Some(stream) = self.wait(self.session.query_stream(&sql.into()))? else {
+            let rows = self.wait(self.session.execute(sql, ()))?.take_rows();
+            let mut printer = Printer::new(&self.style, sql, rows.columns());
+            printer.rows(rows.values(), &mut self.output)?;
+            return Ok(printer.end(&mut self.output)?);
+        };
+        let mut printer = Printer::new(&self.style, sql, stream.columns());
+        while let Some(rows) = self.wait(stream.next_batch())? {
             printer.rows(rows.values(), &mut self.output)?;
         }
         Ok(printer.end(&mut self.output)?)

@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use quorumlite::{Statement, Value};
+use quorumlite::Value;
 
 use super::Shell;
 use crate::failure::Failure;
@@ -45,7 +45,7 @@ impl Shell {
 
     /// The first values of the rows that `sql` finds for `pattern`.
     pub fn texts(&mut self, sql: &str, pattern: &str) -> Result<Vec<String>, Failure> {
-        let rows = self.wait(self.session.execute(&Statement::new(sql, [Value::from(pattern)])))?;
+        let rows = self.wait(self.session.execute(sql, [Value::from(pattern)]))?.take_rows();
         Ok(rows.iter().filter_map(|row| row[0].as_str().map(String::from)).collect())
     }
 }

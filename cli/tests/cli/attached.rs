@@ -107,12 +107,13 @@ fn either_side_may_end_at_any_time() {
     // The killed shell's write lock is released.
     let (left, mut input) = shell(home.path(), "BEGIN; INSERT INTO t VALUES (2);");
     assert_eq!(served.end(Signal::SIGKILL), None);
-    writeln!(input, "COMMIT;").expect("it reads");
-    let (status, _, err) = outcome(&left.wait_with_output().expect("it ends"));
-    assert!(status == Some(3) && err.contains("ATTACH_FAILED"), "{err}");
-    // A stale socket does not prevent a restart.
+    // Neither the stale socket nor the shell prevents a restart, after which the shell continues.
     let served = serve(home.path(), "--node-id app");
-    assert_eq!(ask(home.path(), "SELECT count(*) FROM t"), "0\n");
+    writeln!(input, "COMMIT;\nINSERT INTO t VALUES (3);").expect("it reads");
+    drop(input);
+    let (status, _, err) = outcome(&left.wait_with_output().expect("it ends"));
+    assert!(status == Some(1) && err.contains("(CONFLICT)"), "{err}");
+    assert_eq!(ask(home.path(), "SELECT a FROM t"), "3\n");
     assert_eq!(served.end(Signal::SIGTERM), Some(0));
 }
 

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use futures_util::Stream;
 use tokio::sync::Notify;
 
-use crate::cancel::{Cancel, ListenerGuard};
+use crate::cancel::{Cancel, CancelOnDrop, ListenerGuard};
 use crate::sync::Mutex;
 
 /// Events buffered per stream. On overflow the oldest are dropped.
@@ -75,6 +75,30 @@ impl EventKind {
             EventKind::BackupFailed => "backup_failed",
             EventKind::Missed => "missed",
         }
+    }
+
+    /// The inverse of [`EventKind::as_str`].
+    #[doc(hidden)]
+    pub fn from_name(name: &str) -> Option<EventKind> {
+        Some(match name {
+            "leader_changed" => EventKind::LeaderChanged,
+            "member_joined" => EventKind::MemberJoined,
+            "member_removed" => EventKind::MemberRemoved,
+            "member_changed" => EventKind::MemberChanged,
+            "peer_unreachable" => EventKind::PeerUnreachable,
+            "peer_reachable" => EventKind::PeerReachable,
+            "stopped" => EventKind::Stopped,
+            "halted" => EventKind::Halted,
+            "resumed" => EventKind::Resumed,
+            "command_voided" => EventKind::CommandVoided,
+            "diverged" => EventKind::Diverged,
+            "snapshot_begun" => EventKind::SnapshotBegun,
+            "snapshot_installed" => EventKind::SnapshotInstalled,
+            "backup_made" => EventKind::BackupMade,
+            "backup_failed" => EventKind::BackupFailed,
+            "missed" => EventKind::Missed,
+            _ => return None,
+        })
     }
 }
 
@@ -161,7 +185,7 @@ impl Events {
         self.0.lock().push(Arc::downgrade(&queue));
         let ends = queue.clone();
         let listening = closing.listen(Arc::new(move || ends.end()));
-        EventStream { queue, _listening: listening }
+        EventStream { queue, _listening: listening, producer: Mutex::new(None) }
     }
 }
 
@@ -234,9 +258,17 @@ impl Queue {
 pub struct EventStream {
     queue: Arc<Queue>,
     _listening: ListenerGuard,
+    producer: Mutex<Option<CancelOnDrop>>,
 }
 
 impl EventStream {
+    /// Cancels `producer` when this stream is closed or dropped.
+    #[doc(hidden)]
+    pub fn with_producer(self, producer: &Cancel) -> EventStream {
+        *self.producer.lock() = Some(producer.on_drop());
+        self
+    }
+
     /// Waits for the next event. Returns `None` once the node or the stream is closed. Cancel safe.
     pub async fn next(&self) -> Option<Event> {
         loop {
@@ -269,6 +301,7 @@ impl EventStream {
     /// Closes the stream. Idempotent, and callable from any thread.
     pub fn close(&self) {
         self.queue.end();
+        drop(self.producer.lock().take());
         let mut waiting = self.queue.waiting.lock();
         (waiting.events, waiting.missed) = Default::default();
     }

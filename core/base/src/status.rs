@@ -102,6 +102,9 @@ pub struct Status {
     pub feeds: Vec<FeedInfo>,
     /// The URL of this node's HTTP server, or `None` if it has none. See `Config::http`.
     pub http_url: Option<String>,
+    /// The ID of the process that runs the node. Other processes that have the directory open are
+    /// its clients.
+    pub owner_pid: u32,
 }
 
 /// The definition and progress of a change feed.

@@ -88,6 +88,17 @@ pub struct BackupProgress {
     pub total: u64,
 }
 
+/// One step of a [`Backup`](crate::Backup).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupStep {
+    /// The current progress. A slow caller may miss updates, but never the last one.
+    Progress(BackupProgress),
+    /// The next bytes (at most 1 MiB) of a backup without a path, once all of it is checked.
+    Bytes(Vec<u8>),
+    /// The backup is complete.
+    Done(BackupSummary),
+}
+
 /// See [`Node::backup`](crate::Node::backup).
 pub(crate) async fn backup(
     node: &LocalNode,

@@ -15,20 +15,11 @@ use quorumlite_base::host::files::File;
 use quorumlite_cluster::backup_file::gzip::next_chunk;
 use tokio::sync::{Mutex, watch};
 
-use super::make::{BackupOptions, BackupProgress, BackupSummary, copy, make, produce};
+use super::download::Download;
+use super::make::{BackupOptions, BackupProgress, BackupStep, BackupSummary, copy, make, produce};
 use super::scratch::{StagingDir, scratch};
+use crate::backend::{Backend, Route};
 use crate::local::LocalNode;
-
-/// One step of a [`Backup`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum BackupStep {
-    /// The current progress. A slow caller may miss updates, but never the last one.
-    Progress(BackupProgress),
-    /// The next bytes (at most 1 MiB) of a backup without a path, once all of it is checked.
-    Bytes(Vec<u8>),
-    /// The backup is complete.
-    Done(BackupSummary),
-}
 
 /// A backup in progress, from [`Node::begin_backup`](crate::Node::begin_backup). Dropping it
 /// cancels it and removes its files.
@@ -43,13 +34,60 @@ type Output = (BackupSummary, Option<File>);
 enum State {
     Building(Boxed<'static, Result<Output>>, watch::Receiver<BackupProgress>),
     Streaming(BackupSummary, Arc<File>),
+    Requesting(Boxed<'static, Result<Download>>),
+    Downloading(Box<Download>),
     Ended(Result<BackupSummary>),
 }
 
 impl Backup {
     /// See [`Node::begin_backup`](crate::Node::begin_backup).
-    pub(crate) fn new(node: &LocalNode, path: Option<PathBuf>, options: BackupOptions) -> Backup {
+    pub(crate) fn new(node: &Backend, path: Option<PathBuf>, options: BackupOptions) -> Backup {
         let cancel = Cancel::child(std::iter::once(node.closing()).chain(&options.cancel));
+        let first = match node.route() {
+            Route::Local(node) => State::build(node, path, options, &cancel),
+            Route::Remote(node) => {
+                State::Requesting(boxed(Download::start(node.clone(), path, options)))
+            }
+        };
+        let steps = stream::unfold(first, |state| async move { Some(state.advance().await) });
+        Backup { steps: Mutex::new(steps.boxed()), cancel }
+    }
+
+    /// Waits for the next step. [`BackupStep::Done`] and errors repeat on later calls. Cancel safe.
+    ///
+    /// # Errors
+    /// As [`Node::backup`](crate::Node::backup).
+    pub async fn next(&self) -> Result<BackupStep> {
+        let next = async { self.steps.lock().await.next().await };
+        let next = async { next.await.unwrap_or_else(|| Err(Error::closed())) };
+        let step = self.cancel.unless(next).await;
+        if self.cancel.ended() {
+            self.discard();
+        }
+        step
+    }
+
+    /// Cancels the backup from any thread. [`Backup::next`] then fails with `CANCELLED`.
+    pub fn close(&self) {
+        self.cancel.cancel();
+        self.discard();
+    }
+
+    /// Frees the files, unless a call is in progress. That call then frees them.
+    fn discard(&self) {
+        if let Ok(mut steps) = self.steps.try_lock() {
+            *steps = stream::empty().boxed();
+        }
+    }
+}
+
+impl State {
+    fn build(
+        node: &LocalNode,
+        path: Option<PathBuf>,
+        options: BackupOptions,
+        cancel: &Cancel,
+    ) -> State {
         let (progress_sender, progress) = watch::channel(BackupProgress::default());
         let (node, task_cancel) = (node.clone(), cancel.clone());
         let made = boxed(async move {
@@ -71,31 +109,9 @@ impl Backup {
             })
             .await
         });
-        let steps = stream::unfold(State::Building(made, progress), |state| async move {
-            Some(state.advance().await)
-        });
-        Backup { steps: Mutex::new(steps.boxed()), cancel }
+        State::Building(made, progress)
     }
 
-    /// Waits for the next step. [`BackupStep::Done`] and errors repeat on later calls. Cancel safe.
-    ///
-    /// # Errors
-    /// As [`Node::backup`](crate::Node::backup).
-    pub async fn next(&self) -> Result<BackupStep> {
-        let next = async { self.steps.lock().await.next().await };
-        self.cancel.unless(async { next.await.unwrap_or_else(|| Err(Error::closed())) }).await
-    }
-
-    /// Cancels the backup from any thread. [`Backup::next`] then fails with `CANCELLED`.
-    pub fn close(&self) {
-        self.cancel.cancel();
-        if let Ok(mut steps) = self.steps.try_lock() {
-            *steps = stream::empty().boxed();
-        }
-    }
-}
-
-impl State {
     async fn advance(mut self) -> (Result<BackupStep>, State) {
         loop {
             self = match self {
@@ -134,6 +150,15 @@ impl State {
                         Err(e) => State::Ended(Err(Error::closed().with_source(e))),
                     }
                 }
+                State::Requesting(started) => match started.await {
+                    Ok(download) => State::Downloading(Box::new(download)),
+                    Err(error) => State::Ended(Err(error)),
+                },
+                State::Downloading(mut download) => match download.next().await {
+                    Ok(BackupStep::Done(summary)) => State::Ended(Ok(summary)),
+                    Ok(step) => return (Ok(step), State::Downloading(download)),
+                    Err(error) => State::Ended(Err(error)),
+                },
                 State::Ended(ended) => {
                     return (ended.clone().map(BackupStep::Done), State::Ended(ended));
                 }

@@ -7,6 +7,7 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::quote;
 
+use crate::backend::Backend;
 use crate::local::{LocalNode, ReadOptions};
 
 const WITH_FOREIGN_KEYS: &str = "SELECT DISTINCT s.name FROM sqlite_schema AS s, \
@@ -20,7 +21,7 @@ const STRING_HINT: &str = "should this be a string literal";
 const MAX_NAMES: usize = 5;
 
 /// See [`Node::load_warnings`](crate::Node::load_warnings).
-pub(crate) async fn load_warnings(node: &LocalNode) -> Result<Vec<String>> {
+pub(crate) async fn load_warnings(node: &Backend) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     let children = names(node, WITH_FOREIGN_KEYS.into()).await?;
     let enforced = rows(node, "PRAGMA quorumlite_foreign_keys".into()).await?;
@@ -51,7 +52,8 @@ pub(crate) async fn load_warnings(node: &LocalNode) -> Result<Vec<String>> {
 
 /// Logs and returns the warnings after a load, which has succeeded even if this fails.
 pub(crate) async fn log_load_warnings(node: &LocalNode) -> Vec<String> {
-    let warnings = load_warnings(node).await.unwrap_or_else(|error| {
+    let node = Backend::Local(node.clone());
+    let warnings = load_warnings(&node).await.unwrap_or_else(|error| {
         vec![format!("cannot compare the loaded schema with the settings: {error}")]
     });
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -59,7 +61,7 @@ pub(crate) async fn log_load_warnings(node: &LocalNode) -> Vec<String> {
 }
 
 /// Compiles each kind of statement on a table or view, which compiles its triggers too.
-async fn fails_on_quoted_string(node: &LocalNode, name: &str) -> Result<bool> {
+async fn fails_on_quoted_string(node: &Backend, name: &str) -> Result<bool> {
     let columns = Statement::new("SELECT name FROM pragma_table_info(?)", [Value::from(name)]);
     // This fails for a broken view, as does the SELECT below.
     let columns = names(node, columns).await.unwrap_or_default();
@@ -80,12 +82,12 @@ async fn fails_on_quoted_string(node: &LocalNode, name: &str) -> Result<bool> {
     Ok(false)
 }
 
-async fn rows(node: &LocalNode, statement: Statement) -> Result<Vec<Vec<Value>>> {
+async fn rows(node: &Backend, statement: Statement) -> Result<Vec<Vec<Value>>> {
     let options = ReadOptions { consistency: Some(Consistency::Session), ..ReadOptions::default() };
     Ok(node.query_with(statement, options).await?.into_values())
 }
 
-async fn names(node: &LocalNode, statement: Statement) -> Result<Vec<String>> {
+async fn names(node: &Backend, statement: Statement) -> Result<Vec<String>> {
     let rows = rows(node, statement).await?;
     Ok(rows.iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect())
 }

@@ -11,6 +11,8 @@ mod url;
 pub use insert::MultiRowInsert;
 pub use linger::{SharedNode, close_lingering, close_shared};
 pub(crate) use linger::{close_lingering_in, close_obstructing};
+#[doc(hidden)]
+pub use quorumlite_cluster::backup_file::AutoDecompress;
 pub use quorumlite_sqlite::{
     Verb, first_keyword, first_statement, limit, location, mentions, offset_in, tokens, unquote,
 };

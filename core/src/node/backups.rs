@@ -10,10 +10,13 @@ use quorumlite_base::host::disk::backup_failed;
 use quorumlite_cluster::archive::StoredBackup;
 
 use super::Node;
+use crate::backend::Route;
 use crate::backup::{
     Backup, BackupOptions, BackupStep, BackupSummary, Chunks, LoadOptions, Upload, backup,
-    load_file, load_warnings, serialize,
+    load_file, load_in_owner, load_warnings, serialize,
 };
+use crate::protocol::reply::Body;
+use crate::protocol::{Empty, admin_call, backup_call, unexpected};
 
 impl Node {
     /// Writes an online backup of this node's database to `path`. It is a consistent snapshot that
@@ -21,7 +24,7 @@ impl Node {
     ///
     /// It works on any node, even without a leader. The file is built, checked and synced in a
     /// folder beside `path`; [`BackupFormat::Sql`] also needs space there for a copy of the
-    /// database.
+    /// database. If another process owns the node, it builds the file in the data directory first.
     ///
     /// The result is a plain SQLite file, readable only by this user, with the same pages, rowids,
     /// `user_version` and `application_id`. Quorumlite's internal tables are removed.
@@ -29,14 +32,22 @@ impl Node {
     /// # Errors
     /// `Config` if the file exists and `overwrite` is off (`CONFIG_BACKUP_EXISTS`) or cannot be
     /// created (`CONFIG_BACKUP_PATH`). `Unavailable` (`BACKUP_FAILED`) if the disk is full or
-    /// fails. `Busy` (`BUSY_IMAGE`) if reads or writes prevented a snapshot. `Corruption` if the
-    /// local database is damaged. An existing file is left unchanged.
+    /// fails. `Busy` (`BUSY_IMAGE`) if reads or writes prevented a snapshot, or the owner exited.
+    /// `Corruption` if the local database is damaged. An existing file is left unchanged.
     pub async fn backup(
         &self,
         path: impl Into<PathBuf>,
         options: BackupOptions,
     ) -> Result<BackupSummary> {
-        backup(self.backend.unported(), path, options).await
+        if let Route::Local(node) = self.backend.route() {
+            return backup(node, path, options).await;
+        }
+        let backup = self.begin_backup(Some(path.into()), options);
+        loop {
+            if let BackupStep::Done(summary) = backup.next().await? {
+                return Ok(summary);
+            }
+        }
     }
 
     /// Like [`Node::backup`], but writes to `to`, which may block, and flushes it. Writing starts
@@ -75,7 +86,7 @@ impl Node {
     /// Like [`Node::backup`], one step at a time, starting at the first [`Backup::next`]. Without a
     /// `path`, the steps carry the bytes, which are staged in the data directory.
     pub fn begin_backup(&self, path: Option<PathBuf>, options: BackupOptions) -> Backup {
-        Backup::new(self.backend.unported(), path, options)
+        Backup::new(&self.backend, path, options)
     }
 
     /// Lists this cluster's full backups in the store of [`Config::backups`](crate::Config::backups),
@@ -86,7 +97,17 @@ impl Node {
     /// listed; `Closed`.
     pub fn stored_backups(&self) -> impl Future<Output = Result<Option<Vec<StoredBackup>>>> + Send {
         boxed(async move {
-            self.backend.closing().unless(self.backend.unported().core()?.backups.list()).await
+            let call = backup_call::Call::StoredBackups(Empty {});
+            match self.backend.route() {
+                Route::Local(node) => node.closing().unless(node.core()?.backups.list()).await,
+                Route::Remote(node) => match node.ask(call.into(), None).await? {
+                    Some(Body::StoredBackups(list)) => {
+                        Ok(Some(list.backups.into_iter().map(Into::into).collect()))
+                    }
+                    None => Ok(None),
+                    _ => Err(unexpected()),
+                },
+            }
         })
     }
 
@@ -97,8 +118,15 @@ impl Node {
     /// # Errors
     /// `Closed`, or a disk failure, which stops the node.
     pub async fn sync_database(&self) -> Result<()> {
-        let database = self.backend.unported().core()?.consensus.database().clone();
-        let read_guard = self.backend.unported().reads().token();
+        let node = match self.backend.route() {
+            Route::Local(node) => node,
+            Route::Remote(node) => {
+                let call = admin_call::Call::SyncDatabase(Empty {});
+                return node.ask(call.into(), None).await.map(drop);
+            }
+        };
+        let database = node.core()?.consensus.database().clone();
+        let read_guard = node.reads().token();
         let synced = blocking::run(move || {
             let _read_guard = read_guard;
             database.barrier().map(drop)
@@ -107,13 +135,27 @@ impl Node {
     }
 
     /// Returns the bytes that [`Node::backup`] would write. It uses no disk, and memory for twice
-    /// the database.
+    /// the database. If another process owns the node, it stages a copy in the data directory.
     ///
     /// # Errors
     /// `Busy` (`BUSY_IMAGE`) and `Corruption` as for [`Node::backup`]; `Unavailable`
     /// (`BACKUP_FAILED`) if memory runs out.
     pub async fn serialize(&self) -> Result<Vec<u8>> {
-        serialize(self.backend.unported()).await
+        if let Route::Local(node) = self.backend.route() {
+            return serialize(node).await;
+        }
+        let (backup, mut content) = (self.begin_backup(None, BackupOptions::default()), Vec::new());
+        loop {
+            match backup.next().await? {
+                BackupStep::Progress(_) => {}
+                BackupStep::Bytes(bytes) => {
+                    let reserved = content.try_reserve(bytes.len());
+                    reserved.map_err(|e| backup_failed("read", Path::new("the copy"), e.into()))?;
+                    content.extend(bytes);
+                }
+                BackupStep::Done(_) => return Ok(content),
+            }
+        }
     }
 
     /// Replaces **the entire database** on all nodes with a SQLite file, such as a backup. It can
@@ -128,13 +170,18 @@ impl Node {
     /// # Errors
     /// `Config` (`CONFIG_LOAD`) if the file is unreadable or damaged; the statement's error for a
     /// schema that cannot be replicated; `Conflict` (`LOAD_SUPERSEDED`) if another file was loaded
-    /// meanwhile; `Unavailable` and `Timeout` as for [`Node::execute`].
+    /// meanwhile; `Unavailable` and `Timeout` as for [`Node::execute`]; `ATTACH_FAILED` as for
+    /// [`Node::admin`].
     pub async fn load(
         &self,
         path: impl Into<PathBuf>,
         options: LoadOptions,
     ) -> Result<BackupSummary> {
-        load_file(self.backend.unported(), path.into(), options).await
+        let path: PathBuf = path.into();
+        match self.backend.route() {
+            Route::Local(node) => load_file(node, path, options).await,
+            Route::Remote(node) => load_in_owner(node, &path, options).await,
+        }
     }
 
     /// Like [`Node::load`], but reads from `from`, which may block. This node needs space for one
@@ -157,7 +204,7 @@ impl Node {
 
     /// Like [`Node::load`], for a file that the caller supplies in chunks.
     pub fn begin_load(&self) -> Upload {
-        Upload::new(self.backend.unported())
+        Upload::new(&self.backend)
     }
 
     /// Describes how the current schema behaves differently here than with the defaults of rqlite
@@ -167,6 +214,6 @@ impl Node {
     /// # Errors
     /// As [`Node::query`].
     pub fn load_warnings(&self) -> impl Future<Output = Result<Vec<String>>> + Send {
-        boxed(load_warnings(self.backend.unported()))
+        boxed(load_warnings(&self.backend))
     }
 }

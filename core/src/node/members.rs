@@ -2,47 +2,18 @@
 
 use std::time::Duration;
 
-use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::error::Result;
 use quorumlite_base::voter_policy::VoterPolicy;
-use quorumlite_cluster::proto::Method;
+use quorumlite_cluster::consensus::codec::policy_to_proto;
 
-use crate::node::Node;
-
-/// An administrative call as data, for [`Node::admin`]. Unused fields are ignored.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AdminCommand {
-    /// The name of the [`Node`] method, such as `promote`.
-    pub name: String,
-    /// The member to act on.
-    pub node_id: String,
-    /// The log index to act on.
-    pub index: u64,
-    /// Whether to skip the method's safety check.
-    pub force: bool,
-}
+use super::{AdminCommand, Node};
+use crate::backend::Route;
+use crate::protocol::admin_call::Call;
+use crate::protocol::reply::Body;
+use crate::protocol::{Empty, KeepVoters, unexpected};
 
 impl Node {
-    /// Calls a membership or repair method by name. Bindings and the command line tool use this, so
-    /// they need no conversion code for each method. Rust applications call the methods directly.
-    ///
-    /// # Errors
-    /// Those of the method; `Config` (`CONFIG_DRIVER`) for an unknown name.
-    pub async fn admin(&self, command: AdminCommand, timeout: Option<Duration>) -> Result<()> {
-        let AdminCommand { name, node_id, index, force } = command;
-        match name.as_str() {
-            "transfer_leadership" => self.transfer_leadership(&node_id, timeout).await,
-            "promote" => self.promote(&node_id, timeout).await,
-            "demote" => self.demote(&node_id, force, timeout).await,
-            "remove_member" => self.remove_member(&node_id, force, timeout).await,
-            "leave" => self.leave(force, timeout).await,
-            "void_command" => self.void_command(index, force, timeout).await,
-            "retry_apply" => self.retry_apply(timeout).await,
-            "reset_clock" => self.reset_clock(timeout).await,
-            _ => Err(Error::config("CONFIG_DRIVER", format!("no administrative command {name}"))),
-        }
-    }
-
     /// Waits until the cluster has a leader, and returns its ID.
     ///
     /// # Errors
@@ -52,12 +23,17 @@ impl Node {
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<String>> + Send {
         boxed(async move {
-            self.backend
-                .unported()
-                .core()?
-                .replica
-                .wait_for_leader(self.backend.deadline(timeout))
-                .await
+            match self.backend.route() {
+                Route::Local(node) => {
+                    node.core()?.replica.wait_for_leader(node.deadline(timeout)).await
+                }
+                Route::Remote(node) => {
+                    match node.ask(Call::WaitForLeader(Empty {}).into(), timeout).await? {
+                        Some(Body::Text(leader)) => Ok(leader),
+                        _ => Err(unexpected()),
+                    }
+                }
+            }
         })
     }
 
@@ -72,14 +48,7 @@ impl Node {
         node_id: &'a str,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        boxed(async move {
-            self.backend
-                .unported()
-                .core()?
-                .membership
-                .transfer_leadership(node_id, self.backend.deadline(timeout))
-                .await
-        })
+        self.admin(AdminCommand::on_member("transfer_leadership", node_id), timeout)
     }
 
     /// Makes a learner a voter once it has caught up. Does nothing to a voter.
@@ -88,7 +57,7 @@ impl Node {
     /// `Config` if it is not a member (`CONFIG_MEMBER`), is unreachable (`CONFIG_QUORUM`) or would
     /// exceed the voter policy (`CONFIG_VOTERS`); `Unavailable` or `Timeout` without a quorum.
     pub async fn promote(&self, node_id: &str, timeout: Option<Duration>) -> Result<()> {
-        self.change_member(Method::Promote, node_id, false, timeout).await
+        self.admin(AdminCommand::on_member("promote", node_id), timeout).await
     }
 
     /// Makes a voter a learner, which keeps its replica but does not vote, even after a restart
@@ -102,7 +71,8 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        self.change_member(Method::Demote, node_id, force, timeout).await
+        let command = AdminCommand { force, ..AdminCommand::on_member("demote", node_id) };
+        self.admin(command, timeout).await
     }
 
     /// Removes a member. It keeps its data, receives no more updates and fails with `NOT_A_MEMBER`,
@@ -120,7 +90,8 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        self.change_member(Method::RemoveMember, node_id, force, timeout).await
+        let command = AdminCommand { force, ..AdminCommand::on_member("remove_member", node_id) };
+        self.admin(command, timeout).await
     }
 
     /// Removes this node from its cluster; close it afterwards. Does nothing if it is no longer a
@@ -133,14 +104,7 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        boxed(async move {
-            self.backend
-                .unported()
-                .core()?
-                .membership
-                .leave(force, self.backend.deadline(timeout))
-                .await
-        })
+        self.admin(AdminCommand { force, ..AdminCommand::named("leave") }, timeout)
     }
 
     /// Sets the cluster-wide policy for maintaining the number of voters. `None`, the default,
@@ -162,36 +126,17 @@ impl Node {
             if let Some(policy) = &policy {
                 policy.validate()?;
             }
-            let index = self
-                .backend
-                .unported()
-                .core()?
-                .membership
-                .keep_voters(policy, self.backend.deadline(timeout))
-                .await?;
-            self.backend.unported().advance_to(index);
-            Ok(())
-        })
-    }
-
-    fn change_member<'a>(
-        &'a self,
-        method: Method,
-        node_id: &'a str,
-        force: bool,
-        timeout: Option<Duration>,
-    ) -> Boxed<'a, Result<()>> {
-        boxed(async move {
-            let deadline = self.backend.deadline(timeout);
-            let index = self
-                .backend
-                .unported()
-                .core()?
-                .membership
-                .change_member(method, node_id, force, deadline)
-                .await?;
-            self.backend.unported().advance_to(index);
-            Ok(())
+            match self.backend.route() {
+                Route::Local(node) => {
+                    let (core, deadline) = (node.core()?, node.deadline(timeout));
+                    node.advance_to(core.membership.keep_voters(policy, deadline).await?);
+                    Ok(())
+                }
+                Route::Remote(node) => {
+                    let call = KeepVoters { policy: policy.as_ref().map(policy_to_proto) };
+                    node.call_once(Call::KeepVoters(call).into(), timeout).await.map(drop)
+                }
+            }
         })
     }
 }

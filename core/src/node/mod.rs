@@ -1,6 +1,7 @@
 //! [`Node`]: the public handle. Each file documents one group of calls; the modules below implement
 //! them.
 
+mod admin;
 mod backups;
 mod feeds;
 mod locks;
@@ -8,13 +9,15 @@ mod members;
 mod reads;
 mod repair;
 mod status;
+mod tool;
 mod transactions;
 mod writes;
 
 use std::sync::Arc;
 
-pub use members::AdminCommand;
+pub use admin::AdminCommand;
 use quorumlite_base::error::Result;
+pub use tool::{Console, TemporaryFeed};
 
 use crate::backend::{Backend, Route};
 use crate::local::LocalNode;

@@ -10,7 +10,12 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::status::ContentHash;
 use quorumlite_sqlite::ReadKind;
 
-use super::Node;
+use super::{AdminCommand, Node};
+use crate::backend::Route;
+use crate::local::LocalNode;
+use crate::protocol::admin_call::Call;
+use crate::protocol::reply::Body;
+use crate::protocol::{Empty, unexpected};
 
 impl Node {
     /// Makes every node skip the log entry at `index`, which none could apply. Its senders get
@@ -29,14 +34,7 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        boxed(async move {
-            let deadline = self.backend.deadline(timeout);
-            let core = self.backend.unported().core()?;
-            let at = core.recovery.void_on_leader(index, force, deadline).await?;
-            core.recovery.wait_voided(index, at, deadline).await?;
-            self.backend.unported().advance_to(at);
-            Ok(())
-        })
+        self.admin(AdminCommand { index, force, ..AdminCommand::named("void_command") }, timeout)
     }
 
     /// Retries, on this node only, the command at which it has halted. Use it after fixing an
@@ -49,14 +47,7 @@ impl Node {
         &self,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        boxed(async move {
-            self.backend
-                .unported()
-                .core()?
-                .recovery
-                .retry_apply(self.backend.deadline(timeout))
-                .await
-        })
+        self.admin(AdminCommand::named("retry_apply"), timeout)
     }
 
     /// Resets log time (`CURRENT_TIMESTAMP`, `uuid7()`) to the leader's clock on all nodes. Log
@@ -70,14 +61,7 @@ impl Node {
         &self,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        boxed(async move {
-            let deadline = self.backend.deadline(timeout);
-            let core = self.backend.unported().core()?;
-            let at = core.recovery.reset_clock_on_leader(deadline).await?;
-            core.replica.wait_applied(at, deadline).await?;
-            self.backend.unported().advance_to(at);
-            Ok(())
-        })
+        self.admin(AdminCommand::named("reset_clock"), timeout)
     }
 
     /// A hash of the local database's content, and the applied index that it belongs to. Two nodes
@@ -87,23 +71,37 @@ impl Node {
     /// `Closed`, `Corruption`.
     pub fn content_hash(&self) -> impl Future<Output = Result<ContentHash>> + Send {
         boxed(async move {
-            let database = self.backend.unported().core()?.consensus.database().clone();
-            let cancel = Cancel::child([self.backend.closing()]);
-            let read_guard = self.backend.unported().reads().token();
-            let work = async {
-                // After an hour of waiting, the hash runs without a permit.
-                let deadline = env::now() + Duration::from_secs(3600);
-                let permit = database.readers().admit(ReadKind::ContentHash, deadline).await.ok();
-                let (_on_drop, cancel) = (cancel.on_drop(), cancel.clone());
-                let hash = blocking::run(move || {
-                    let hash = database.cancellable_content_hash(&cancel);
-                    drop((permit, read_guard));
-                    hash
-                });
-                hash.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
-            };
-            let (hash, index) = cancel.unless(work).await?;
-            Ok(ContentHash { hash, index })
+            match self.backend.route() {
+                Route::Local(node) => content_hash(node).await,
+                Route::Remote(node) => {
+                    match node.ask(Call::ContentHash(Empty {}).into(), None).await? {
+                        Some(Body::ContentHash(content)) => {
+                            Ok(ContentHash { hash: content.hash, index: content.index })
+                        }
+                        _ => Err(unexpected()),
+                    }
+                }
+            }
         })
     }
+}
+
+async fn content_hash(node: &LocalNode) -> Result<ContentHash> {
+    let database = node.core()?.consensus.database().clone();
+    let cancel = Cancel::child([node.closing()]);
+    let read_guard = node.reads().token();
+    let work = async {
+        // After an hour of waiting, the hash runs without a permit.
+        let deadline = env::now() + Duration::from_secs(3600);
+        let permit = database.readers().admit(ReadKind::ContentHash, deadline).await.ok();
+        let (_on_drop, cancel) = (cancel.on_drop(), cancel.clone());
+        let hash = blocking::run(move || {
+            let hash = database.cancellable_content_hash(&cancel);
+            drop((permit, read_guard));
+            hash
+        });
+        hash.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
+    };
+    let (hash, index) = cancel.unless(work).await?;
+    Ok(ContentHash { hash, index })
 }

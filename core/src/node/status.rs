@@ -5,24 +5,38 @@ use quorumlite_base::error::Result;
 use quorumlite_base::events::EventStream;
 use quorumlite_base::status::{Member, Status};
 
+use crate::backend::Route;
 use crate::node::Node;
+use crate::protocol::admin_call::Call;
+use crate::protocol::reply::Body;
+use crate::protocol::{Empty, unexpected};
 
 impl Node {
     /// The backup that [`Config::restore`](crate::Config::restore) restored when this node opened.
-    /// `None` if the directory already had a database, or started from a SQLite file or empty.
+    /// `None` if the directory already had a database, or started from a SQLite file or empty,
+    /// or if another process opened the node.
     ///
     /// # Errors
     /// `Closed`.
     pub fn restored(&self) -> Result<Option<crate::Restored>> {
-        Ok(self.backend.unported().core()?.restored.clone())
+        match self.backend.route() {
+            Route::Local(node) => Ok(node.core()?.restored.clone()),
+            Route::Remote(node) => node.check_open().map(|()| None),
+        }
     }
 
     /// This node's view of itself and its cluster. Never waits for the network or the disk.
     ///
+    /// If another process owns the node, this waits for it for up to 100 ms, and otherwise returns
+    /// its last answer. [`Status::not_serving`] reports an owner that is gone or has timed out.
+    ///
     /// # Errors
     /// `Closed`.
     pub fn status(&self) -> Result<Status> {
-        Ok(self.backend.unported().core()?.reporter.status())
+        match self.backend.route() {
+            Route::Local(node) => Ok(node.core()?.reporter.status()),
+            Route::Remote(node) => node.status(),
+        }
     }
 
     /// Lists the members, contacting each for its reachability and applied index.
@@ -30,21 +44,38 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn members(&self) -> impl Future<Output = Result<Vec<Member>>> + Send {
-        boxed(async move { Ok(self.backend.unported().core()?.reporter.ping_members().await) })
+        boxed(async move {
+            match self.backend.route() {
+                Route::Local(node) => Ok(node.core()?.reporter.ping_members().await),
+                Route::Remote(node) => {
+                    match node.ask(Call::Members(Empty {}).into(), None).await? {
+                        Some(Body::Records(members)) => members.parse(),
+                        _ => Err(unexpected()),
+                    }
+                }
+            }
+        })
     }
 
     /// Subscribes to the events that this node observes: leader and membership changes, unreachable
     /// members and faults. The stream starts with the current leader and faults, so nothing is
     /// missed between [`Node::status`] and the first event. It ends when this handle closes.
     ///
+    /// When another process takes over the node, the stream again reports the current leader and
+    /// faults. Other events during the takeover may be missing.
+    ///
     /// # Errors
     /// `Closed`.
     pub fn events(&self) -> Result<EventStream> {
-        Ok(self.backend.unported().core()?.observer.subscribe(self.backend.closing()))
+        match self.backend.route() {
+            Route::Local(node) => Ok(node.core()?.observer.subscribe(self.backend.closing())),
+            Route::Remote(node) => node.events(),
+        }
     }
 
     /// This node's metrics in the Prometheus text format: the numbers of [`Node::status`], and
-    /// counters since the node opened. Never waits. `docs/operations.md` lists them.
+    /// counters since the node opened. `docs/operations.md` lists them. It waits only as
+    /// [`Node::status`] does.
     ///
     /// They are also sent every two seconds to the `metrics` (0.25) recorder, if one was installed
     /// before the node opened.
@@ -52,6 +83,9 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn metrics_text(&self) -> Result<String> {
-        Ok(self.backend.unported().core()?.reporter.metrics_text())
+        match self.backend.route() {
+            Route::Local(node) => Ok(node.core()?.reporter.metrics_text()),
+            Route::Remote(node) => node.metrics_text(),
+        }
     }
 }

@@ -12,6 +12,7 @@ mod outbox;
 mod proxy;
 #[cfg(test)]
 mod tests;
+pub(crate) mod status;
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -7,11 +7,14 @@ mod callbacks;
 mod cursor;
 mod direct;
 mod attachment;
+mod admin;
+mod events;
 mod handle;
 mod handshake;
 mod link;
 mod reads;
 mod subscriptions;
+mod status;
 mod writes;
 
 pub(crate) use callbacks::CallbackGuard;

@@ -4,6 +4,8 @@
 //! passes each call to the module for its family. [`handover`] orders the shutdown.
 
 mod callbacks;
+mod admin;
+mod backups;
 mod client;
 mod connection;
 mod direct;

@@ -10,3 +10,4 @@ mod takeover;
 mod subscriptions;
 mod writes;
 mod sessions;
+mod operations;

@@ -31,6 +31,19 @@ pub struct StoredBackup {
     pub last_time: SystemTime,
 }
 
+impl StoredBackup {
+    #[doc(hidden)]
+    pub fn new(
+        cluster_id: String,
+        name: String,
+        bytes: u64,
+        (index, time): (u64, SystemTime),
+        (last_index, last_time): (u64, SystemTime),
+    ) -> StoredBackup {
+        StoredBackup { cluster_id, name, bytes, index, time, last_index, last_time }
+    }
+}
+
 /// A base or a segment in the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Object {

@@ -118,6 +118,7 @@ impl Reporter {
             write_lock_waiters: self.arbiter.waiters() as u64,
             feeds: self.feeds(),
             http_url: self.peers.http_url(self.replica.node_id()),
+            owner_pid: std::process::id(),
         }
     }
 

@@ -74,7 +74,7 @@ pub(crate) fn directory_from_proto(bytes: &[u8]) -> Result<Option<DirectoryId>> 
     }
 }
 
-pub(crate) fn policy_to_proto(policy: &VoterPolicy) -> proto::VoterPolicy {
+pub fn policy_to_proto(policy: &VoterPolicy) -> proto::VoterPolicy {
     let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     proto::VoterPolicy {
         voters: policy.voters,
@@ -83,7 +83,7 @@ pub(crate) fn policy_to_proto(policy: &VoterPolicy) -> proto::VoterPolicy {
     }
 }
 
-pub(crate) fn policy_from_proto(policy: &proto::VoterPolicy) -> VoterPolicy {
+pub fn policy_from_proto(policy: &proto::VoterPolicy) -> VoterPolicy {
     VoterPolicy {
         voters: policy.voters,
         replace_after: Duration::from_millis(policy.replace_after_ms),

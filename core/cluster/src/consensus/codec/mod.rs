@@ -12,7 +12,7 @@ mod value;
 pub use batch::*;
 pub use command::*;
 pub use entry::*;
-pub(crate) use member::*;
+pub use member::*;
 pub use message::*;
 pub(crate) use raft::*;
 pub use value::*;

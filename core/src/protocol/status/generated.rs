@@ -2,16 +2,10 @@
 
 use quorumlite_base::role::Role;
 
-use super::status::intern;
+use super::intern;
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Members {
-    #[prost(message, repeated, tag = "68187679")]
-    pub members: Vec<Member>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Status {
+pub(crate) struct Status {
     #[prost(string, tag = "75318007")]
     pub node_id: String,
     #[prost(string, tag = "78537032")]
@@ -88,6 +82,8 @@ pub(super) struct Status {
     pub feeds: Vec<FeedInfo>,
     #[prost(string, optional, tag = "2552367")]
     pub http_url: Option<String>,
+    #[prost(uint32, tag = "4538055")]
+    pub owner_pid: u32,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -131,12 +127,13 @@ impl From<quorumlite_base::status::Status> for Status {
             write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
+            owner_pid: from.owner_pid,
         }
     }
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Member {
+pub(crate) struct Member {
     #[prost(string, tag = "75318007")]
     pub node_id: String,
     #[prost(string, tag = "23264161")]
@@ -180,7 +177,7 @@ impl From<quorumlite_base::status::Member> for Member {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Halted {
+pub(crate) struct Halted {
     #[prost(uint64, tag = "55066657")]
     pub index: u64,
     #[prost(uint32, tag = "17569156")]
@@ -196,7 +193,7 @@ impl From<quorumlite_base::status::Halted> for Halted {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct SnapshotProgress {
+pub(crate) struct SnapshotProgress {
     #[prost(uint64, tag = "28078364")]
     pub total_bytes: u64,
     #[prost(uint64, tag = "14547783")]
@@ -216,7 +213,7 @@ impl From<quorumlite_base::status::SnapshotProgress> for SnapshotProgress {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct FeedInfo {
+pub(crate) struct FeedInfo {
     #[prost(string, tag = "79404326")]
     pub name: String,
     #[prost(string, repeated, tag = "19266113")]
@@ -300,6 +297,7 @@ impl From<Status> for quorumlite_base::status::Status {
             write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
+            owner_pid: from.owner_pid,
         }
     }
 }

@@ -1,0 +1,164 @@
+//! Status, events, administration, backups and loads in a client.
+
+use std::io::Cursor;
+use std::path::Path;
+use std::time::Duration;
+
+use quorumlite::{
+    BackupFormat, BackupOptions, BackupStep, Event, EventKind, EventStream, LoadOptions, Node,
+    Value, VoterPolicy, WriteOptions,
+};
+
+use crate::common::eventually;
+use crate::support::{Child, client_of, config};
+
+/// A client whose calls keep using the socket after the owner changes.
+async fn attach(dir: &Path) -> Node {
+    Node::open(config(dir).client_only(true)).await.unwrap()
+}
+
+async fn next_leader(events: &EventStream) -> Event {
+    loop {
+        let event = tokio::time::timeout(Duration::from_secs(30), events.next()).await;
+        let event = event.unwrap().unwrap();
+        if event.kind == EventKind::LeaderChanged && event.node_id.is_some() {
+            return event;
+        }
+    }
+}
+
+/// Creates a table that is larger than one chunk of a transfer.
+async fn fill(node: &Node) {
+    node.execute("CREATE TABLE t AS SELECT zeroblob(1500000) AS a", ()).await.unwrap();
+}
+
+async fn assert_filled(node: &Node) {
+    let rows = node.query("SELECT length(a) FROM t", ()).await.unwrap();
+    assert_eq!(rows.values(), [[Value::Integer(1_500_000)]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_and_events_follow_the_owner() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = Child::open(dir.path());
+    let node = attach(dir.path()).await;
+    let (status, events) = (node.status().unwrap(), node.events().unwrap());
+    assert_eq!((status.owner_pid, status.not_serving), (first.pid(), None));
+    assert!(node.metrics_text().unwrap().contains("quorumlite_write_lock_waiters"));
+    assert_eq!(next_leader(&events).await.node_id, Some(status.node_id.clone()));
+
+    first.kill();
+    eventually("no owner", || async { node.status().unwrap().not_serving }).await;
+    let second = Child::open(dir.path());
+    assert_eq!(next_leader(&events).await.node_id, Some(status.node_id));
+    eventually("the new owner's status", || async {
+        node.status().ok().filter(|s| s.owner_pid == second.pid() && s.not_serving.is_none())
+    })
+    .await;
+    node.close().await.unwrap();
+    assert_eq!(node.status().unwrap_err().code(), "CLOSED");
+    while events.next().await.is_some() {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn administrative_calls_run_in_the_owner() {
+    let dir = tempfile::tempdir().unwrap();
+    let owner = Node::open(config(dir.path())).await.unwrap();
+    let node = client_of(dir.path()).await;
+    let index = node.execute("CREATE TABLE t(a)", ()).await.unwrap().index;
+    let id = owner.status().unwrap().node_id;
+    assert_eq!(node.wait_for_leader(None).await.unwrap(), id);
+    assert_eq!(node.members().await.unwrap()[0].node_id, id);
+    assert_eq!(node.content_hash().await.unwrap().hash, owner.content_hash().await.unwrap().hash);
+    assert_eq!(node.stored_backups().await.unwrap(), None);
+    node.sync_database().await.unwrap();
+    assert!(owner.status().unwrap().durable_index >= index);
+    node.keep_voters(Some(VoterPolicy::new(5)), None).await.unwrap();
+    eventually("the policy", || async { owner.status().unwrap().voters.filter(|n| *n == 5) }).await;
+    let refusal = node.promote("nobody", None).await.unwrap_err();
+    assert_eq!(refusal.message(), owner.promote("nobody", None).await.unwrap_err().message());
+    node.close().await.unwrap();
+    owner.close().await.unwrap();
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_is_not_repeated_after_its_owner_is_killed() {
+    let dir = tempfile::tempdir().unwrap();
+    let owner = Child::open(dir.path());
+    let node = client_of(dir.path()).await;
+    owner.suspend();
+    let mut command = Box::pin(node.retry_apply(None));
+    assert!(tokio::time::timeout(Duration::from_millis(300), &mut command).await.is_err());
+    assert_eq!(node.status().unwrap().owner_pid, owner.pid(), "the last answer");
+    owner.kill();
+    let error = command.await.unwrap_err();
+    assert_eq!((error.code(), error.maybe_applied()), ("ATTACH_FAILED", true));
+    node.retry_apply(None).await.unwrap();
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_makes_and_loads_backups() {
+    let home = tempfile::tempdir().unwrap();
+    let (node, file) = (client_of(&home.path().join("data")).await, home.path().join("copy.db"));
+    fill(&node).await;
+    let made = node.backup(&file, BackupOptions::default()).await.unwrap();
+    assert_eq!(made.bytes, std::fs::metadata(&file).unwrap().len());
+    let exists = node.backup(&file, BackupOptions::default()).await.unwrap_err();
+    assert_eq!(exists.code(), "CONFIG_BACKUP_EXISTS");
+    let bytes = node.serialize().await.unwrap();
+
+    node.execute("DROP TABLE t", ()).await.unwrap();
+    node.load(&file, LoadOptions::default()).await.unwrap();
+    assert_filled(&node).await;
+    node.execute("DROP TABLE t", ()).await.unwrap();
+    node.load_from(Cursor::new(bytes), LoadOptions::default()).await.unwrap();
+    assert_filled(&node).await;
+
+    let script = node.begin_load();
+    script.write(b"CREATE TABLE u(a); INSERT INTO u VALUES (1), (2);".to_vec()).await.unwrap();
+    assert!(!script.is_database().await.unwrap());
+    assert_eq!(script.run(WriteOptions::default()).await.unwrap().rows_affected, 2);
+    let (format, tables) = (BackupFormat::Sql, vec!["u".to_owned()]);
+    let options = BackupOptions { format, tables, overwrite: true, ..BackupOptions::default() };
+    node.backup(&file, options).await.unwrap();
+    let dump = std::fs::read_to_string(&file).unwrap();
+    assert!(dump.contains("CREATE TABLE u(a)") && !dump.contains("CREATE TABLE t"));
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_takeover_interrupts_transfers_and_leaves_no_files() {
+    let (dir, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let owner = Child::open(dir.path());
+    let (node, file) = (client_of(dir.path()).await, target.path().join("copy.db"));
+    fill(&node).await;
+    let backup = node.begin_backup(Some(file.clone()), BackupOptions::default());
+    assert!(matches!(backup.next().await.unwrap(), BackupStep::Progress(_)));
+    let upload = node.begin_load();
+    upload.write(b"SQLite format 3\0".to_vec()).await.unwrap();
+    assert!(upload.is_database().await.unwrap());
+
+    owner.kill();
+    for error in [backup.next().await.unwrap_err(), upload.write(vec![0]).await.unwrap_err()] {
+        assert_eq!((error.code(), error.retryable()), ("BUSY_IMAGE", true));
+    }
+    assert_eq!(std::fs::read_dir(target.path()).unwrap().count(), 0);
+    assert_eq!(upload.finish(LoadOptions::default()).await.unwrap_err().code(), "CLOSED");
+    node.backup(&file, BackupOptions::default()).await.unwrap();
+    assert_filled(&node).await;
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_temporary_feed_survives_a_handover() {
+    let dir = tempfile::tempdir().unwrap();
+    let (first, _second) = (Child::open(dir.path()), Child::open(dir.path()));
+    let node = attach(dir.path()).await;
+    let feed = node.temporary_feed().await.unwrap();
+    node.create_feed(&feed.name, Default::default()).await.unwrap();
+    first.close();
+    assert_eq!(node.feeds().await.unwrap()[0].name, feed.name);
+    node.close().await.unwrap();
+}
