@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::events::{EventStream, Events};
 
 use super::status::MAX_WAIT;
-use super::{RemoteNode, RemoteObject};
+use super::{Link, RemoteNode, RemoteObject};
 use crate::protocol::admin_call::Call;
 use crate::protocol::{Empty, Reply, reply, request};
 
@@ -23,8 +23,7 @@ impl RemoteNode {
         let stream = events.subscribe(Vec::new(), &stop).with_producer(&stop);
         // Subscribe before returning, so that the events of the caller's next call are included.
         let (link, subscribe) = (self.last_link(), request::Body::from(Call::Events(Empty {})));
-        let reply = link.call_blocking(&subscribe, None, MAX_WAIT, &stop);
-        let first = reply.filter(|r| r.created != 0).map(|reply| link.object(reply.created));
+        let first = created(&link, link.call_blocking(&subscribe, None, MAX_WAIT, &stop));
         self.keep_object(subscribe, first, stop, move |source| copy(source, events.clone()));
         Ok(stream)
     }
@@ -38,7 +37,7 @@ impl RemoteNode {
         stop: Cancel,
         mut work: impl FnMut(RemoteObject) -> F + Send + 'static,
     ) {
-        let weak = self.downgrade();
+        let attachment = self.attachment();
         let repeat = async move {
             loop {
                 if let Some(object) = object {
@@ -46,12 +45,12 @@ impl RemoteNode {
                     work(object).await;
                     _ = env::timeout(RETRY_DELAY, link.ended()).await;
                 }
-                let Some(node) = weak.upgrade().filter(|node| node.check_open().is_ok()) else {
-                    return Err::<(), _>(Error::closed());
+                let Ok(link) = attachment.link(env::now() + env::FOREVER).await else {
+                    return Ok(());
                 };
-                object = node.create_object(create.clone()).await.ok();
+                object = created(&link, link.call(&create, None).await.ok());
                 if object.is_none() {
-                    env::sleep(RETRY_DELAY).await;
+                    _ = env::timeout(RETRY_DELAY, link.ended()).await;
                 }
             }
         };
@@ -60,6 +59,10 @@ impl RemoteNode {
             stop.cancel();
         });
     }
+}
+
+fn created(link: &Link, reply: Option<Reply>) -> Option<RemoteObject> {
+    reply.filter(|reply| reply.created != 0).map(|reply| link.object(reply.created))
 }
 
 async fn copy(source: RemoteObject, events: Events) {
