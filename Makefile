@@ -67,11 +67,11 @@ demo-build: $(STAMPS)/venv
 
 # The two sides of a + run at the same time. Among tests, each side needs about one core.
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
-	python-test,docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test)
+	python-test,docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),client-test
 SLOW_STAGES = rust-slow-test instructions example-test django-test $(call with,NODE,node-example-test console-test) \
 	$(call with,KOTLIN,kotlin-slow-test kotlin-example-test $(call with,NODE,demo-mixed)) \
-	$(call with,SWIFT,swift-lint swift-test swift-example-test swift-docs-test) \
-	python-release-test $(call with,NODE,node-release-test) \
+	$(call with,SWIFT,swift-lint swift-test swift-client-test swift-example-test swift-docs-test) \
+	python-release-test $(call with,NODE,node-release-test node-deployment-test) client-suites \
 	check-minimal check-unlocked check-dependencies check-proto bench-test sim-bugs
 
 test: $(STAMPS)/venv
@@ -79,6 +79,9 @@ test: $(STAMPS)/venv
 
 test-full: $(STAMPS)/venv
 	@MAKE=$(MAKE) .ci/stages $(STAGES) $(SLOW_STAGES)
+
+test-client: $(STAMPS)/venv
+	@MAKE=$(MAKE) .ci/stages client-test $(call with,SWIFT,swift-client-test) client-suites
 
 lint: rust-lint bindings-lint $(call with,NODE,console-check)
 
@@ -278,6 +281,9 @@ node-example-test: node-build
 	cd examples/node && npm install --silent --ignore-scripts --no-package-lock
 	cd examples/node && node hello.mjs | diff - ../hello.expected && npm test --silent
 
+node-deployment-test:
+	$(MAKE) node-suites SUITES='pm2 vitest-forks drizzle-kit next'
+
 node-leak-test: node-release
 	cd bindings-node && node --expose-gc test/leaks.mjs 10000 100000
 
@@ -354,5 +360,27 @@ swift-docs-test: swift-debug-build
 swift-leak-test:
 	$(MAKE) swift-test SWIFT_TEST_FLAGS='--filter LeakTests' \
 		SWIFT_TEST_ENV='MALLOC_ARENA_MAX=1 QUORUMLITE_LEAK_OPENS=10000 QUORUMLITE_LEAK_CALLS=100000'
+
+# ---- The same tests through the socket of a node (docs/testing.md)
+
+client-test client-suites: export QUORUMLITE_TEST_CLIENT := 1
+# The other Node.js suites need test files that npm does not have.
+CLIENT_NODE_SUITES ?= drizzle-kit concurrency
+
+client-test: bindings-build
+	$(PYTEST) tests/test_conformance.py -m 'not release and not slow' -k 'test_standalone and disk'
+	$(if $(HAVE_NODE),cd bindings-node && QUORUMLITE_SKIP_SLOW=1 node --test test/conformance.test.mjs)
+	$(if $(HAVE_KOTLIN),$(SUREFIRE) '-Dtest=ConformanceTest#standalone')
+
+swift-client-test:
+	$(MAKE) swift-test SWIFT_TEST_ENV=QUORUMLITE_TEST_CLIENT=1 SWIFT_TEST_FLAGS='--filter ConformanceTests'
+
+client-suites: $(call with,NODE,node-release)
+	$(MAKE) python-suites SUITES='follower alchemy alchemy-aio'
+	$(BIN)/python bindings-python/suites/run.py --other-storage cpython compliance aiosqlite alembic django
+	$(PYTEST) tests/test_conformance.py
+	$(if $(HAVE_NODE),cd bindings-node && node --test --test-concurrency=1 \
+		$(patsubst %,test/%.test.mjs,conformance compat sqlite kysely drizzle))
+	$(if $(HAVE_NODE),node bindings-node/suites/run.mjs $(CLIENT_NODE_SUITES))
 
 include core/targets.mk core/http/targets.mk benchmarks/targets.mk packaging/targets.mk

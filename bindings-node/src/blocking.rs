@@ -3,31 +3,38 @@
 use napi::bindgen_prelude::{Either, Object};
 use napi::{Env, Result};
 use napi_derive::napi;
+use quorumlite::driver::{self, SharedNode};
 use quorumlite::host::absolute;
-use quorumlite::{BackupOptions, Config, LoadOptions, Node, driver};
+use quorumlite::{BackupOptions, Config, LoadOptions};
 
 use crate::connection::NativeConnection;
 use crate::node::{NativeNode, OpenOptions};
 use crate::operation::{ended, wait};
 use crate::outcome::{Success, given};
-use crate::runtime::unregister;
-use crate::session::{SessionOptions, open_session};
+use crate::runtime::{Handle, unregister};
+use crate::session::SessionOptions;
 
-/// Opens a node.
+/// Opens a node that lingers after its last connection has closed.
 #[napi]
 pub fn open_blocking<'e>(env: &'e Env, options: OpenOptions) -> Result<Object<'e>> {
     wait(env, async {
-        Node::open(Config::try_from(options.config)?).await.map(NativeNode::success)
+        let config = Config::try_from(options.config)?;
+        let shared = match SharedNode::try_get(&config) {
+            Some(shared) => shared,
+            None => SharedNode::open(config).await?,
+        };
+        Ok(NativeNode::success(Handle::Shared(shared)))
     })
 }
 
-/// Closes a node.
+/// Releases a node from `open_blocking`.
 #[napi]
 pub fn close_blocking<'e>(env: &'e Env, node: &NativeNode) -> Result<Object<'e>> {
     wait(env, async {
-        let closed = node.node.close().await;
-        unregister(node.key);
-        closed.map(|()| Success::Done)
+        if let Some(handle) = unregister(node.key) {
+            handle.close().await?;
+        }
+        Ok(Success::Done)
     })
 }
 
@@ -45,10 +52,10 @@ pub fn load_blocking<'e>(env: &'e Env, node: &NativeNode, path: String) -> Resul
     wait(env, async { load.await.map(Success::Backup) })
 }
 
-/// Opens a blocking session.
+/// Opens a blocking session. Its driver sets the busy timeout with a PRAGMA.
 #[napi]
 pub fn connect<'e>(env: &'e Env, node: &NativeNode, options: SessionOptions) -> Result<Object<'e>> {
-    match open_session(&node.node, options) {
+    match quorumlite::SessionOptions::try_from(options).and_then(|o| node.node.session(o)) {
         Ok(session) => given(env, NativeConnection::new(session)),
         Err(e) => ended(env, e),
     }

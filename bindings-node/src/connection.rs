@@ -12,11 +12,11 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use napi::bindgen_prelude::{Either, FromNapiValue, Null, Object, Unknown};
 use napi::{Env, Result, ValueType};
 use napi_derive::napi;
-use quorumlite::driver::CallbackRelay;
+use quorumlite::driver::{self, CallbackRelay};
 use quorumlite::{Callbacks, Cancel, RowStream, Rows, Session, Statement, TransactionResult};
 
 use crate::convert::{Plain, plain_statement};
-use crate::operation::{Blocked, block, ended, guarded, wait};
+use crate::operation::{BLOCKING_LIMIT, Blocked, block, ended, guarded, wait};
 use crate::outcome::{Failure, Success, given};
 use crate::rows::add_rows;
 use crate::runtime::runtime;
@@ -189,7 +189,9 @@ impl NativeConnection {
         let Some(cached) = all.get_mut(usize::from(index)) else { return Ok(false) };
         let statement =
             plain_statement(std::mem::take(&mut cached.sql), cached.names.clone(), values);
-        let answer = guarded(|| self.session.try_query_inline(&statement));
+        let answer = guarded(|| {
+            driver::blocking(BLOCKING_LIMIT, || self.session.try_query_inline(&statement))
+        });
         cached.sql = statement.sql;
         match &answer {
             Ok(Some(result)) if has_columns(result.rows(), &cached.expected) => {

@@ -14,8 +14,8 @@ use crate::generated::Status;
 use crate::operation::{Cancel, OnCancel, block, ended, guarded, outcome, start};
 use crate::outcome::{Success, given};
 use crate::queue::NativeQueuedWrite;
-use crate::runtime::{register, runtime, unregister};
-use crate::session::{NativeSession, SessionOptions, open_session};
+use crate::runtime::{Handle, register, runtime, unregister};
+use crate::session::{NativeSession, SessionOptions};
 use crate::stream::NativeStream;
 use crate::transaction::{NativeAttempts, TransactionOptions};
 
@@ -32,7 +32,7 @@ pub fn open<'e>(env: &'e Env, options: OpenOptions, cancel: Cancel<'_>) -> Resul
     let bigint = options.bigint.unwrap_or_default();
     match Config::try_from(options.config) {
         Ok(config) => start(env, bigint, cancel, OnCancel::Abandon, async move {
-            Node::open(config).await.map(NativeNode::success)
+            Node::open(config).await.map(Handle::Owned).map(NativeNode::success)
         }),
         Err(e) => ended(env, e),
     }
@@ -48,8 +48,9 @@ pub struct NativeNode {
 
 impl NativeNode {
     /// A node that is open, owned by the environment `env`.
-    pub(crate) fn new(env: Env, node: Node, bigint: bool) -> Result<Self> {
-        let key = register(env, node.clone())?;
+    pub(crate) fn new(env: Env, handle: Handle, bigint: bool) -> Result<Self> {
+        let node = handle.node().clone();
+        let key = register(env, handle)?;
         Ok(NativeNode { node, key, bigint })
     }
 
@@ -68,7 +69,7 @@ impl NativeNode {
         start(env, self.bigint, cancel, OnCancel::Detach, work)
     }
 
-    pub(crate) fn success(node: Node) -> Success {
+    pub(crate) fn success(node: Handle) -> Success {
         Success::custom(move |env, bigint| given(env, NativeNode::new(*env, node, bigint)?))
     }
 }
@@ -78,7 +79,7 @@ impl Drop for NativeNode {
         if let Some(node) = unregister(self.key)
             && let Ok(runtime) = runtime()
         {
-            runtime.spawn(async move { node.close().await });
+            runtime.spawn(node.close());
         }
     }
 }
@@ -279,8 +280,8 @@ impl NativeNode {
     /// `{ value }` or `{ failure }`, not a promise.
     #[napi]
     pub fn session<'e>(&self, env: &'e Env, options: SessionOptions) -> Result<Object<'e>> {
-        match open_session(&self.node, options) {
-            Ok(session) => given(env, NativeSession::new(session, self.bigint)),
+        match NativeSession::open(&self.node, options, self.bigint) {
+            Ok(session) => given(env, session),
             Err(e) => ended(env, e),
         }
     }
@@ -459,6 +460,11 @@ impl NativeNode {
     pub fn content_hash<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
         let node = self.node.clone();
         self.start(env, cancel, async move { node.content_hash().await.map(Success::Hash) })
+    }
+
+    #[napi]
+    pub fn is_owner(&self) -> bool {
+        self.node.is_owner()
     }
 
     /// Further calls wait for the same shutdown.

@@ -1,17 +1,23 @@
 //! Runs one call on the core and returns its outcome to the event loop. Cancellation stops a read;
 //! a write always runs to completion.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use napi::bindgen_prelude::{ClassInstance, Object};
 use napi::{Env, Result};
 use napi_derive::napi;
+use quorumlite::driver;
 use tokio::sync::Notify;
 
 use crate::outcome::{Completion, Failure, Outcome, Success};
 use crate::runtime::runtime;
+
+/// How long one poll of a synchronous call waits for a reply from another process.
+pub(crate) const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
 
 /// Cancels one call that has an `AbortSignal`.
 #[napi]
@@ -102,7 +108,9 @@ pub(crate) type Blocked<T> = std::result::Result<T, Failure>;
 
 /// Blocks on `work`. The core never needs the event loop, so this cannot deadlock.
 pub(crate) fn block<T>(work: impl Future<Output = quorumlite::Result<T>>) -> Blocked<T> {
-    guarded(|| runtime()?.block_on(work))
+    let mut work = pin!(work);
+    let polls = poll_fn(|context| driver::blocking(BLOCKING_LIMIT, || work.as_mut().poll(context)));
+    guarded(|| runtime()?.block_on(polls))
 }
 
 /// Like [`start`], but blocks and returns the outcome itself.

@@ -10,10 +10,11 @@ use napi::Env;
 use napi_derive::napi;
 use parking_lot::Mutex;
 use quorumlite::Node;
+use quorumlite::driver::{self, SharedNode};
 use quorumlite::host::Runtime;
 
-/// How long the end of an environment may wait for its open nodes to close.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the end of an environment may wait for its open nodes to close, including a handover.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Never dropped: its threads end with the process.
 static RUNTIME: OnceLock<Runtime> = OnceLock::new();
@@ -21,9 +22,35 @@ static STARTING: Mutex<()> = Mutex::new(());
 static OPEN: LazyLock<Mutex<Open>> = LazyLock::new(Mutex::default);
 static NEXT_KEY: AtomicU64 = AtomicU64::new(1);
 
+/// An environment's reference to a node.
+pub(crate) enum Handle {
+    Owned(Node),
+    /// Other connections may use the same handle, also in other environments.
+    Shared(SharedNode),
+}
+
+impl Handle {
+    pub(crate) fn node(&self) -> &Node {
+        match self {
+            Handle::Owned(node) => node,
+            Handle::Shared(shared) => shared.node(),
+        }
+    }
+
+    pub(crate) async fn close(self) -> quorumlite::Result<()> {
+        match self {
+            Handle::Owned(node) => node.close().await,
+            Handle::Shared(shared) => match shared.release() {
+                Some(closing) => closing.await,
+                None => Ok(()),
+            },
+        }
+    }
+}
+
 #[derive(Default)]
 struct Open {
-    nodes: HashMap<u64, (EnvId, Node)>,
+    nodes: HashMap<u64, (EnvId, Handle)>,
     /// Environments whose end is watched.
     watched: Vec<EnvId>,
 }
@@ -47,7 +74,7 @@ pub(crate) fn runtime() -> quorumlite::Result<&'static Runtime> {
 }
 
 /// Registers a node to close when its environment exits. The key is for [`unregister`].
-pub(crate) fn register(env: Env, node: Node) -> napi::Result<u64> {
+pub(crate) fn register(env: Env, node: Handle) -> napi::Result<u64> {
     let id = env.raw() as EnvId;
     let key = NEXT_KEY.fetch_add(1, Ordering::Relaxed);
     let watched = {
@@ -62,7 +89,7 @@ pub(crate) fn register(env: Env, node: Node) -> napi::Result<u64> {
     if !watched {
         // This also runs when a worker is terminated, and JavaScript can no longer run.
         env.add_env_cleanup_hook(id, |id| {
-            close_all(id);
+            close_all(id, false);
             OPEN.lock().watched.retain(|watched| *watched != id);
         })?;
     }
@@ -70,35 +97,36 @@ pub(crate) fn register(env: Env, node: Node) -> napi::Result<u64> {
 }
 
 /// Takes a node off the list; none if it was taken before.
-pub(crate) fn unregister(key: u64) -> Option<Node> {
+pub(crate) fn unregister(key: u64) -> Option<Handle> {
     OPEN.lock().nodes.remove(&key).map(|(_, node)| node)
 }
 
 /// Closes the open nodes of one environment; waits, but not longer than [`EXIT_TIMEOUT`].
-fn close_all(id: EnvId) {
-    let nodes: Vec<(u64, Node)> = {
-        let open = OPEN.lock();
-        let own = open.nodes.iter().filter(|(_, (env, _))| *env == id);
-        own.map(|(key, (_, node))| (*key, node.clone())).collect()
-    };
+fn close_all(id: EnvId, ends_process: bool) {
     // Do not start a runtime just to shut down.
-    let Some(runtime) = RUNTIME.get().filter(|_| !nodes.is_empty()) else { return };
+    let Some(runtime) = RUNTIME.get() else { return };
+    let own: Vec<_> = OPEN.lock().nodes.extract_if(|_, (env, _)| *env == id).collect();
+    let closes: Vec<_> =
+        own.into_iter().map(|(_, (_, node))| runtime.spawn(node.close())).collect();
     let (running, all_done) = mpsc::channel::<()>();
-    for (key, node) in nodes {
-        let running = running.clone();
-        runtime.spawn(async move {
-            let _ = node.close().await;
-            unregister(key);
-            drop(running);
-        });
-    }
-    drop(running);
-    // Nothing is ever sent: it ends when the last node has dropped its sender.
+    runtime.spawn(async move {
+        for close in closes {
+            let _ = close.await;
+        }
+        if ends_process {
+            driver::close_shared().await;
+        } else {
+            // The main thread has no exit hook unless it has loaded this module too.
+            driver::close_lingering().await;
+        }
+        drop(running);
+    });
+    // Nothing is ever sent: it ends when the sender is dropped.
     let _ = all_done.recv_timeout(EXIT_TIMEOUT);
 }
 
-/// Closes the open nodes of the calling environment, within 5 seconds. For its `exit` event.
+/// Closes the open nodes of the calling environment, within 10 seconds. For its `exit` event.
 #[napi]
-pub fn shutdown(env: Env) {
-    close_all(env.raw() as EnvId);
+pub fn shutdown(env: Env, is_main_thread: bool) {
+    close_all(env.raw() as EnvId, is_main_thread);
 }

@@ -1,9 +1,12 @@
 //! [`NativeSession`]: the core's sessions for JavaScript.
 
+use std::sync::Arc;
+
 use napi::bindgen_prelude::Object;
 use napi::{Env, Result};
 use napi_derive::napi;
-use quorumlite::{Node, RowStream, Session, TransactionResult};
+use quorumlite::{Node, RowStream, Session, TransactionResult, driver};
+use tokio::sync::OnceCell;
 
 use crate::config::seconds;
 use crate::convert::{Parameters, statement};
@@ -46,15 +49,18 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
     }
 }
 
-/// Opens a session without waiting: the PRAGMA only stores a number.
-pub(crate) fn open_session(node: &Node, options: SessionOptions) -> Blocked<Session> {
-    let busy_timeout = seconds("busyTimeout", options.busy_timeout)?;
-    let session = node.session(options.try_into()?)?;
-    if let Some(timeout) = busy_timeout {
-        let ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-        block(session.execute(format!("PRAGMA busy_timeout = {ms}"), ()))?;
+/// A PRAGMA that runs before the first statement that needs it. In a client it is a call to the
+/// owner, for which the event loop must not wait.
+struct DeferredPragma {
+    sql: String,
+    done: OnceCell<()>,
+}
+
+impl DeferredPragma {
+    async fn run(&self, session: &Session) -> quorumlite::Result<()> {
+        let run = || async move { session.execute(self.sql.clone(), ()).await.map(drop) };
+        self.done.get_or_try_init(run).await.copied()
     }
-    Ok(session)
 }
 
 /// The native side of a session. When garbage collected, it rolls back.
@@ -62,12 +68,26 @@ pub(crate) fn open_session(node: &Node, options: SessionOptions) -> Blocked<Sess
 pub struct NativeSession {
     session: Session,
     bigint: bool,
+    busy_timeout: Option<Arc<DeferredPragma>>,
 }
 
 impl NativeSession {
-    /// With `bigint`, all integers are returned as BigInts.
-    pub(crate) fn new(session: Session, bigint: bool) -> Self {
-        NativeSession { session, bigint }
+    /// Opens a session without waiting. With `bigint`, all integers are returned as BigInts.
+    pub(crate) fn open(node: &Node, options: SessionOptions, bigint: bool) -> Blocked<Self> {
+        let timeout = seconds("busyTimeout", options.busy_timeout)?;
+        let session = node.session(options.try_into()?)?;
+        let mut busy_timeout = None;
+        if let Some(timeout) = timeout {
+            let ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+            let sql = format!("PRAGMA busy_timeout = {ms}");
+            if node.is_owner() {
+                // The PRAGMA only stores a number.
+                block(session.execute(sql, ()))?;
+            } else {
+                busy_timeout = Some(Arc::new(DeferredPragma { sql, done: OnceCell::new() }));
+            }
+        }
+        Ok(NativeSession { session, bigint, busy_timeout })
     }
 
     /// Starts a statement. Cancelling it abandons its transaction.
@@ -98,8 +118,14 @@ impl NativeSession {
         if inline && let Ok(Some(result)) = guarded(|| session.try_query_inline(&statement)) {
             return outcome(env, self.bigint, Ok(NativeTransactionResult::success(result)));
         }
+        let busy_timeout = self.busy_timeout.clone();
         self.run(env, cancel, async move {
             let (sql, params) = (statement.sql, statement.params);
+            if let Some(pragma) = busy_timeout
+                && !driver::first_keyword(&sql).eq_ignore_ascii_case("SELECT")
+            {
+                pragma.run(&session).await?;
+            }
             match streaming {
                 true => session.execute_streaming(sql, params).await.map(streaming_success),
                 false => session.execute(sql, params).await.map(NativeTransactionResult::success),
@@ -134,7 +160,11 @@ impl NativeSession {
         let session = self.session.clone();
         let statements: Vec<_> =
             sqls.into_iter().zip(params).map(|(s, p)| statement(s, p)).collect();
+        let busy_timeout = self.busy_timeout.clone();
         self.run(env, cancel, async move {
+            if let Some(pragma) = busy_timeout {
+                pragma.run(&session).await?;
+            }
             session.execute_batch(statements).await.map(NativeTransactionResult::batch_success)
         })
     }

@@ -82,6 +82,14 @@ it("Drizzle's migrate on compat keeps child rows with foreign keys off", () =>
 
 it("drizzle-kit push keeps child rows", () => rebuild(() => kit("push")));
 
+it("drizzle-kit push works while the application has the database open", () =>
+  withDatabase((db) => {
+    schema("text()");
+    kit("push");
+    db.exec(ROWS);
+    assert.equal(db.prepare("SELECT name FROM person").pluck().get(), "ann");
+  }));
+
 it("drizzle-kit migrate applies migrations, but none that would delete those rows", async () => {
   await assert.rejects(rebuild(() => kit("migrate")));
   withDatabase((db) => {

@@ -6,9 +6,17 @@ import { once } from "node:events";
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { HERE, project } from "./support.mjs";
+import { open } from "quorumlite";
+import { HERE, project, write } from "./support.mjs";
 
 const NEXT = "node_modules/next/dist/bin/next";
+/** A route that opens the database in each build process that loads it. */
+const STATIC_ROUTE = `
+  import { database } from "../database.js";
+  const node = await database();
+  export const dynamic = "force-static";
+  export const GET = async () => Response.json(await node.query("SELECT * FROM built"));
+`;
 
 async function ask(server) {
   let url;
@@ -16,6 +24,7 @@ async function ask(server) {
     url ??= /http:\S+/.exec(line)?.[0];
     if (line.includes("Ready")) break;
   }
+  assert.deepEqual(await (await fetch(`${url}/built`)).json(), [{ a: 7 }]);
   const posted = await fetch(`${url}/notes`, { method: "POST", body: '{ "text": "a" }' });
   assert.equal(posted.status, 201);
   assert.deepEqual(await (await fetch(`${url}/notes`)).json(), [{ id: 1, text: "a" }]);
@@ -30,7 +39,14 @@ export default async function () {
   cpSync(join(HERE, "..", "native"), library, { recursive: true });
   rmSync(join(cwd, "data"), { recursive: true, force: true });
   const env = { ...process.env, NEXT_TELEMETRY_DISABLED: "1", NO_COLOR: "1" };
-  execFileSync(process.execPath, [NEXT, "build"], { cwd, env });
+  write(join(cwd, "app", "built", "route.js"), STATIC_ROUTE);
+  const running = await open(join(cwd, "data"));
+  try {
+    await running.execute("CREATE TABLE built AS SELECT 7 AS a");
+    execFileSync(process.execPath, [NEXT, "build"], { cwd, env });
+  } finally {
+    await running.close();
+  }
   const args = [NEXT, "start", "--hostname", "127.0.0.1", "--port", "0"];
   const server = spawn(process.execPath, args, { cwd, env, stdio: ["ignore", "pipe", "inherit"] });
   const ended = once(server, "exit");

@@ -27,6 +27,8 @@ const SUITES = [
   "prisma",
   "concurrency",
   "next",
+  "pm2",
+  "vitest-forks",
   "runtimes",
   "tarball",
 ];

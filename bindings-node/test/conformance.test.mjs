@@ -12,14 +12,17 @@ const LEFT_OVER =
   " WHERE type IN ('table', 'view') AND substr(name, 1, length(:p)) = :p" +
   " ORDER BY sql LIKE 'CREATE VIRTUAL%' DESC, rowid DESC";
 
+const IN_CLIENT = process.env.QUORUMLITE_TEST_CLIENT === "1";
+
 const places = {
   standalone,
   "in memory": (_, options) => open(":memory:", { timeoutMs: 30_000, ...options }),
 };
 for (const [place, openNode] of Object.entries(places)) {
-  test(place, async (t) => {
+  test(place, { skip: IN_CLIENT && place === "in memory" }, async (t) => {
     // Shared by all cases, because opening takes longer than a case.
     const node = await openNode(t, { bigint: true });
+    assert.equal(node.isOwner, !IN_CLIENT);
     for (const [i, c] of CASES.entries()) {
       await t.test(c.name, { skip: c.skip }, async () => {
         const prefix = `c${i}_`;

@@ -3,6 +3,7 @@
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
+import { isMainThread } from "node:worker_threads";
 import type { Change, Commit } from "./changes.js";
 import type { Failure } from "./errors.js";
 import type { LockHolder } from "./lock.js";
@@ -231,6 +232,7 @@ export interface AdminArguments {
 }
 
 export interface NativeNode {
+  isOwner(): boolean;
   execute(
     sql: string,
     params: NativeParams,
@@ -414,7 +416,7 @@ interface Native {
   recoverLostQuorum(dir: string): Pending<Recovery>;
   startLogging(level: string, callback: (records: Partial<LogRecord>[]) => void): Outcome<null>;
   runTool(args: string[]): number;
-  shutdown(): void;
+  shutdown(isMainThread: boolean): void;
   Cancellation: new () => Cancellation;
 }
 
@@ -501,4 +503,4 @@ export const native = load();
 
 // Close the environment's nodes on exit. In a terminated worker no JavaScript runs, so the native
 // addon closes them.
-process.on("exit", () => native.shutdown());
+process.on("exit", () => native.shutdown(isMainThread));

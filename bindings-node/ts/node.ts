@@ -108,16 +108,16 @@ function signalOption(options: unknown, name: string) {
 
 /**
  * Opens a node in the data directory `dir`, creating it if needed. Without `listen`, the node is
- * standalone and uses no network. Opening a directory again in the same process returns another
- * handle on the same node.
+ * standalone and uses no network. If any process already has the directory open, the result is
+ * another handle on the same node. When the process that runs the node exits, another takes over.
  *
  * The database file is locked against another SQLite (`node:sqlite`, `better-sqlite3`): read
  * through the node.
  *
  * An open node does not keep the process alive; a pending call does, until its timeout.
  *
- * @throws {QuorumliteError} `Config` for invalid options or a directory in use; `Unavailable` or
- * `Timeout` if the node cannot join.
+ * @throws {QuorumliteError} `Config` for invalid options; `Unavailable` or `Timeout` if the node
+ * cannot join.
  */
 export async function open(dir: string | URL, options?: OpenOptions): Promise<Node> {
   const { native: checked, dates, signal } = check.openOptions(dir, options);
@@ -654,6 +654,11 @@ export class Node {
   /** Whether `close` was called on this handle. */
   get closed(): boolean {
     return this.#closing !== undefined;
+  }
+
+  /** Whether this process runs the node, as opposed to calling the process that does. */
+  get isOwner(): boolean {
+    return this.#native.isOwner();
   }
 
   /** Closes: `await using node = await open(dir)`. */

@@ -54,8 +54,8 @@ impl Failure {
                 "Interface",
                 "FORKED",
                 "this node was opened before os.fork(), and its threads do not exist in the \
-                 child; open a node (in a directory of its own) after the fork, or start the \
-                 process with multiprocessing's \"spawn\" method",
+                 child; open the database again in the child, or start the process with \
+                 multiprocessing's \"spawn\" method",
                 false,
                 None,
                 None,

@@ -14,6 +14,7 @@ mod events;
 mod feed;
 mod gc;
 mod generated;
+mod handle;
 mod inbox;
 mod lock;
 mod locks;
@@ -62,7 +63,7 @@ mod _quorumlite {
     #[pymodule_export]
     use crate::migrations::{NativeMigrator, migrator};
     #[pymodule_export]
-    use crate::node::{NativeNode, open};
+    use crate::node::{NativeNode, close_lingering, open};
     #[pymodule_export]
     use crate::operation::Operation;
     #[pymodule_export]

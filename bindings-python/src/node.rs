@@ -2,11 +2,11 @@
 //! converts its arguments and starts an [`Operation`].
 
 use std::future::Future;
-use std::mem::ManuallyDrop;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
+use quorumlite::driver::{self, SharedNode};
 use quorumlite::host::absolute;
 use quorumlite::{
     BackupFormat, BackupOptions, Cancel, Consistency, LoadOptions, Node, ReadOptions,
@@ -18,9 +18,10 @@ use crate::convert;
 use crate::errors::{Failure, to_py};
 use crate::events::NativeEvents;
 use crate::generated;
+use crate::handle::Handle;
 use crate::lock::lock;
 use crate::operation::Operation;
-use crate::outcome::{Outcome, Success};
+use crate::outcome::Success;
 use crate::process::{Call, Process, detached};
 use crate::queue;
 use crate::rows::{self, Rows};
@@ -31,73 +32,45 @@ use crate::transaction::NativeAttempts;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
-/// An open node of this process. Dropped without `close`, it closes in the background.
-struct Handle {
-    process: &'static Process,
-    key: u64,
-    /// None once closing has begun; `process` has it until that has ended.
-    node: Mutex<Option<Node>>,
-}
-
-impl Handle {
-    fn new(process: &'static Process, node: Node) -> Self {
-        let key = process.register(node.clone());
-        Handle { process, key, node: Mutex::new(Some(node)) }
-    }
-
-    /// The node, unless this is a child of its process, the interpreter is exiting, or it was
-    /// closed. The order matters: after a fork not even the lock may be touched.
-    fn node(&self) -> Result<Node, Failure> {
-        if self.process.forked() {
-            return Err(Failure::Forked);
-        }
-        if self.process.stopping() {
-            return Err(Failure::closed());
-        }
-        lock(&self.node).clone().ok_or_else(Failure::closed)
-    }
-
-    /// Starts closing, or joins a close in progress. `None` if the node has already closed.
-    fn closing(&self) -> Option<impl Future<Output = Outcome> + Send + use<>> {
-        let _closed = lock(&self.node).take();
-        let (process, key) = (self.process, self.key);
-        let closing = process.registered(key)?.close();
-        Some(async move {
-            let result = closing.await;
-            process.forget(key);
-            result.map(|()| Success::Done).map_err(Failure::from)
-        })
-    }
-}
-
-impl Drop for Handle {
-    fn drop(&mut self) {
-        if self.process.forked() {
-            // Copies of another process's threads and files: freeing them could wait forever.
-            let _ = ManuallyDrop::new(
-                self.node.get_mut().unwrap_or_else(PoisonError::into_inner).take(),
-            );
-        } else if let Some(closing) = self.closing()
-            && let Ok(runtime) = self.process.runtime()
-        {
-            runtime.spawn(closing);
-        }
-    }
-}
-
-/// Starts to open a node.
+/// Starts to open a node. A `shared` one lingers after its last connection has closed.
 #[pyfunction]
-pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>) -> PyResult<Operation> {
+#[pyo3(signature = (options, shared = false))]
+pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>, shared: bool) -> PyResult<Operation> {
     let process = Process::current();
     let _call = Call::begin(process).map_err(|f| f.into_py(py))?;
     #[cfg(feature = "http")]
     quorumlite_http::install();
     let config = generated::config(options)?;
+    if shared
+        && !process.stopping()
+        && let Some(node) = SharedNode::try_get(&config)
+    {
+        let handle = Handle::shared(process, node);
+        return Ok(Operation::ended(process, Ok(Success::new(NativeNode { handle }))));
+    }
     config.validate().map_err(|e| to_py(py, e))?;
     // If cancelled, this releases the directory and the port.
     Operation::start_abandonable(process, async move {
-        let node = Node::open(config).await?;
-        Ok(Success::new(NativeNode { handle: Handle::new(process, node) }))
+        let handle = if shared {
+            Handle::shared(process, SharedNode::open(config).await?)
+        } else {
+            Handle::new(process, Node::open(config).await?)
+        };
+        Ok(Success::new(NativeNode { handle }))
+    })
+    .map_err(|f| f.into_py(py))
+}
+
+/// Starts to close the shared nodes that no connection uses.
+#[pyfunction]
+pub(crate) fn close_lingering(py: Python<'_>) -> PyResult<Operation> {
+    let process = Process::current();
+    if process.stopping() || process.running_runtime().is_none() {
+        return Ok(Operation::ended(process, Ok(Success::Done)));
+    }
+    Operation::start_unless_ready(process, async {
+        driver::close_lingering().await;
+        Ok(Success::Done)
     })
     .map_err(|f| f.into_py(py))
 }
@@ -182,6 +155,11 @@ impl NativeNode {
     #[getter]
     fn closed(&self) -> bool {
         !self.handle.process.forked() && self.handle.node().is_err()
+    }
+
+    #[getter]
+    fn is_owner(&self, py: Python<'_>) -> PyResult<bool> {
+        self.begin(py).map(|(_call, node)| node.is_owner())
     }
 
     fn execute(

@@ -3,7 +3,7 @@
 
 use std::future::Future;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
@@ -21,7 +21,7 @@ const SIGNAL_SLICE: Duration = Duration::from_millis(100);
 
 /// How long the calling thread drives an operation before the runtime takes over. Signal handlers
 /// run only after that, because they may wait for something that the operation holds.
-const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
+pub(crate) const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
 
 /// How much of an operation runs on the calling thread.
 #[derive(Clone, Copy, PartialEq)]
@@ -31,8 +31,9 @@ pub(crate) enum Inline {
     /// Everything up to [`BLOCKING_LIMIT`], without the GIL.
     Block,
     /// As `Block`, but the first poll keeps the GIL. It takes microseconds, whereas the holder of
-    /// the write lock could wait milliseconds to get the GIL back.
-    PollWithGilThenBlock,
+    /// the write lock could wait milliseconds to get the GIL back. The duration limits how long
+    /// that poll waits for another process.
+    PollWithGilThenBlock(Duration),
 }
 
 enum State {
@@ -144,6 +145,20 @@ impl Operation {
         Self::spawn(process, work).map(|(operation, _)| operation)
     }
 
+    /// Like [`Operation::start`], for `work` that is usually ready at once. Its first poll keeps
+    /// the GIL, and must not block.
+    pub(crate) fn start_unless_ready<F>(process: &'static Process, work: F) -> Result<Self, Failure>
+    where
+        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
+    {
+        let mut poller = Poller::new(process, work);
+        if let Some(outcome) = poller.poll() {
+            return Ok(Self::ended(process, outcome));
+        }
+        let work = poller.into_future();
+        Self::start(process, async move { work.await.map_err(Failure::from) })
+    }
+
     /// Like [`Operation::start`], but cancellation drops `work`.
     pub(crate) fn start_abandonable<F>(process: &'static Process, work: F) -> Result<Self, Failure>
     where
@@ -177,8 +192,8 @@ impl Operation {
             return Err(Failure::closed().into_py(py));
         }
         let mut poller = Poller::new(process, work);
-        if inline == Inline::PollWithGilThenBlock
-            && let Some(outcome) = poller.poll()
+        if let Inline::PollWithGilThenBlock(limit) = inline
+            && let Some(outcome) = poller.poll_blocking(limit)
         {
             return Ok(Self::ended(process, outcome));
         }
@@ -186,8 +201,11 @@ impl Operation {
         let started = call.without_gil(py, move || {
             let outcome = match inline {
                 Inline::Poll => poller.poll(),
-                Inline::Block => poller.poll().or_else(|| poller.wait(BLOCKING_LIMIT)),
-                Inline::PollWithGilThenBlock => poller.wait(BLOCKING_LIMIT),
+                Inline::Block => {
+                    let deadline = Instant::now() + BLOCKING_LIMIT;
+                    poller.poll_blocking(BLOCKING_LIMIT).or_else(|| poller.wait(deadline))
+                }
+                Inline::PollWithGilThenBlock(_) => poller.wait(Instant::now() + BLOCKING_LIMIT),
             };
             if let Some(outcome) = outcome {
                 return Ok(Self::ended(process, outcome));

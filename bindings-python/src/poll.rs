@@ -9,6 +9,8 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
+use quorumlite::driver;
+
 use crate::errors::Failure;
 use crate::lock::lock;
 use crate::process::Process;
@@ -53,9 +55,13 @@ impl<T, F: Future<Output = quorumlite::Result<T>>> Poller<F> {
         }
     }
 
-    /// Polls a pending future whenever it is woken, for up to `limit`.
-    pub(crate) fn wait(&mut self, limit: Duration) -> Option<Result<T, Failure>> {
-        let deadline = Instant::now() + limit;
+    /// Polls once. A call to another process may wait up to `limit` for its reply.
+    pub(crate) fn poll_blocking(&mut self, limit: Duration) -> Option<Result<T, Failure>> {
+        driver::blocking(limit, || self.poll())
+    }
+
+    /// Polls a pending future whenever it is woken, until `deadline`.
+    pub(crate) fn wait(&mut self, deadline: Instant) -> Option<Result<T, Failure>> {
         loop {
             let left = deadline.checked_duration_since(Instant::now())?;
             let woken = lock(&self.signal.woken);
@@ -63,7 +69,7 @@ impl<T, F: Future<Output = quorumlite::Result<T>>> Poller<F> {
             let (mut woken, _) = waited.unwrap_or_else(PoisonError::into_inner);
             *woken = false;
             drop(woken);
-            if let Some(result) = self.poll() {
+            if let Some(result) = self.poll_blocking(left) {
                 return Some(result);
             }
         }

@@ -11,16 +11,16 @@ use std::time::{Duration, Instant};
 use pyo3::exceptions::PyImportError;
 use pyo3::ffi;
 use pyo3::prelude::*;
-use quorumlite::Node;
 use quorumlite::host::Runtime;
+use quorumlite::{Node, driver};
 
 use crate::calls::Calls;
 use crate::delivery::{Completion, Delivery, deliver};
 use crate::errors::{Failure, to_py};
 use crate::lock::lock;
 
-/// How long the interpreter's exit may wait for open nodes to close.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the interpreter's exit may wait for open nodes to close, including a handover.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long it may wait in any case for threads to leave native code.
 const MIN_DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -156,9 +156,14 @@ impl Process {
         let _node = lock(&self.open).remove(&key);
     }
 
+    /// The runtime, if it has been started and is still usable.
+    pub(crate) fn running_runtime(&self) -> Option<&Runtime> {
+        self.runtime.get().filter(|runtime| !runtime.is_lost())
+    }
+
     fn shutdown(&self) {
         let deadline = Instant::now() + EXIT_TIMEOUT;
-        if let Some(runtime) = self.runtime.get().filter(|runtime| !runtime.is_lost()) {
+        if let Some(runtime) = self.running_runtime() {
             let nodes: Vec<(u64, Node)> =
                 lock(&self.open).iter().map(|(key, node)| (*key, node.clone())).collect();
             let (running, all_done) = mpsc::channel::<()>();
@@ -169,7 +174,10 @@ impl Process {
                     drop(running);
                 });
             }
-            drop(running);
+            runtime.spawn(async move {
+                driver::close_shared().await;
+                drop(running);
+            });
             let bound = deadline.saturating_duration_since(Instant::now());
             // Nothing is ever sent: it ends when the last node has dropped its sender.
             let _ = all_done.recv_timeout(bound);
@@ -180,7 +188,7 @@ impl Process {
     }
 }
 
-/// Closes every open node of this process, within 5 seconds. Registered with `atexit`.
+/// Closes every open node of this process, within 10 seconds. Registered with `atexit`.
 #[pyfunction]
 #[pyo3(name = "_shutdown")]
 pub(crate) fn shutdown(py: Python<'_>) {

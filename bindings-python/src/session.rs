@@ -2,17 +2,18 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::{PyList, PyTuple};
-use quorumlite::driver::CallbackRelay;
+use quorumlite::driver::{self, CallbackRelay};
 use quorumlite::{RowStream, Session, Statement, StatementInfo, TransactionResult};
 
 use crate::bulk::{self, Batch};
 use crate::convert;
 use crate::errors::{Failure, to_py};
 use crate::lock::lock;
-use crate::operation::{Inline, Operation};
+use crate::operation::{BLOCKING_LIMIT, Inline, Operation};
 use crate::outcome::Success;
 use crate::process::{Call, detached};
 use crate::relay::Relay;
@@ -22,6 +23,9 @@ use crate::transaction::{self, ProcessLocal, statement_result, statement_results
 use crate::tuples::Tuples;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
+
+/// How long a statement in a transaction keeps the GIL while it waits for another process.
+const GIL_LIMIT: Duration = Duration::from_micros(300);
 
 /// The native side of a session. When dropped, it rolls back.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
@@ -62,13 +66,15 @@ impl NativeSession {
             return Ok(Operation::ended(call.process(), Ok(statement_result(result))));
         }
         let (sql, params) = (statement.sql, statement.params);
-        let is_brief =
-            if session.in_transaction() { sql != "COMMIT" } else { sql.starts_with("BEGIN") };
+        let in_transaction = session.in_transaction();
         let inline = if self.has_callbacks.load(Ordering::Relaxed) {
             // The caller must be free to answer them.
             Inline::Poll
-        } else if is_brief {
-            Inline::PollWithGilThenBlock
+        } else if in_transaction && sql != "COMMIT" {
+            Inline::PollWithGilThenBlock(GIL_LIMIT)
+        } else if !in_transaction && sql.starts_with("BEGIN") {
+            // It may wait for the write lock, whose holder may need the GIL.
+            Inline::PollWithGilThenBlock(Duration::ZERO)
         } else {
             Inline::Block
         };
@@ -152,7 +158,9 @@ impl NativeSession {
         }
         let Some(values) = convert::plain_values(params) else { return Ok(None) };
         let statement = Statement::new(sql, values);
-        let result = detached(py, &call, || session.try_query_inline(&statement))?;
+        let result = detached(py, &call, || {
+            driver::blocking(BLOCKING_LIMIT, || session.try_query_inline(&statement))
+        })?;
         Ok(result.map(|mut result| Tuples::new(result.take_rows())))
     }
 
@@ -214,11 +222,22 @@ impl NativeSession {
 
     fn close(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, session) = self.own.begin(py)?;
+        let is_idle = !session.in_transaction() && !session.has_temporary();
         let work = async move {
             session.close().await;
-            Ok::<_, Failure>(Success::Done)
+            Ok::<_, quorumlite::Error>(Success::Done)
         };
-        Operation::start(self.own.process(), work).map_err(|f| f.into_py(py))
+        let started = if is_idle {
+            Operation::start_unless_ready(self.own.process(), work)
+        } else {
+            Operation::start(self.own.process(), async move { work.await.map_err(Failure::from) })
+        };
+        started.map_err(|f| f.into_py(py))
+    }
+
+    #[getter]
+    fn has_temporary(&self, py: Python<'_>) -> PyResult<bool> {
+        self.own.begin(py).map(|(_call, session)| session.has_temporary())
     }
 
     #[getter]

@@ -10,7 +10,7 @@ use quorumlite::{Attempts, Transaction};
 
 use crate::convert;
 use crate::errors::{Failure, to_py};
-use crate::operation::Operation;
+use crate::operation::{Inline, Operation};
 use crate::outcome::Success;
 use crate::process::{Call, Process};
 use crate::rows::Rows;
@@ -72,10 +72,17 @@ impl NativeTransaction {
 
 #[pymethods]
 impl NativeTransaction {
-    fn query(&self, py: Python<'_>, sql: Any<'_, '_>, params: Any<'_, '_>) -> PyResult<Operation> {
+    fn query(
+        &self,
+        py: Python<'_>,
+        sql: Any<'_, '_>,
+        params: Any<'_, '_>,
+        blocking: bool,
+    ) -> PyResult<Operation> {
         let (call, tx) = self.0.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        Operation::start_inline(py, &call, async move {
+        let inline = if blocking { Inline::Block } else { Inline::Poll };
+        Operation::start_with(py, &call, inline, async move {
             tx.query(statement.sql, statement.params).await.map(Rows::new).map(Success::new)
         })
     }
@@ -101,10 +108,12 @@ impl NativeTransaction {
         py: Python<'_>,
         sql: Any<'_, '_>,
         params: Any<'_, '_>,
+        blocking: bool,
     ) -> PyResult<Operation> {
         let (call, tx) = self.0.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        Operation::start_inline(py, &call, async move {
+        let inline = if blocking { Inline::Block } else { Inline::Poll };
+        Operation::start_with(py, &call, inline, async move {
             tx.execute(statement.sql, statement.params).await.map(statement_result)
         })
     }

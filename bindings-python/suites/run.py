@@ -389,6 +389,10 @@ def main() -> int:
     arguments = parser.parse_args()
     if arguments.other_storage:
         os.environ[OTHER_STORAGE] = ""
+    if os.environ.get("QUORUMLITE_TEST_CLIENT") == "1":
+        with tempfile.TemporaryDirectory() as folder, quorumlite.open(folder) as node:
+            if node.is_owner:
+                raise SystemExit("QUORUMLITE_TEST_CLIENT has no effect")
     sys.path.insert(0, str(HERE))
     print(f"SQLite {dbapi2.sqlite_version}, Python {sys.version.split()[0]}")
     went = [run(s, arguments.word, arguments.verbose) for s in arguments.suites or SUITES]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
@@ -217,6 +218,8 @@ def alone(
     place = request.param
     directory = str(tmp_path_factory.mktemp("alone") / "node") if place == "disk" else place
     with quorumlite.open(directory, timeout=TIMEOUT) as node:
+        is_client = place == "disk" and os.environ.get("QUORUMLITE_TEST_CLIENT") == "1"
+        assert node.is_owner != is_client
         yield node
 
 

@@ -248,7 +248,8 @@ def test_a_child_closes_the_connections_of_its_parent(run_python: RunPython) -> 
         connections = [dbapi2.connect("data", autocommit=autocommit) for autocommit in (-1, False)]
         if os.fork() == 0:
             try:
-                connections[0].execute("SELECT 1")
+                # It is in a transaction, so it cannot reconnect.
+                connections[1].execute("SELECT 1")
             except quorumlite.InterfaceError as e:
                 print(e.code, flush=True)
             for connection in connections:

@@ -241,17 +241,18 @@ def test_the_node_stays_open_between_requests(shop: Any) -> None:
     assert printed.split() == ["False", "n7", "1"]
 
 
-def test_a_second_process_needs_its_own_directory(shop: Any, tmp_path: Path) -> None:
+def test_exclusive_refuses_a_directory_in_use(shop: Any, tmp_path: Path) -> None:
     with quorumlite.open(tmp_path / "data"):
         printed = shop(
             """
             try:
                 connection.ensure_connection()
             except DatabaseError as e:
-                print(e)
-            """
+                print(e.__cause__.code)
+            """,
+            '{"exclusive": True}',
         )
-    assert "directory of its own" in printed
+    assert printed == "CONFIG_IN_USE\n"
 
 
 def test_a_test_database_belongs_to_no_cluster(shop: Any, free_port: Any) -> None:

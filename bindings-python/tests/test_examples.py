@@ -107,29 +107,29 @@ def test_fastapi(tmp_path: Path, free_port: Callable[[], int]) -> None:
 )
 @pytest.mark.slow
 def test_several_workers_of_a_server(tmp_path: Path, free_port: Callable[[], int]) -> None:
-    port, raft = free_port(), first_of(3, free_port)
+    port = free_port()
     options = ["--app-dir", str(EXAMPLES), "--workers", "3", "--port", str(port)]
     with subprocess.Popen(
         [sys.executable, "-m", "uvicorn", *options, "fastapi_workers:app"],
         cwd=tmp_path,
-        env=os.environ | {"RAFT_PORT": str(raft)},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
     ) as server:
         url = f"http://127.0.0.1:{port}/notes"
         try:
+            assert server.stdout is not None
+            started = (line for line in server.stdout if "Application startup complete" in line)
+            assert len(list(islice(started, 3))) == 3
             first = ask("POST", url, b"text=hello")
             assert isinstance(first, dict)
             assert ask("GET", url) == [{"id": 1, "text": "hello"}]
-            # The server starts another one, which takes the directory over.
-            os.kill(first["worker"], signal.SIGKILL)
+            # Another worker takes over, and the server starts a replacement.
+            os.kill(first["owner"], signal.SIGKILL)
             second = ask_until_answered("POST", url, b"still here")
-            assert second["worker"] != first["worker"]
+            assert second["owner"] != first["owner"]
             assert ask_until_answered("GET", url)[-1]["text"] == "still here"
-            assert server.stdout is not None
-            started = (line for line in server.stdout if "Application startup complete" in line)
-            assert len(list(islice(started, 4))) == 4
+            assert next(started)
         finally:
             server.terminate()
             try:

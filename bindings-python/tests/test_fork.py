@@ -118,7 +118,7 @@ def test_a_child_opens_its_own(run_python: RunPython) -> None:
     )
 
 
-def test_a_child_cannot_take_the_parents_directory(run_python: RunPython) -> None:
+def test_a_child_is_a_client_of_its_parent(run_python: RunPython) -> None:
     check(
         run_python(
             """
@@ -127,15 +127,14 @@ def test_a_child_cannot_take_the_parents_directory(run_python: RunPython) -> Non
             node.execute("CREATE TABLE t(a)")
             pid = os.fork()
             if pid == 0:
-                try:
-                    quorumlite.open("n", timeout=5)
-                except quorumlite.Error as e:
-                    assert e.code and e.code != "INTERNAL_PANIC", e.code
-                    os._exit(7)
-                os._exit(1)
+                with quorumlite.open("n") as own:
+                    assert not own.is_owner and own.status().owner_pid == os.getppid()
+                    own.execute("INSERT INTO t VALUES (1)")
+                os._exit(7)
             _, status = os.waitpid(pid, 0)
             assert os.waitstatus_to_exitcode(status) == 7
             node.execute("INSERT INTO t VALUES (2)")
+            assert node.query("SELECT a FROM t") == [(1,), (2,)]
             node.close()
             """,
             options=QUIET,

@@ -105,7 +105,7 @@ def test_eventlet(run_python: RunPython) -> None:
 
 @needs("gunicorn")
 def test_gunicorn_with_preload(tmp_path: Path, free_port: Callable[[], int]) -> None:
-    """A node opened before the fork raises in each worker, which opens its own."""
+    """A node opened before the fork raises in each worker, which opens it again."""
     (tmp_path / "app.py").write_text(
         textwrap.dedent(
             """
@@ -122,8 +122,8 @@ def test_gunicorn_with_preload(tmp_path: Path, free_port: Callable[[], int]) -> 
                 except quorumlite.InterfaceError as e:
                     code = e.code
                 if own is None:
-                    own = quorumlite.open(f"worker-{os.getpid()}")
-                    own.execute("CREATE TABLE t(a)")
+                    own = quorumlite.open("masters")
+                    own.execute("CREATE TABLE IF NOT EXISTS t(a)")
                 own.execute("INSERT INTO t VALUES (1)")
                 start_response("200 OK", [])
                 return [f"{code} {own.query('SELECT count(*) > 0 FROM t')[0][0]}".encode()]

@@ -126,6 +126,11 @@ impl NativeNode {
         Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
     }
 
+    /// Whether this process runs the node.
+    pub fn is_owner(&self) -> bool {
+        self.node.is_owner()
+    }
+
     /// Returns the state of this node and its cluster, without waiting.
     pub fn status(&self) -> Result<Status> {
         Ok(self.node.status()?.into())

@@ -6,8 +6,8 @@
     curl -d text=hello http://127.0.0.1:8001/notes
     curl http://127.0.0.1:8003/notes
 
-Put a proxy in front, or let each machine of an application run one. Start each server with one
-worker (no --workers): calls do not block each other, and every process needs a node of its own.
+Put a proxy in front, or let each machine of an application run one. For several workers on one
+machine, see `fastapi_workers.py`.
 """
 
 from __future__ import annotations

@@ -53,7 +53,7 @@ function checkMain(o: Record<string, unknown>): void {
 
 /**
  * A blocking connection to a node. A read takes microseconds; a write waits until a majority has it
- * on disk. Connections to one directory share a node, also across workers.
+ * on disk. Connections to one directory share a node, also across workers and processes.
  */
 export class Database {
   /** The directory as it was given; empty for a node that was open. */

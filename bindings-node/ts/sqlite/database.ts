@@ -47,7 +47,7 @@ function checkMain(name: unknown = "main"): void {
 
 /**
  * A blocking connection to a node. A read takes microseconds; a write waits until a majority has it
- * on disk. Connections to one directory share a node, also across workers.
+ * on disk. Connections to one directory share a node, also across workers and processes.
  */
 export class DatabaseSync {
   readonly #source: string | Node;

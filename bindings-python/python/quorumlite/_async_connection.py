@@ -220,7 +220,7 @@ class Connection:
             raise _closed("Connection closed" if self._tx.has_ended else "no active connection")
         if self._tx.is_forked:
             # The worker has stopped. This raises the reason.
-            _ = self._connection.in_transaction
+            _ = self._connection._native.in_transaction
         interrupt = None
         if sql is not None and _only_reads(sql):
             interrupt = self._end_read

@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 def open(dir: Path, **options: Unpack[Options]) -> Node:
     """Open a node in the data directory ``dir``.
 
-    Without ``listen`` the node is standalone and does not use the network. If this process already
-    has the directory open, the result is another handle on the same node. Two processes cannot
-    share a directory.
+    Without ``listen`` the node is standalone and does not use the network. If any process already
+    has the directory open, the result is another handle on the same node. When the process that
+    runs the node exits, another one takes over.
 
     While the node is open, another SQLite library, including Python's ``sqlite3``, finds the
     database file locked: read through the node.
@@ -32,3 +32,14 @@ def open(dir: Path, **options: Unpack[Options]) -> Node:
     """
     _exit.prepare()
     return Node._of(_quorumlite.open({"dir": dir, **options}).wait(), os.fspath(dir))
+
+
+@expand_options
+def open_shared(dir: Path, **options: Unpack[Options]) -> Node:
+    """Like ``open``, for short connections: the node lingers after the last ``close``."""
+    _exit.prepare()
+    return Node._of(_quorumlite.open({"dir": dir, **options}, True).wait(), os.fspath(dir))
+
+
+# The name in the error for an unknown option.
+open_shared.__qualname__ = "connect"

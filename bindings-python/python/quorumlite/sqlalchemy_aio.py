@@ -156,7 +156,8 @@ class AsyncDialect(Dialect):
 
     def is_disconnect(self, e: Any, connection: Any, cursor: Any) -> bool:
         """Tell whether the pool has to connect again."""
-        return getattr(e, "code", None) == "CLOSED" or super().is_disconnect(e, connection, cursor)
+        code = getattr(e, "code", None)
+        return code in ("CLOSED", "FORKED") or super().is_disconnect(e, connection, cursor)
 
     def do_terminate(self, dbapi_connection: Any) -> None:
         """Close a connection without waiting."""

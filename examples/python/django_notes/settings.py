@@ -8,7 +8,7 @@ BASE_DIR = Path(__file__).resolve().parent
 DATABASES = {
     "default": {
         "ENGINE": "quorumlite.django",
-        # A directory, which one process has open at a time.
+        # A directory, shared by all workers and management commands.
         "NAME": os.environ.get("NOTES_DATA", BASE_DIR / "data"),
         # Several machines keep a copy each where they know each other:
         # "OPTIONS": {"listen": "10.0.0.1:7001", "join": ["10.0.0.2:7001"], "secret": "…"},

@@ -51,7 +51,7 @@ class AsyncNode(AsyncClusterMethods, AsyncFeedMethods):
     that needs the cluster may raise ``UnavailableError`` or ``TimeoutError``.
 
     After ``close``, calls raise ``ClosedError``. In a child of ``os.fork()`` they raise
-    ``InterfaceError``: open nodes after the fork, or use multiprocessing's ``spawn`` method.
+    ``InterfaceError``: open the directory again in the child.
     """
 
     __slots__ = ("__weakref__", "_dir")
@@ -484,6 +484,11 @@ class AsyncNode(AsyncClusterMethods, AsyncFeedMethods):
                 (``QUEUE_NOT_WRITTEN``).
         """
         await run(self._native.close, even_if_cancelled=True)
+
+    @property
+    def is_owner(self) -> bool:
+        """Whether this process runs the node, as opposed to calling the process that does."""
+        return self._native.is_owner
 
     @property
     def closed(self) -> bool:

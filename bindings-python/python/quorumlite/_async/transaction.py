@@ -9,12 +9,17 @@ from typing import TYPE_CHECKING, final
 from .._errors import Error
 from .._handle import Handle
 from .._quorumlite import NativeTransaction, Rows, TransactionResult
-from .._tasks import run
+from .._tasks import IS_ASYNC, run
 from .._types import Params, Statement
 from .streams import AsyncRowStream
 
 if TYPE_CHECKING:
     from typing_extensions import Self
+
+if IS_ASYNC:
+    _BLOCKING = False
+else:
+    _BLOCKING = True
 
 
 @final
@@ -52,7 +57,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
             ConflictError, BusyError: The transaction took too long and lost its snapshot. Its
                 earlier statements can still be committed.
         """
-        return await run(self._native.query, sql, params, quick=True)
+        return await run(self._native.query, sql, params, _BLOCKING, quick=True)
 
     async def query_stream(self, sql: str, params: Params = None) -> AsyncRowStream:
         """Stream a result of any size that includes this transaction's writes.
@@ -69,7 +74,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
             ProgrammingError: The SQL or its parameters are invalid.
             IntegrityError: A constraint failed.
         """
-        return await run(self._native.execute, sql, params, quick=True)
+        return await run(self._native.execute, sql, params, _BLOCKING, quick=True)
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, each given as ``"sql"`` or ``("sql", params)``.

@@ -95,7 +95,7 @@ def connect(
         database: A directory, which is made where there is none; ``":memory:"``; a URL such as
             ``quorumlite:///data/n1?listen=127.0.0.1:7001&join=127.0.0.1:7002&secret=…``; or a
             ``quorumlite.Node`` or ``AsyncNode``. All connections to one directory share a node,
-            which is open for as long as one of them is.
+            also across processes. It closes two seconds after the last of them.
         timeout: Seconds to wait for the write lock. It does not limit how long a statement runs.
         detect_types: ``PARSE_DECLTYPES``, ``PARSE_COLNAMES``, or both: what uses converters.
         isolation_level: How a transaction begins by itself before a statement that changes rows:

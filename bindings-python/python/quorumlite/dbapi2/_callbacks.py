@@ -94,6 +94,11 @@ class Callbacks:
         relay = self._session.set_callbacks(all_)
         self._relay = relay if all_ else None
 
+    def restore(self, old: Callbacks) -> None:
+        """Register the callbacks of an earlier session."""
+        for key, callback in old._by_key.items():
+            self.put(key, *callback)
+
     @property
     def authorizes(self) -> bool:
         """Whether there is an authorizer."""

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from functools import lru_cache
-from threading import get_ident
+from threading import RLock, get_ident
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
 
 from .. import _errors as errors
 from .._quorumlite import limit
 from .._sync.session import Session
+from . import _fork
 from ._blob import Blob
 from ._callbacks import Callbacks
 from ._cursor import Cursor
@@ -69,6 +71,9 @@ class Connection:
     _session: Session | None = None
     _node: Node | AsyncNode
     _owned: Node | None = None
+    _idle_at_fork = False
+    # In a forked child, present until the connection has reconnected or is closed.
+    _reconnect_lock: RLock | None = None
     # Known queries, which may use the fast path. This default is never changed.
     _queries: set[str] = set()  # noqa: RUF012
 
@@ -99,33 +104,70 @@ class Connection:
         self.text_factory = str
         try:
             database, of_node, of_session = split_options(database, options)
-            self._node, self._owned, read_only = open_database(database, uri, of_node)
+            node, self._reopen, read_only = open_database(database, uri, of_node)
+            self._owned = None if node is database else cast("Node", node)
             self._consistency = of_session["consistency"] or "acknowledged"
             of_session["consistency"] = self._consistency
-            try:
-                self._native = self._node._native.session(timeout=None, after=0, **of_session)
-            except BaseException:
-                if self._owned is not None:
-                    self._owned.close()
-                raise
+            self._session_options = of_session
+            self._session = self._connect(node, isolation_level, autocommit)
         except errors.Error as error:
             raise translated(error) from None
-        self._session = Session._wrap(self._native, self._node)
-        self._callbacks = Callbacks(self._node._native, self._native)
-        self._executor = Executor(self._session, self._callbacks, isolation_level, autocommit)
         self._initialized = True
+        if self._reopen is not None:
+            _fork.track(self)
         if timeout != 5.0:
-            self._session.execute(f"PRAGMA busy_timeout = {int(timeout * 1000)}")
+            self._executor.set_later("busy_timeout", int(timeout * 1000))
         if read_only:
-            self._session.execute("PRAGMA query_only = ON")
-        if self._executor.autocommit is False:
-            self._session.execute("BEGIN")
+            self._executor.set_later("query_only", "ON")
+            self._executor.send_settings()
+        if autocommit is False:
+            self._executor.control("BEGIN")
+
+    def _connect(
+        self, node: Node | AsyncNode, isolation_level: str | None, autocommit: bool | int
+    ) -> Session:
+        self._node = node
+        try:
+            self._native = node._native.session(timeout=None, after=0, **self._session_options)
+        except BaseException:
+            if self._owned is not None:
+                self._owned.close()
+            raise
+        session = Session._wrap(self._native, node)
+        self._callbacks = Callbacks(node._native, self._native)
+        self._executor = Executor(session, self._callbacks, isolation_level, autocommit)
+        return session
+
+    def _disconnect_inherited(self) -> None:
+        """Make the next call reconnect, in a forked child."""
+        if self._reopen is not None:
+            self._session, self._owned, self._reconnect_lock = None, None, RLock()
+
+    def _reconnect(self) -> Session:
+        """Replace an inherited session with one that has the same settings and callbacks."""
+        with self._reconnect_lock or nullcontext():
+            if self._session is not None:
+                return self._session
+            if self._reconnect_lock is None or self._reopen is None:
+                raise self._no_session()
+            old, callbacks = self._executor, self._callbacks
+            try:
+                self._owned = self._owned or self._reopen()
+                session = self._connect(self._owned, old.isolation_level, old.autocommit)
+                self._executor.restore(old)
+                self._callbacks.restore(callbacks)
+            except BaseException:
+                # The next attempt needs their state.
+                self._executor, self._callbacks = old, callbacks
+                raise
+            self._session, self._reconnect_lock = session, None
+            return session
 
     def _check(self) -> Session:
         """Return the session, if this thread may use it."""
         session = self._session
         if session is None:
-            raise self._no_session()
+            session = self._reconnect()
         if self._thread is not None and self._thread != get_ident():
             raise errors.ProgrammingError(
                 "SQLite objects created in a thread can only be used in that same thread. The "
@@ -317,6 +359,10 @@ class Connection:
     def close(self) -> None:
         """Roll back any open transaction, and release the node. Further calls do nothing."""
         if self._session is None and self._initialized:
+            # A failed attempt to reconnect may have opened the node.
+            owned, self._owned, self._reconnect_lock = self._owned, None, None
+            if owned is not None and not owned._native.forked:
+                owned.close()
             return
         session = self._check()
         self._callbacks.check_outside()
@@ -335,7 +381,7 @@ class Connection:
 
     def interrupt(self) -> None:
         """Interrupt running statements, from any thread. A write may still be applied."""
-        if self._session is None:
+        if self._session is None and self._reconnect_lock is None:
             raise self._no_session()
         self._executor.interrupt()
 
@@ -402,6 +448,7 @@ class Connection:
         """Set a callback that authorizes each action. ``SQLITE_IGNORE`` works only in reads."""
         self._check()
         with self._executor.lock:
+            self._executor.send_settings()
             self._callbacks.put("authorizer", "authorizer", "", 5, authorizer_callback)
 
     def set_progress_handler(self, progress_handler: Callable[..., Any] | None, n: int) -> None:
@@ -409,6 +456,7 @@ class Connection:
         self._check()
         every = min(operator.index(n), 2**31)
         with self._executor.lock:
+            self._executor.send_settings()
             self._callbacks.put(
                 "progress", "progress", "", every, progress_handler if n > 0 else None
             )

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
+from functools import partial
 from typing import Any, TypeAlias
 from urllib.parse import parse_qsl, unquote_to_bytes, urlsplit
 
 from .._async.node import AsyncNode
 from .._errors import ConfigError, OperationalError
-from .._node import open
+from .._node import open, open_shared
 from .._quorumlite import parse_url
 from .._sync.node import Node
 from . import _constants as codes
@@ -61,8 +63,8 @@ def split_options(
 
 def open_database(
     database: Database, uri: bool, options: dict[str, Any]
-) -> tuple[Node | AsyncNode, Node | None, bool]:
-    """Return the node, the node again if the connection owns it, and whether it is read-only."""
+) -> tuple[Node | AsyncNode, Callable[[], Node] | None, bool]:
+    """Return the node, a function that reopens its directory, and whether it is read-only."""
     if isinstance(database, NODES):
         if options:
             raise TypeError(f"the node is open: it does not take {', '.join(options)}")
@@ -74,8 +76,12 @@ def open_database(
     # Code that was written for `sqlite3` counts on this error.
     if name.endswith(_FILES) and not os.path.isdir(folder := os.path.dirname(name) or "."):
         raise _no_directory(folder)
-    node = open(name or ":memory:", **options)
-    return node, node, read_only
+    if name in ("", ":memory:") or _is_memory(name):
+        return open(name or ":memory:", **options), None, read_only
+    node = open_shared(name, **options)
+    # The working directory may change before a fork.
+    path = name if os.path.isabs(name) else os.path.join(os.getcwd(), name)
+    return node, partial(open_shared, path, **options), read_only
 
 
 def _is_memory(uri: str) -> bool:

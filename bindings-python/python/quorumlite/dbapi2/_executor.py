@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator
 from threading import RLock
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from .. import _errors as errors
+from .._quorumlite import first_keyword
 from ._callbacks import Callbacks, report
 from ._errors import translated
 from ._trace import expanded
@@ -28,6 +30,10 @@ _ENDED = ("COMMAND_VOIDED", "SQLITE_INTERRUPT")
 # A failed batch is retried in this many parts.
 _RETRY_PARTS = 16
 _WRITES_NOTHING = frozenset(("SELECT", "VALUES", "EXPLAIN", "SAVEPOINT"))
+# Assignments to the PRAGMAs that change how a session behaves. It only stores the others.
+_SETTING = re.compile(
+    r"pragma\W+(?:main\W+)?(busy_timeout|foreign_keys|query_only)\W*[=(]\W*?(-?\w+)"
+)
 
 
 class Executor:
@@ -57,6 +63,37 @@ class Executor:
         self.trace: Callable[[str], object] | None = None
         self._running: set[Operation[Any]] = set()
         self.interrupts = 0
+        self._settings: dict[str, object] = {}
+        self._has_unsent_settings = False
+
+    def set_later(self, pragma: str, value: object) -> None:
+        """Set a PRAGMA of a new connection before its first statement other than a SELECT.
+
+        A connection that only reads saves a call to the process that owns the node.
+        """
+        self._settings[pragma] = value
+        self._has_unsent_settings = True
+
+    def send_settings(self) -> None:
+        """Apply `set_later` now. Call it before adding a hook, which must not see those PRAGMAs."""
+        if self._has_unsent_settings:
+            self._callbacks.check_outside()
+            for pragma, value in self._settings.items():
+                self._session.execute(f"PRAGMA {pragma} = {value}")
+            self._has_unsent_settings = False
+
+    def restore(self, old: Executor) -> None:
+        """Apply the settings of an earlier session."""
+        self.trace = old.trace
+        for pragma, value in old._settings.items():
+            self.set_later(pragma, value)
+        self.send_settings()
+
+    def _record_setting(self, sql: str) -> None:
+        match = _SETTING.search(sql.lower())
+        # SQLite ignores `foreign_keys` in a transaction.
+        if match and not (match[1] == "foreign_keys" and self._native.in_transaction):
+            self._settings[match[1]] = match[2]
 
     def describe(self, sql: str) -> StatementInfo:
         self._callbacks.check_outside()
@@ -90,6 +127,8 @@ class Executor:
             self._callbacks.check_outside()
         was_open, interrupts = self._native.in_transaction, self.interrupts
         try:
+            if self._has_unsent_settings and arguments and first_keyword(arguments[0]) != "SELECT":
+                self.send_settings()
             operation = start(*arguments)
             if operation.done:
                 return operation.wait()
@@ -199,6 +238,8 @@ class Executor:
             executed = self.send(self._start, statement.sql, named)
         if statement.keyword not in _WRITES_NOTHING:
             self.wrote = statement.keyword != "BEGIN"
+            if statement.keyword == "PRAGMA":
+                self._record_setting(statement.sql)
         return executed
 
     def execute_many(

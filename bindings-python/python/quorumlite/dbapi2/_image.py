@@ -120,9 +120,7 @@ def backup(
     if target is source:
         raise ValueError("target cannot be the same connection instance")
     # As in `sqlite3`, another thread may have made it.
-    if target._session is None:
-        raise target._no_session()
-    if target._session.in_transaction:
+    if (target._session or target._reconnect()).in_transaction:
         raise OperationalError("target is in transaction")
     _load(target, source.iterdump(), [_number(source, name) for name in _NUMBERS])
     if progress is not None:

@@ -86,10 +86,18 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
             connection = Database.connect(database, **options, **ours)
         else:
             connection = Database.connect(_nodes.opened(database, ours), **options)
-        connection.execute("PRAGMA foreign_keys = ON")
+        connection._executor.set_later("foreign_keys", "ON")
         for command in filter(None, map(str.strip, self.init_commands)):
             connection.execute(command)
         return connection
+
+    def ensure_connection(self) -> None:
+        """Connect if needed. Outside a transaction, replace a connection inherited by a fork."""
+        inherited = self.connection is not None and self.connection._native.forked
+        if inherited and self.autocommit and not self.in_atomic_block:
+            # Django keeps the connection of an in-memory database, which cannot be reopened.
+            self.close()
+        super().ensure_connection()
 
     def create_cursor(self, name: str | None = None) -> CursorWrapper:
         """Make a cursor."""

@@ -35,9 +35,9 @@ public func withNode<T: Sendable>(
     }
 }
 
-/// At exit, nodes that are still open are closed, for at most five seconds.
+/// At exit, nodes that are still open are closed, for at most ten seconds.
 private let closeAtExit: Void = {
-    atexit { _ = closeAll(seconds: 5) }
+    atexit { _ = closeAll(seconds: 10) }
 }()
 
 /// A cluster member or standalone database in this process, created by `open`. Any number of tasks
@@ -403,6 +403,9 @@ public final class Node: Sendable {
     ) async throws -> BackupSummary {
         try await runUpload(native.beginLoad(), read)
     }
+
+    /// Whether this process runs the node, as opposed to calling the process that does.
+    public var isOwner: Bool { native.isOwner() }
 
     /// Returns the state of this node and its cluster, without waiting.
     public func status() throws -> Status {

@@ -7,10 +7,7 @@ async function opened() {
   return node;
 }
 
-/**
- * Opened at the first request: `next build` loads this file in several processes, and a directory is for one. Kept beside the
- * modules, which `next dev` loads anew after each change.
- */
+/** The handle is global, because `next dev` reloads modules after each change. */
 export function database() {
   return (globalThis.quorumlite ??= opened().catch((error) => {
     globalThis.quorumlite = undefined;

@@ -423,6 +423,12 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      */
     public suspend fun load(from: InputStream): BackupSummary = runUpload(open().beginLoad(), from)
 
+    /** Whether this process runs the node, as opposed to calling the process that does. */
+    public fun isOwner(): Boolean {
+        val native = open()
+        return mapErrors { native.isOwner() }
+    }
+
     /** Returns the state of this node and its cluster, without waiting. */
     public fun status(): Status {
         val native = open()

@@ -21,7 +21,7 @@ import kotlinx.coroutines.launch
 import kotlinx.coroutines.suspendCancellableCoroutine
 
 /** How long process exit waits for open nodes to close, in seconds. */
-private const val EXIT_TIMEOUT_SECONDS = 5.0
+private const val EXIT_TIMEOUT_SECONDS = 10.0
 
 /** Run once, before the first call of the native library. */
 internal val initialized: Unit by lazy {

@@ -129,6 +129,9 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     /** Replaces the database on all nodes with an SQLite file: see [Node.load]. */
     public fun load(path: String): CompletableFuture<BackupSummary> = calls.promise { node.load(path) }
 
+    /** Whether this process runs the node, as opposed to calling the process that does. */
+    public fun isOwner(): Boolean = node.isOwner()
+
     /** Returns the state of this node and its cluster, without waiting. */
     public fun status(): Status = node.status()
 

@@ -1,0 +1,180 @@
+"""Several processes on one directory, inherited connections, and nodes that linger."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+import time
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+import quorumlite
+from conftest import RunPython, check
+from quorumlite import dbapi2
+
+needs_fork = pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork()")
+# Python 3.12 and later warn of every fork in a process with threads.
+QUIET = ("-W", "ignore::DeprecationWarning")
+
+BUSY_OWNER = """
+import os, sys, quorumlite
+node = quorumlite.open(sys.argv[1])
+node.execute("CREATE TABLE t(a)")
+sys.setswitchinterval(1000)
+print(os.getpid(), flush=True)
+while True: pass
+"""
+
+
+def test_a_busy_owner_serves_clients_which_take_over_from_it(tmp_path: Path) -> None:
+    command = [sys.executable, "-c", BUSY_OWNER, tmp_path]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as owner:
+        try:
+            assert owner.stdout
+            pid = int(owner.stdout.readline())
+            with pytest.raises(quorumlite.ConfigError) as refused:
+                quorumlite.open(tmp_path, exclusive=True)
+            assert refused.value.code == "CONFIG_IN_USE"
+            with quorumlite.open(tmp_path) as node, closing(dbapi2.connect(node)) as db:
+                assert (node.is_owner, node.status().owner_pid) == (False, pid)
+                with db:
+                    db.execute("INSERT INTO t VALUES (1)")
+                db.create_function("twice", 1, lambda a: 2 * a, deterministic=True)
+                assert db.execute("SELECT twice(a) FROM t").fetchall() == [(2,)]
+                owner.kill()
+                owner.wait()
+                with db:
+                    db.execute("INSERT INTO t VALUES (twice(2))")
+                assert node.query("SELECT a FROM t") == [(1,), (4,)]
+                assert node.status().owner_pid == os.getpid()
+        finally:
+            owner.kill()
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="an owner does not linger there")
+def test_short_connections_do_not_restart_the_node(tmp_path: Path) -> None:
+    # Every start begins a new term.
+    terms = set()
+    for _ in range(3):
+        with closing(dbapi2.connect(tmp_path)) as db:
+            db.execute("CREATE TABLE IF NOT EXISTS t(a)")
+            terms.add(db._node.status().term)
+    assert len(terms) == 1
+
+
+def test_a_directory_can_be_deleted_and_created_again(tmp_path: Path) -> None:
+    for _ in range(3):
+        with closing(dbapi2.connect(tmp_path / "n")) as db:
+            assert db.execute("SELECT name FROM sqlite_schema").fetchall() == []
+            db.execute("CREATE TABLE t(a)")
+        shutil.rmtree(tmp_path / "n")
+
+
+def test_a_lingering_node_does_not_delay_exit(run_python: RunPython) -> None:
+    script = """
+        import time
+        from quorumlite import dbapi2
+        dbapi2.connect("n").close()
+        print(time.time())
+    """
+    closed_at = float(check(run_python(script)))
+    assert time.time() - closed_at < 1.9
+
+
+def test_the_timeout_applies_after_reads_and_is_hidden_from_hooks(node: quorumlite.Node) -> None:
+    with closing(dbapi2.connect(node, timeout=7)) as db:
+        db.execute("SELECT 1")
+        assert db.execute("PRAGMA busy_timeout").fetchone() == (7000,)
+    with closing(dbapi2.connect(node, timeout=7)) as db:
+        actions = []
+        db.set_authorizer(lambda action, *_: actions.append(action) or dbapi2.SQLITE_OK)
+        db.execute("DELETE FROM t")
+        assert dbapi2.SQLITE_DELETE in actions
+        assert dbapi2.SQLITE_PRAGMA not in actions
+
+
+@needs_fork
+def test_a_child_can_own_a_node_that_lingered_in_its_parent(run_python: RunPython) -> None:
+    script = """
+        import os, quorumlite
+        from quorumlite import dbapi2
+        dbapi2.connect("n").close()
+        if os.fork() == 0:
+            with quorumlite.open("n") as node:
+                print(node.is_owner, flush=True)
+            os._exit(0)
+        os.wait()
+    """
+    assert check(run_python(script, options=QUIET)) == "True\n"
+
+
+@needs_fork
+def test_an_inherited_connection_reconnects_with_its_settings(run_python: RunPython) -> None:
+    script = """
+        import os
+        from quorumlite import dbapi2
+        db = dbapi2.connect("n", timeout=7)
+        db.executescript("CREATE TABLE t(a); PRAGMA foreign_keys = OFF")
+        db.create_function("twice", 1, lambda a: 2 * a, deterministic=True)
+        if os.fork() == 0:
+            os.mkdir("elsewhere")
+            os.chdir("elsewhere")
+            for name in ("busy_timeout", "foreign_keys"):
+                print(*db.execute(f"PRAGMA {name}").fetchone(), flush=True)
+            with db:
+                db.execute("INSERT INTO t VALUES (twice(2))")
+            db.close()
+            os._exit(0)
+        os.wait()
+        print(*db.execute("SELECT a FROM t").fetchone())
+        db.close()
+    """
+    assert check(run_python(script, options=QUIET)).split() == ["7000", "0", "4"]
+
+
+@needs_fork
+@pytest.mark.parametrize(
+    ("database", "sql"),
+    [("n", "BEGIN"), ("n", "CREATE TEMP TABLE t(a)"), (":memory:", "CREATE TABLE t(a)")],
+)
+def test_a_connection_with_private_state_does_not_reconnect(
+    run_python: RunPython, database: str, sql: str
+) -> None:
+    script = """
+        import os, sys
+        from quorumlite import dbapi2
+        db = dbapi2.connect(sys.argv[1])
+        db.execute(sys.argv[2])
+        if os.fork() == 0:
+            try:
+                db.execute("SELECT 1")
+            except dbapi2.InterfaceError as error:
+                print(error.code, flush=True)
+            os._exit(0)
+        os.wait()
+        db.close()
+    """
+    assert check(run_python(script, database, sql, options=QUIET)) == "FORKED\n"
+
+
+@needs_fork
+def test_forked_workers_use_an_inherited_engine(run_python: RunPython) -> None:
+    pytest.importorskip("sqlalchemy", reason="install the dev extra")
+    script = """
+        import multiprocessing, sqlalchemy
+        engine = sqlalchemy.create_engine("sqlite+quorumlite:///n")
+
+        def run(sql):
+            with engine.begin() as connection:
+                connection.exec_driver_sql(sql)
+
+        run("CREATE TABLE t(a)")
+        with multiprocessing.get_context("fork").Pool(2) as pool:
+            pool.map(run, [f"INSERT INTO t VALUES ({i})" for i in range(10)])
+        with engine.connect() as connection:
+            print(connection.exec_driver_sql("SELECT sum(a) FROM t").scalar())
+    """
+    assert check(run_python(script, options=QUIET)) == "45\n"
