@@ -118,6 +118,9 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::get(from, "rqlite_defaults", convert::boolean).map(Some)? {
         out = out.rqlite_defaults(v);
     }
+    if let Some(v) = options::get(from, "exclusive", convert::boolean).map(Some)? {
+        out = out.exclusive(v);
+    }
     Ok(out)
 }
 
@@ -212,6 +215,7 @@ pub(crate) struct Status {
     pub write_lock_waiters: u64,
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
+    pub owner_pid: u32,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -255,6 +259,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
+            owner_pid: from.owner_pid,
         }
     }
 }
@@ -489,6 +494,7 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("write_lock_waiters", self.write_lock_waiters)?;
         dict.set_item("feeds", self.feeds)?;
         dict.set_item("http_url", self.http_url)?;
+        dict.set_item("owner_pid", self.owner_pid)?;
         Ok(dict)
     }
 }

@@ -104,6 +104,7 @@ pub struct Config {
     pub http_hosts: Option<Vec<String>>,
     pub http_stored_values: Option<bool>,
     pub rqlite_defaults: Option<bool>,
+    pub exclusive: Option<bool>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -221,6 +222,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.rqlite_defaults {
             out = out.rqlite_defaults(v);
+        }
+        if let Some(v) = from.exclusive {
+            out = out.exclusive(v);
         }
         out.validate()?;
         Ok(out)
@@ -351,6 +355,7 @@ pub struct Status {
     pub write_lock_waiters: u64,
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
+    pub owner_pid: u32,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -394,6 +399,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
+            owner_pid: from.owner_pid,
         }
     }
 }

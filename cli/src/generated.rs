@@ -56,9 +56,10 @@ pub struct Flags {
     /// certificates.
     #[arg(long, hide_short_help = true)]
     pub announce: bool,
-    /// Turns off `socket`: Lets the command line tool attach to the running node, through a
-    /// socket in the data directory that only the same user can open. Android and iOS have no
-    /// such socket. If a process opens a directory twice, the first call decides.
+    /// Turns off `socket`: Lets other processes and the command line tool use the node, through
+    /// a socket in the data directory that only the same user can open. Turning it off implies
+    /// `exclusive`. Android and iOS have no such socket. If a process opens a directory twice,
+    /// the first call decides.
     #[arg(long, hide_short_help = true)]
     pub no_socket: bool,
     /// An SQLite file, such as a backup, that initializes an empty data directory, for a
@@ -120,6 +121,10 @@ pub struct Flags {
     /// They survive a load, and stay when the node is opened without this option.
     #[arg(long, hide_short_help = true)]
     pub rqlite_defaults: bool,
+    /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
+    /// instead of sharing that process's node. Later processes can still share this one's.
+    #[arg(long, hide_short_help = true)]
+    pub exclusive: bool,
 }
 
 impl Flags {
@@ -205,6 +210,9 @@ impl Flags {
         if let Some(v) = self.rqlite_defaults.then_some(true) {
             out = out.rqlite_defaults(v);
         }
+        if let Some(v) = self.exclusive.then_some(true) {
+            out = out.exclusive(v);
+        }
         out
     }
 }
@@ -249,6 +257,7 @@ pub struct Status {
     pub write_lock_waiters: u64,
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
+    pub owner_pid: u32,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -292,6 +301,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
+            owner_pid: from.owner_pid,
         }
     }
 }

@@ -205,7 +205,10 @@ export const ErrorCode = {
   BUSY_DISK: "BUSY_DISK",
   /** A stream timed out waiting for a permit, or its thread could not be started. */
   BUSY_STREAMS: "BUSY_STREAMS",
-  /** 100 connections of the command line tool are attached to the node. */
+  /**
+   * The node's owner has 512 clients, or one client has 100,000 calls in flight or open objects
+   * (sessions, streams, live queries).
+   */
   BUSY_ATTACHED: "BUSY_ATTACHED",
   /**
    * A stream was not read within its `idle_timeout` (5 minutes by default); rows already
@@ -247,11 +250,20 @@ export const ErrorCode = {
    * minutes; nothing was written.
    */
   BUSY_KEYS: "BUSY_KEYS",
-  /** Long reads or heavy writes are delaying a snapshot transfer or a backup. */
+  /**
+   * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+   * owner exited during a client's backup or upload.
+   */
   BUSY_READS: "BUSY_READS",
-  /** Long reads or heavy writes are delaying a snapshot transfer or a backup. */
+  /**
+   * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+   * owner exited during a client's backup or upload.
+   */
   BUSY_CHECKPOINT: "BUSY_CHECKPOINT",
-  /** Long reads or heavy writes are delaying a snapshot transfer or a backup. */
+  /**
+   * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+   * owner exited during a client's backup or upload.
+   */
   BUSY_IMAGE: "BUSY_IMAGE",
   /** A write or a forwarded result exceeds the maximum message size. */
   MESSAGE_TOO_LARGE: "MESSAGE_TOO_LARGE",
@@ -299,13 +311,17 @@ export const ErrorCode = {
   CONFIG_READ_ONLY: "CONFIG_READ_ONLY",
   /** Another SQLite library, in this process or another one, has the database file open. */
   CONFIG_DATABASE_IN_USE: "CONFIG_DATABASE_IN_USE",
-  /** The running node does not understand the command line tool. */
+  /**
+   * The process that owns the node runs a version that does not support this client or this
+   * call.
+   */
   CONFIG_ATTACH: "CONFIG_ATTACH",
   /** A command of the command line tool or its shell is used incorrectly. */
   CONFIG_COMMAND: "CONFIG_COMMAND",
   /**
-   * The data directory is open in another process, or in this one with a different `node_id`,
-   * `listen`, HTTP option or `rqlite_defaults`.
+   * The data directory is in use and cannot be shared: this call is `exclusive`, either side
+   * has no `socket` or is a check or a recovery, or this process has it open with a different
+   * `node_id`, `listen`, HTTP option or `rqlite_defaults`.
    */
   CONFIG_IN_USE: "CONFIG_IN_USE",
   /**
@@ -314,8 +330,8 @@ export const ErrorCode = {
    */
   CONFIG_SQL_FUNCTIONS: "CONFIG_SQL_FUNCTIONS",
   /**
-   * This process was forked while its parent had the directory open, or during an operation
-   * that the fork could not wait for.
+   * This process was forked from the directory's owner, so it can only be a client, and no
+   * owner is running; or it was forked during an operation that the fork could not wait for.
    */
   CONFIG_FORKED: "CONFIG_FORKED",
   /**
@@ -568,8 +584,8 @@ export const ErrorCode = {
   /** Two data directories with one `node_id` are joining at the same time. */
   MEMBER_REPLACED: "MEMBER_REPLACED",
   /**
-   * A concurrent write changed a result that the transaction had read, or its node lost the
-   * write lock while unreachable; nothing was applied.
+   * A concurrent write changed a result that the transaction had read, its node lost the write
+   * lock while unreachable, or the process that owned the node stopped; nothing was applied.
    */
   CONFLICT: "CONFLICT",
   /**

@@ -40,6 +40,7 @@ export const OPTIONS = {
     ["httpHosts", "http_hosts", "addresses"],
     ["httpStoredValues", "http_stored_values", "bool"],
     ["rqliteDefaults", "rqlite_defaults", "bool"],
+    ["exclusive", "exclusive", "bool"],
   ],
   Backups: [
     ["url", "url", "url"],

@@ -96,9 +96,10 @@ export interface NodeOptions {
    */
   announce?: boolean | undefined;
   /**
-   * Lets the command line tool attach to the running node, through a socket in the data
-   * directory that only the same user can open. Android and iOS have no such socket. If a
-   * process opens a directory twice, the first call decides. Default: `true`.
+   * Lets other processes and the command line tool use the node, through a socket in the data
+   * directory that only the same user can open. Turning it off implies `exclusive`. Android and
+   * iOS have no such socket. If a process opens a directory twice, the first call decides.
+   * Default: `true`.
    */
   socket?: boolean | undefined;
   /**
@@ -180,6 +181,12 @@ export interface NodeOptions {
    * a load, and stay when the node is opened without this option. Default: `false`.
    */
   rqliteDefaults?: boolean | undefined;
+  /**
+   * Makes opening fail with `CONFIG_IN_USE` if another process has the directory open, instead
+   * of sharing that process's node. Later processes can still share this one's. Default:
+   * `false`.
+   */
+  exclusive?: boolean | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */
@@ -362,6 +369,11 @@ export interface Status {
   feeds: FeedInfo[];
   /** The URL of this node's HTTP server, or `null` if it has none. See `http`. */
   httpUrl: string | null;
+  /**
+   * The ID of the process that runs the node. Other processes that have the directory open are
+   * its clients.
+   */
+  ownerPid: number;
 }
 
 /** A member of the cluster. */

@@ -175,7 +175,8 @@ class ErrorCode:
     BUSY_STREAMS: Final = "BUSY_STREAMS"
     """A stream timed out waiting for a permit, or its thread could not be started."""
     BUSY_ATTACHED: Final = "BUSY_ATTACHED"
-    """100 connections of the command line tool are attached to the node."""
+    """The node's owner has 512 clients, or one client has 100,000 calls in flight or open
+    objects (sessions, streams, live queries)."""
     BUSY_STREAM_IDLE: Final = "BUSY_STREAM_IDLE"
     """A stream was not read within its ``idle_timeout`` (5 minutes by default); rows already
     returned are correct but incomplete."""
@@ -201,11 +202,14 @@ class ErrorCode:
     """The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
     10 minutes; nothing was written."""
     BUSY_READS: Final = "BUSY_READS"
-    """Long reads or heavy writes are delaying a snapshot transfer or a backup."""
+    """Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+    owner exited during a client's backup or upload."""
     BUSY_CHECKPOINT: Final = "BUSY_CHECKPOINT"
-    """Long reads or heavy writes are delaying a snapshot transfer or a backup."""
+    """Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+    owner exited during a client's backup or upload."""
     BUSY_IMAGE: Final = "BUSY_IMAGE"
-    """Long reads or heavy writes are delaying a snapshot transfer or a backup."""
+    """Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+    owner exited during a client's backup or upload."""
     MESSAGE_TOO_LARGE: Final = "MESSAGE_TOO_LARGE"
     """A write or a forwarded result exceeds the maximum message size."""
     TOO_MANY_CONNECTIONS: Final = "TOO_MANY_CONNECTIONS"
@@ -246,18 +250,20 @@ class ErrorCode:
     CONFIG_DATABASE_IN_USE: Final = "CONFIG_DATABASE_IN_USE"
     """Another SQLite library, in this process or another one, has the database file open."""
     CONFIG_ATTACH: Final = "CONFIG_ATTACH"
-    """The running node does not understand the command line tool."""
+    """The process that owns the node runs a version that does not support this client or this
+    call."""
     CONFIG_COMMAND: Final = "CONFIG_COMMAND"
     """A command of the command line tool or its shell is used incorrectly."""
     CONFIG_IN_USE: Final = "CONFIG_IN_USE"
-    """The data directory is open in another process, or in this one with a different
-    ``node_id``, ``listen``, HTTP option or ``rqlite_defaults``."""
+    """The data directory is in use and cannot be shared: this call is ``exclusive``, either
+    side has no ``socket`` or is a check or a recovery, or this process has it open with a
+    different ``node_id``, ``listen``, HTTP option or ``rqlite_defaults``."""
     CONFIG_SQL_FUNCTIONS: Final = "CONFIG_SQL_FUNCTIONS"
     """The application or a library overrides SQLite's functions or collations on every
     connection (``sqlite3_auto_extension``)."""
     CONFIG_FORKED: Final = "CONFIG_FORKED"
-    """This process was forked while its parent had the directory open, or during an operation
-    that the fork could not wait for."""
+    """This process was forked from the directory's owner, so it can only be a client, and no
+    owner is running; or it was forked during an operation that the fork could not wait for."""
     CONFIG_LOGGING: Final = "CONFIG_LOGGING"
     """The log level is unknown, or the Rust program that loads the library already has a
     ``tracing`` subscriber."""
@@ -465,8 +471,9 @@ class ErrorCode:
     MEMBER_REPLACED: Final = "MEMBER_REPLACED"
     """Two data directories with one ``node_id`` are joining at the same time."""
     CONFLICT: Final = "CONFLICT"
-    """A concurrent write changed a result that the transaction had read, or its node lost the
-    write lock while unreachable; nothing was applied."""
+    """A concurrent write changed a result that the transaction had read, its node lost the
+    write lock while unreachable, or the process that owned the node stopped; nothing was
+    applied."""
     CONFLICT_FEED: Final = "CONFLICT_FEED"
     """A feed consumer is not the active one or was inactive for a while, or a transaction
     acknowledged a position twice."""

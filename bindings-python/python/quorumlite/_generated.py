@@ -84,9 +84,10 @@ class Options(TypedDict, total=False):
     find it with ``_quorumlite._tcp.local`` in ``join``. This requires a secret or
     certificates."""
     socket: bool
-    """Lets the command line tool attach to the running node, through a socket in the data
-    directory that only the same user can open. Android and iOS have no such socket. If a
-    process opens a directory twice, the first call decides."""
+    """Lets other processes and the command line tool use the node, through a socket in the data
+    directory that only the same user can open. Turning it off implies ``exclusive``. Android
+    and iOS have no such socket. If a process opens a directory twice, the first call
+    decides."""
     boot: Path | None
     """An SQLite file, such as a backup, that initializes an empty data directory, for a
     standalone node or the first node of a new cluster. It is ignored if the directory already
@@ -143,6 +144,9 @@ class Options(TypedDict, total=False):
     """Turns foreign keys off and accepts strings in double quotes, as rqlite does. These
     settings belong to the whole cluster, so opening needs a leader if they have to change. They
     survive a load, and stay when the node is opened without this option."""
+    exclusive: bool
+    """Makes opening fail with ``CONFIG_IN_USE`` if another process has the directory open,
+    instead of sharing that process's node. Later processes can still share this one's."""
 
 
 _ARGUMENTS = """
@@ -186,9 +190,10 @@ _ARGUMENTS = """
         announce: Announces the node on the local network by multicast DNS once it is a member.
             Other nodes find it with ``_quorumlite._tcp.local`` in ``join``. This requires a
             secret or certificates.
-        socket: Lets the command line tool attach to the running node, through a socket in the
-            data directory that only the same user can open. Android and iOS have no such
-            socket. If a process opens a directory twice, the first call decides.
+        socket: Lets other processes and the command line tool use the node, through a socket in
+            the data directory that only the same user can open. Turning it off implies
+            ``exclusive``. Android and iOS have no such socket. If a process opens a directory
+            twice, the first call decides.
         boot: An SQLite file, such as a backup, that initializes an empty data directory, for a
             standalone node or the first node of a new cluster. It is ignored if the directory
             already has a database. The file is only read, and must not change meanwhile.
@@ -229,7 +234,10 @@ _ARGUMENTS = """
         rqlite_defaults: Turns foreign keys off and accepts strings in double quotes, as rqlite
             does. These settings belong to the whole cluster, so opening needs a leader if they
             have to change. They survive a load, and stay when the node is opened without this
-            option."""
+            option.
+        exclusive: Makes opening fail with ``CONFIG_IN_USE`` if another process has the
+            directory open, instead of sharing that process's node. Later processes can still
+            share this one's."""
 
 
 def expand_options(function: _F) -> _F:
@@ -275,6 +283,7 @@ def expand_options(function: _F) -> _F:
         http_hosts: Sequence[str] | None = None,
         http_stored_values: bool = False,
         rqlite_defaults: bool = False,
+        exclusive: bool = False,
     ) -> Any:
         return function(
             dir,
@@ -315,6 +324,7 @@ def expand_options(function: _F) -> _F:
             http_hosts=http_hosts,
             http_stored_values=http_stored_values,
             rqlite_defaults=rqlite_defaults,
+            exclusive=exclusive,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__
@@ -505,6 +515,9 @@ class Status(Record, Ready):
     """The change feeds, by name, as far as this node has applied the log."""
     http_url: str | None
     """The URL of this node's HTTP server, or ``None`` if it has none. See ``http``."""
+    owner_pid: int
+    """The ID of the process that runs the node. Other processes that have the directory open
+    are its clients."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -547,6 +560,7 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["write_lock_waiters"],
         [*map(make_feed_info, fields["feeds"])],
         fields["http_url"],
+        fields["owner_pid"],
     )
 
 

@@ -35,4 +35,5 @@ pub(super) const URL_OPTIONS: &[(&str, &str)] = &[
     ("http_hosts", "list"),
     ("http_stored_values", "bool"),
     ("rqlite_defaults", "bool"),
+    ("exclusive", "bool"),
 ];

@@ -31,6 +31,9 @@ pub struct Hello {
     pub address: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "11")]
     pub feature_versions: ::core::option::Option<FeatureVersions>,
+    /// See `Local::instance`. Empty from older versions.
+    #[prost(bytes = "vec", tag = "12")]
+    pub instance: ::prost::alloc::vec::Vec<u8>,
 }
 /// The feature versions that a build supports. Older releases support only the announced one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -49,7 +49,7 @@ class Node(ClusterMethods, FeedMethods):
     that needs the cluster may raise ``UnavailableError`` or ``TimeoutError``.
 
     After ``close``, calls raise ``ClosedError``. In a child of ``os.fork()`` they raise
-    ``InterfaceError``: open nodes after the fork, or use multiprocessing's ``spawn`` method.
+    ``InterfaceError``: open the directory again in the child.
     """
 
     __slots__ = ("__weakref__", "_dir")
@@ -468,6 +468,11 @@ class Node(ClusterMethods, FeedMethods):
                 (``QUEUE_NOT_WRITTEN``).
         """
         self._native.close().wait()
+
+    @property
+    def is_owner(self) -> bool:
+        """Whether this process runs the node, as opposed to calling the process that does."""
+        return self._native.is_owner
 
     @property
     def closed(self) -> bool:

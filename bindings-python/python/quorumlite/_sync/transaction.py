@@ -15,6 +15,7 @@ from .streams import RowStream
 
 if TYPE_CHECKING:
     from typing_extensions import Self
+_BLOCKING = True
 
 
 @final
@@ -51,7 +52,7 @@ class Transaction(Handle[NativeTransaction]):
             ConflictError, BusyError: The transaction took too long and lost its snapshot. Its
                 earlier statements can still be committed.
         """
-        return self._native.query(sql, params).wait()
+        return self._native.query(sql, params, _BLOCKING).wait()
 
     def query_stream(self, sql: str, params: Params = None) -> RowStream:
         """Stream a result of any size that includes this transaction's writes.
@@ -68,7 +69,7 @@ class Transaction(Handle[NativeTransaction]):
             ProgrammingError: The SQL or its parameters are invalid.
             IntegrityError: A constraint failed.
         """
-        return self._native.execute(sql, params).wait()
+        return self._native.execute(sql, params, _BLOCKING).wait()
 
     def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, each given as ``"sql"`` or ``("sql", params)``.

@@ -166,7 +166,8 @@ public enum ErrorCode {
     public static let `busyDisk` = "BUSY_DISK"
     /// A stream timed out waiting for a permit, or its thread could not be started.
     public static let `busyStreams` = "BUSY_STREAMS"
-    /// 100 connections of the command line tool are attached to the node.
+    /// The node's owner has 512 clients, or one client has 100,000 calls in flight or open
+    /// objects (sessions, streams, live queries).
     public static let `busyAttached` = "BUSY_ATTACHED"
     /// A stream was not read within its `idle_timeout` (5 minutes by default); rows already
     /// returned are correct but incomplete.
@@ -192,11 +193,14 @@ public enum ErrorCode {
     /// The cluster keeps a million idempotency keys, or 256 MiB of them, and none is older than
     /// 10 minutes; nothing was written.
     public static let `busyKeys` = "BUSY_KEYS"
-    /// Long reads or heavy writes are delaying a snapshot transfer or a backup.
+    /// Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+    /// owner exited during a client's backup or upload.
     public static let `busyReads` = "BUSY_READS"
-    /// Long reads or heavy writes are delaying a snapshot transfer or a backup.
+    /// Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+    /// owner exited during a client's backup or upload.
     public static let `busyCheckpoint` = "BUSY_CHECKPOINT"
-    /// Long reads or heavy writes are delaying a snapshot transfer or a backup.
+    /// Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+    /// owner exited during a client's backup or upload.
     public static let `busyImage` = "BUSY_IMAGE"
     /// A write or a forwarded result exceeds the maximum message size.
     public static let `messageTooLarge` = "MESSAGE_TOO_LARGE"
@@ -236,18 +240,20 @@ public enum ErrorCode {
     public static let `configReadOnly` = "CONFIG_READ_ONLY"
     /// Another SQLite library, in this process or another one, has the database file open.
     public static let `configDatabaseInUse` = "CONFIG_DATABASE_IN_USE"
-    /// The running node does not understand the command line tool.
+    /// The process that owns the node runs a version that does not support this client or this
+    /// call.
     public static let `configAttach` = "CONFIG_ATTACH"
     /// A command of the command line tool or its shell is used incorrectly.
     public static let `configCommand` = "CONFIG_COMMAND"
-    /// The data directory is open in another process, or in this one with a different
-    /// `node_id`, `listen`, HTTP option or `rqlite_defaults`.
+    /// The data directory is in use and cannot be shared: this call is `exclusive`, either side
+    /// has no `socket` or is a check or a recovery, or this process has it open with a
+    /// different `node_id`, `listen`, HTTP option or `rqlite_defaults`.
     public static let `configInUse` = "CONFIG_IN_USE"
     /// The application or a library overrides SQLite's functions or collations on every
     /// connection (`sqlite3_auto_extension`).
     public static let `configSqlFunctions` = "CONFIG_SQL_FUNCTIONS"
-    /// This process was forked while its parent had the directory open, or during an operation
-    /// that the fork could not wait for.
+    /// This process was forked from the directory's owner, so it can only be a client, and no
+    /// owner is running; or it was forked during an operation that the fork could not wait for.
     public static let `configForked` = "CONFIG_FORKED"
     /// The log level is unknown, or the Rust program that loads the library already has a
     /// `tracing` subscriber.
@@ -449,8 +455,9 @@ public enum ErrorCode {
     public static let `closed` = "CLOSED"
     /// Two data directories with one `node_id` are joining at the same time.
     public static let `memberReplaced` = "MEMBER_REPLACED"
-    /// A concurrent write changed a result that the transaction had read, or its node lost the
-    /// write lock while unreachable; nothing was applied.
+    /// A concurrent write changed a result that the transaction had read, its node lost the
+    /// write lock while unreachable, or the process that owned the node stopped; nothing was
+    /// applied.
     public static let `conflict` = "CONFLICT"
     /// A feed consumer is not the active one or was inactive for a while, or a transaction
     /// acknowledged a position twice.

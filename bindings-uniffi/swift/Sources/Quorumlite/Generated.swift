@@ -125,9 +125,10 @@ public struct Config: Sendable, Hashable {
     /// nodes find it with `_quorumlite._tcp.local` in `join`. This requires a secret or
     /// certificates.
     public var announce: Bool
-    /// Lets the command line tool attach to the running node, through a socket in the data
-    /// directory that only the same user can open. Android and iOS have no such socket. If a
-    /// process opens a directory twice, the first call decides.
+    /// Lets other processes and the command line tool use the node, through a socket in the
+    /// data directory that only the same user can open. Turning it off implies `exclusive`.
+    /// Android and iOS have no such socket. If a process opens a directory twice, the first
+    /// call decides.
     public var socket: Bool
     /// An SQLite file, such as a backup, that initializes an empty data directory, for a
     /// standalone node or the first node of a new cluster. It is ignored if the directory
@@ -184,6 +185,9 @@ public struct Config: Sendable, Hashable {
     /// settings belong to the whole cluster, so opening needs a leader if they have to change.
     /// They survive a load, and stay when the node is opened without this option.
     public var rqliteDefaults: Bool
+    /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
+    /// instead of sharing that process's node. Later processes can still share this one's.
+    public var exclusive: Bool
 
     public init(
         directory: String,
@@ -223,7 +227,8 @@ public struct Config: Sendable, Hashable {
         httpOrigins: [String] = [],
         httpHosts: [String] = [],
         httpStoredValues: Bool = false,
-        rqliteDefaults: Bool = false
+        rqliteDefaults: Bool = false,
+        exclusive: Bool = false
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -263,6 +268,7 @@ public struct Config: Sendable, Hashable {
         self.httpHosts = httpHosts
         self.httpStoredValues = httpStoredValues
         self.rqliteDefaults = rqliteDefaults
+        self.exclusive = exclusive
     }
 
     var native: QuorumliteFFI.Config {
@@ -304,7 +310,8 @@ public struct Config: Sendable, Hashable {
             httpOrigins: httpOrigins,
             httpHosts: httpHosts,
             httpStoredValues: httpStoredValues,
-            rqliteDefaults: rqliteDefaults
+            rqliteDefaults: rqliteDefaults,
+            exclusive: exclusive
         )
     }
 }
@@ -514,6 +521,9 @@ public struct Status: Sendable, Hashable {
     public let feeds: [FeedInfo]
     /// The URL of this node's HTTP server, or `nil` if it has none. See `Config.http`.
     public let httpUrl: String?
+    /// The ID of the process that runs the node. Other processes that have the directory open
+    /// are its clients.
+    public let ownerPid: UInt32
 }
 
 extension Status {
@@ -556,6 +566,7 @@ extension Status {
         writeLockWaiters = native.writeLockWaiters
         feeds = native.feeds.map { FeedInfo($0) }
         httpUrl = native.httpUrl
+        ownerPid = native.ownerPid
     }
 }
 

@@ -40,6 +40,7 @@ pub struct Status {
     pub write_lock_waiters: u64,
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
+    pub owner_pid: u32,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -83,6 +84,7 @@ impl From<quorumlite::Status> for Status {
             write_lock_waiters: from.write_lock_waiters,
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
+            owner_pid: from.owner_pid,
         }
     }
 }

@@ -209,7 +209,10 @@ public object ErrorCode {
     public const val BUSY_DISK: String = "BUSY_DISK"
     /** A stream timed out waiting for a permit, or its thread could not be started. */
     public const val BUSY_STREAMS: String = "BUSY_STREAMS"
-    /** 100 connections of the command line tool are attached to the node. */
+    /**
+     * The node's owner has 512 clients, or one client has 100,000 calls in flight or open
+     * objects (sessions, streams, live queries).
+     */
     public const val BUSY_ATTACHED: String = "BUSY_ATTACHED"
     /**
      * A stream was not read within its `idle_timeout` (5 minutes by default); rows already
@@ -251,11 +254,20 @@ public object ErrorCode {
      * 10 minutes; nothing was written.
      */
     public const val BUSY_KEYS: String = "BUSY_KEYS"
-    /** Long reads or heavy writes are delaying a snapshot transfer or a backup. */
+    /**
+     * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+     * owner exited during a client's backup or upload.
+     */
     public const val BUSY_READS: String = "BUSY_READS"
-    /** Long reads or heavy writes are delaying a snapshot transfer or a backup. */
+    /**
+     * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+     * owner exited during a client's backup or upload.
+     */
     public const val BUSY_CHECKPOINT: String = "BUSY_CHECKPOINT"
-    /** Long reads or heavy writes are delaying a snapshot transfer or a backup. */
+    /**
+     * Long reads or heavy writes are delaying a snapshot transfer or a backup, or the node's
+     * owner exited during a client's backup or upload.
+     */
     public const val BUSY_IMAGE: String = "BUSY_IMAGE"
     /** A write or a forwarded result exceeds the maximum message size. */
     public const val MESSAGE_TOO_LARGE: String = "MESSAGE_TOO_LARGE"
@@ -305,13 +317,17 @@ public object ErrorCode {
     public const val CONFIG_READ_ONLY: String = "CONFIG_READ_ONLY"
     /** Another SQLite library, in this process or another one, has the database file open. */
     public const val CONFIG_DATABASE_IN_USE: String = "CONFIG_DATABASE_IN_USE"
-    /** The running node does not understand the command line tool. */
+    /**
+     * The process that owns the node runs a version that does not support this client or this
+     * call.
+     */
     public const val CONFIG_ATTACH: String = "CONFIG_ATTACH"
     /** A command of the command line tool or its shell is used incorrectly. */
     public const val CONFIG_COMMAND: String = "CONFIG_COMMAND"
     /**
-     * The data directory is open in another process, or in this one with a different `node_id`,
-     * `listen`, HTTP option or `rqlite_defaults`.
+     * The data directory is in use and cannot be shared: this call is `exclusive`, either side
+     * has no `socket` or is a check or a recovery, or this process has it open with a different
+     * `node_id`, `listen`, HTTP option or `rqlite_defaults`.
      */
     public const val CONFIG_IN_USE: String = "CONFIG_IN_USE"
     /**
@@ -320,8 +336,8 @@ public object ErrorCode {
      */
     public const val CONFIG_SQL_FUNCTIONS: String = "CONFIG_SQL_FUNCTIONS"
     /**
-     * This process was forked while its parent had the directory open, or during an operation
-     * that the fork could not wait for.
+     * This process was forked from the directory's owner, so it can only be a client, and no
+     * owner is running; or it was forked during an operation that the fork could not wait for.
      */
     public const val CONFIG_FORKED: String = "CONFIG_FORKED"
     /**
@@ -581,8 +597,9 @@ public object ErrorCode {
     /** Two data directories with one `node_id` are joining at the same time. */
     public const val MEMBER_REPLACED: String = "MEMBER_REPLACED"
     /**
-     * A concurrent write changed a result that the transaction had read, or its node lost the
-     * write lock while unreachable; nothing was applied.
+     * A concurrent write changed a result that the transaction had read, its node lost the
+     * write lock while unreachable, or the process that owned the node stopped; nothing was
+     * applied.
      */
     public const val CONFLICT: String = "CONFLICT"
     /**

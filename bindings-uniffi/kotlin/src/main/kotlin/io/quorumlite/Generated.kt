@@ -125,9 +125,10 @@ public data class Config(
      */
     val announce: Boolean = false,
     /**
-     * Lets the command line tool attach to the running node, through a socket in the data
-     * directory that only the same user can open. Android and iOS have no such socket. If a
-     * process opens a directory twice, the first call decides.
+     * Lets other processes and the command line tool use the node, through a socket in the data
+     * directory that only the same user can open. Turning it off implies `exclusive`. Android
+     * and iOS have no such socket. If a process opens a directory twice, the first call
+     * decides.
      */
     val socket: Boolean = true,
     /**
@@ -212,12 +213,17 @@ public data class Config(
      * They survive a load, and stay when the node is opened without this option.
      */
     val rqliteDefaults: Boolean = false,
+    /**
+     * Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
+     * instead of sharing that process's node. Later processes can still share this one's.
+     */
+    val exclusive: Boolean = false,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults)"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, exclusive=$exclusive)"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -259,6 +265,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     httpHosts = httpHosts.let { addresses(it, "httpHosts") },
     httpStoredValues = httpStoredValues,
     rqliteDefaults = rqliteDefaults,
+    exclusive = exclusive,
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */
@@ -467,6 +474,11 @@ public data class Status(
     val feeds: List<FeedInfo>,
     /** The URL of this node's HTTP server, or `null` if it has none. See `Config.http`. */
     val httpUrl: String?,
+    /**
+     * The ID of the process that runs the node. Other processes that have the directory open
+     * are its clients.
+     */
+    val ownerPid: Int,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -508,6 +520,7 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     writeLockWaiters = writeLockWaiters.toLong(),
     feeds = feeds.map { it.toPublic() },
     httpUrl = httpUrl,
+    ownerPid = ownerPid.toInt(),
 )
 
 /** A member of the cluster. */

@@ -131,9 +131,10 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(announce = value) }
 
     /**
-     * Lets the command line tool attach to the running node, through a socket in the data
-     * directory that only the same user can open. Android and iOS have no such socket. If a
-     * process opens a directory twice, the first call decides.
+     * Lets other processes and the command line tool use the node, through a socket in the data
+     * directory that only the same user can open. Turning it off implies `exclusive`. Android
+     * and iOS have no such socket. If a process opens a directory twice, the first call
+     * decides.
      */
     public fun socket(value: Boolean): ConfigBuilder =
         apply { config = config.copy(socket = value) }
@@ -256,4 +257,11 @@ public class ConfigBuilder(dir: String) {
      */
     public fun rqliteDefaults(value: Boolean): ConfigBuilder =
         apply { config = config.copy(rqliteDefaults = value) }
+
+    /**
+     * Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
+     * instead of sharing that process's node. Later processes can still share this one's.
+     */
+    public fun exclusive(value: Boolean): ConfigBuilder =
+        apply { config = config.copy(exclusive = value) }
 }
