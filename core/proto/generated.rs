@@ -24,7 +24,8 @@ pub struct Hello {
     /// The highest log index that the client may have seen through earlier owners.
     #[prost(uint64, tag = "8")]
     pub position: u64,
-    /// The locks that the client may hold.
+    /// The locks that the client may hold. The end of the main connection releases them only if it has
+    /// carried a request, because a client may give up on a handshake and try again.
     #[prost(message, repeated, tag = "9")]
     pub claims: ::prost::alloc::vec::Vec<Claim>,
     /// When reconnecting, the earlier `Owner.directory_id`. Any other directory refuses the client.
@@ -84,7 +85,7 @@ pub struct Request {
     /// Objects to drop first.
     #[prost(uint64, repeated, tag = "3")]
     pub released: ::prost::alloc::vec::Vec<u64>,
-    #[prost(oneof = "request::Body", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(oneof = "request::Body", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
     pub body: ::core::option::Option<request::Body>,
 }
 /// Nested message and enum types in `Request`.
@@ -116,6 +117,9 @@ pub mod request {
         Admin(super::AdminCall),
         #[prost(message, tag = "14")]
         Backup(super::BackupCall),
+        /// Ends the client's connections, but keeps its locks, because it will connect again.
+        #[prost(message, tag = "15")]
+        Disconnect(super::Empty),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -473,9 +477,6 @@ pub struct Commits {
     pub commits: ::prost::alloc::vec::Vec<Commit>,
     #[prost(message, repeated, tag = "2")]
     pub tables: ::prost::alloc::vec::Vec<ChangedTable>,
-    /// Only for `fetch_feed`: the feed's newest position before they were read.
-    #[prost(uint64, tag = "3")]
-    pub newest: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangedTable {

@@ -206,8 +206,8 @@ export const ErrorCode = {
   /** A stream timed out waiting for a permit, or its thread could not be started. */
   BUSY_STREAMS: "BUSY_STREAMS",
   /**
-   * The node's owner has 512 clients, or one client has 100,000 calls in flight or open objects
-   * (sessions, streams, live queries).
+   * The node's owner has 512 clients, or one client has 10,000 locks, or 100,000 calls in
+   * flight or open objects (sessions, streams, live queries).
    */
   BUSY_ATTACHED: "BUSY_ATTACHED",
   /**

@@ -175,8 +175,8 @@ class ErrorCode:
     BUSY_STREAMS: Final = "BUSY_STREAMS"
     """A stream timed out waiting for a permit, or its thread could not be started."""
     BUSY_ATTACHED: Final = "BUSY_ATTACHED"
-    """The node's owner has 512 clients, or one client has 100,000 calls in flight or open
-    objects (sessions, streams, live queries)."""
+    """The node's owner has 512 clients, or one client has 10,000 locks, or 100,000 calls in
+    flight or open objects (sessions, streams, live queries)."""
     BUSY_STREAM_IDLE: Final = "BUSY_STREAM_IDLE"
     """A stream was not read within its ``idle_timeout`` (5 minutes by default); rows already
     returned are correct but incomplete."""

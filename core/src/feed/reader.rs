@@ -65,8 +65,7 @@ impl FeedReader {
     }
 
     /// Waits for unacknowledged commits after `after`, for the consumer with this fencing token.
-    /// Also returns the feed's newest position before they were read.
-    pub(crate) async fn fetch(mut self, token: u64, after: u64) -> Result<(Vec<Commit>, u64)> {
+    pub(crate) async fn fetch(mut self, token: u64, after: u64) -> Result<Vec<Commit>> {
         // The token is a log index that no acknowledgement of an earlier consumer follows.
         self.node.core()?.replica.wait_applied(token, env::now() + FOREVER).await?;
         loop {
@@ -74,7 +73,7 @@ impl FeedReader {
             let after = acknowledged.max(after);
             let commits = if newest > after { self.read(after).await? } else { Vec::new() };
             if commits.first().is_some_and(|first| first.position == after + 1) {
-                return Ok((commits, newest));
+                return Ok(commits);
             }
             // A gap means that an acknowledgement or a drop was applied since `positions`.
             self.changed().await?;

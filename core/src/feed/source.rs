@@ -53,14 +53,12 @@ impl FeedSource {
     }
 
     /// See [`FeedReader::fetch`].
-    pub(super) async fn fetch(&self, token: u64, after: u64) -> Result<(Vec<Commit>, u64)> {
+    pub(super) async fn fetch(&self, token: u64, after: u64) -> Result<Vec<Commit>> {
         match self.clone() {
             FeedSource::Local(reader) => reader.fetch(token, after).await,
             FeedSource::Remote(node, id) => {
                 let call = Call::FetchFeed(FetchFeed { feed: Some(id), token, after });
-                let commits = commits(node.long_poll(call, None).await?)?;
-                let newest = commits.newest;
-                Ok((commits.into_vec()?, newest))
+                commits(node.long_poll(call, None).await?)?.into_vec()
             }
         }
     }

@@ -12,4 +12,4 @@ pub use acquire::LockOptions;
 pub(crate) use acquire::{Queues, lock, release_abandoned, try_lock, wait_until_free};
 pub use held::Lock;
 pub use watch::LockHolder;
-pub(crate) use watch::{lock_holder, next_lock_holder};
+pub(crate) use watch::{check_name, lock_holder, next_lock_holder};

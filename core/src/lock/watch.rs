@@ -126,7 +126,7 @@ impl<'a> LeaseWatcher<'a> {
     }
 }
 
-pub(super) fn check_name(name: &str) -> Result<()> {
+pub(crate) fn check_name(name: &str) -> Result<()> {
     if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
         let message = format!("a lock name must have 1 to {LONGEST_NAME} bytes and no NUL");
         return Err(Error::config("CONFIG_LOCK", message));

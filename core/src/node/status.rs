@@ -29,6 +29,8 @@ impl Node {
     ///
     /// If another process owns the node, this waits for it for up to 100 ms, and otherwise returns
     /// its last answer. [`Status::not_serving`] reports an owner that is gone or has timed out.
+    /// On a runtime with one thread, waiting needs a spare connection, which closes after ten idle
+    /// seconds. Without one, this returns the last answer at once and requests a new one.
     ///
     /// # Errors
     /// `Closed`.
@@ -62,7 +64,8 @@ impl Node {
     /// missed between [`Node::status`] and the first event. It ends when this handle closes.
     ///
     /// When another process takes over the node, the stream again reports the current leader and
-    /// faults. Other events during the takeover may be missing.
+    /// faults. Other events during the takeover may be missing. So may the first ones, in the cases
+    /// where [`Node::status`] returns the last answer.
     ///
     /// # Errors
     /// `Closed`.

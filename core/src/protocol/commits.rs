@@ -43,7 +43,7 @@ impl Commits {
             Commit { position, index, time_us, last, snapshot, changes }
         };
         let commits = commits.into_iter().map(encode).collect();
-        Commits { commits, tables, newest: 0 }
+        Commits { commits, tables }
     }
 
     pub(crate) fn into_vec(self) -> Result<Vec<changes::Commit>> {

@@ -1,18 +1,17 @@
 //! The messages between a node's owner and its clients, which `core/proto/ipc.proto` defines.
 
-mod frames;
 mod commits;
-mod writes;
-
+mod frames;
 #[allow(clippy::large_enum_variant, clippy::enum_variant_names, reason = "generated code")]
 mod messages {
     include!("../../proto/generated.rs");
 }
 mod outbox;
 mod proxy;
+pub(crate) mod status;
 #[cfg(test)]
 mod tests;
-pub(crate) mod status;
+mod writes;
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

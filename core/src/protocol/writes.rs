@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::ExternalId;
 use quorumlite_cluster::consensus::codec::client_from_bytes;
@@ -10,6 +10,9 @@ use quorumlite_sqlite::CommandResult;
 use quorumlite_sqlite::leases::ClaimResult;
 
 use super::{Claim, ClaimAction, RequestId};
+
+/// The limit on one client's locks, which bounds the owner's memory and the size of a `Hello`.
+const MAX_CLAIMS: usize = 10_000;
 
 impl From<ExternalId> for RequestId {
     fn from(id: ExternalId) -> RequestId {
@@ -31,8 +34,10 @@ impl TryFrom<RequestId> for ExternalId {
 pub(crate) struct ClaimSet(Mutex<BTreeMap<i64, Claim>>);
 
 impl ClaimSet {
+    /// Ignores claims beyond the limit, whose leases then expire.
     pub(crate) fn new(claims: Vec<Claim>) -> ClaimSet {
-        ClaimSet(Mutex::new(claims.into_iter().map(|claim| (claim.holder, claim)).collect()))
+        let claims = claims.into_iter().take(MAX_CLAIMS);
+        ClaimSet(Mutex::new(claims.map(|claim| (claim.holder, claim)).collect()))
     }
 
     pub(crate) fn to_vec(&self) -> Vec<Claim> {
@@ -48,7 +53,7 @@ impl ClaimSet {
         write: impl Future<Output = CommandResult>,
     ) -> CommandResult {
         let holder = claim.holder;
-        let was_recorded = self.0.lock().insert(holder, claim).is_some();
+        let was_recorded = action == ClaimAction::Release || self.record(claim)?;
         let result = write.await;
         let may_hold = match &result {
             Ok(results) => matches!(
@@ -62,5 +67,36 @@ impl ClaimSet {
             self.0.lock().remove(&holder);
         }
         result
+    }
+
+    /// Returns whether the claim was recorded already.
+    fn record(&self, claim: Claim) -> Result<bool> {
+        let mut claims = self.0.lock();
+        if claims.len() >= MAX_CLAIMS && !claims.contains_key(&claim.holder) {
+            let message = format!("a client can hold at most {MAX_CLAIMS} locks: release some");
+            return Err(Error::new(ErrorKind::Busy, "BUSY_ATTACHED", message));
+        }
+        Ok(claims.insert(claim.holder, claim).is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_full_set_refuses_only_new_claims() {
+        let claim = |holder: i64| Claim { holder, ..Claim::default() };
+        let claims = ClaimSet::new((0..=MAX_CLAIMS as i64).map(claim).collect());
+        assert_eq!(claims.to_vec().len(), MAX_CLAIMS);
+        for (holder, action, code) in [
+            (-1, ClaimAction::Take, "BUSY_ATTACHED"),
+            (0, ClaimAction::Renew, "CLOSED"),
+            (0, ClaimAction::Release, "CLOSED"),
+            (-1, ClaimAction::Take, "CLOSED"),
+        ] {
+            let result = claims.track(claim(holder), action, async { Err(Error::closed()) }).await;
+            assert_eq!(result.unwrap_err().code(), code);
+        }
     }
 }

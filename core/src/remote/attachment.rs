@@ -21,7 +21,7 @@ use crate::protocol::{Hello, Owner, to_micros};
 
 /// Creates a client's links, and holds what each new owner must learn about the client.
 pub(crate) struct Dialer {
-    pub(super) dir: PathBuf,
+    dir: PathBuf,
     pub(super) timeout: Duration,
     pub(super) consistency: Consistency,
     pub(super) write_state: WriteState,

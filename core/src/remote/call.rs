@@ -70,7 +70,7 @@ impl Link {
 
     /// Like [`Link::call`], on a thread that may have no runtime. Runs the checks of `cancel`.
     /// Returns `None`, and cancels the call, if it has no reply within `limit` for any reason.
-    /// Without a direct connection, the limit is at most 100 ms.
+    /// Without a direct connection, the limit is at most 100 ms, and zero on a runtime's only thread.
     pub(crate) fn call_blocking(
         &self,
         body: &request::Body,
@@ -82,6 +82,9 @@ impl Link {
         let mut call = Call::start(self.shared(), body, timeout, true).ok()?;
         while !cancel.ended() {
             let is_direct = call.exchange.is_some();
+            if !is_direct && self.shared().runtime.may_need_this_thread() {
+                return None;
+            }
             let limit = if is_direct { limit } else { limit.min(MAIN_BLOCKING_LIMIT) };
             let wait = limit.checked_sub(env::since(started))?.min(CHECK_INTERVAL);
             let result = if is_direct {
@@ -163,8 +166,10 @@ impl<'a> Call<'a> {
                 self.send(exchange.request, true).err().map(Err)
             }
             Outcome::Lost => {
-                shared.close();
-                Some(Err(CallError::Lost))
+                // The receiver fails when the link has ended.
+                self.receiver = Some(shared.register(self.id));
+                shared.request_disconnect();
+                None
             }
         }
     }
@@ -182,7 +187,7 @@ impl<'a> Call<'a> {
                     shared.deliver(reply);
                 }
                 Some(Outcome::Unread) => _ = shared.outbox.send(exchange.request),
-                Some(Outcome::Lost) | None => shared.close(),
+                Some(Outcome::Lost) | None => shared.request_disconnect(),
             }
         });
     }

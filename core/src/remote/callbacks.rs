@@ -25,8 +25,8 @@ type Group = Arc<Mutex<Option<Box<dyn Aggregate>>>>;
 pub(super) struct CallbackRunner {
     outbox: Arc<Outbox>,
     sets: Mutex<HashMap<u64, Arc<Registered>>>,
-    /// The invocations that the owner waits for.
-    running: Mutex<HashMap<u64, CancelOnDrop>>,
+    /// The invocations that the owner waits for, each with the ID of its set.
+    running: Mutex<HashMap<u64, (u64, CancelOnDrop)>>,
 }
 
 struct Registered {
@@ -35,16 +35,24 @@ struct Registered {
     groups: Mutex<HashMap<u32, Group>>,
 }
 
-/// Unregisters a set of callbacks when dropped.
+/// Unregisters and interrupts a set of callbacks when dropped.
 pub(crate) struct CallbackGuard {
     runner: Arc<CallbackRunner>,
     id: u64,
+}
+
+impl CallbackGuard {
+    /// Makes [`Callbacks::should_stop`] true in the invocations that have arrived so far.
+    pub(crate) fn interrupt(&self) {
+        self.runner.running.lock().retain(|_, (set, _)| *set != self.id);
+    }
 }
 
 impl Drop for CallbackGuard {
     fn drop(&mut self) {
         // The application's destructors run after unlocking.
         let _removed = self.runner.sets.lock().remove(&self.id);
+        self.interrupt();
     }
 }
 
@@ -76,6 +84,11 @@ impl CallbackRunner {
             self.running.lock().remove(&invocation);
             return;
         }
+        let (runner, cancel) = (self.clone(), Cancel::new());
+        // This precedes the lookup, so that a dropped guard either hides the set or interrupts it.
+        if method != "abandon" {
+            self.running.lock().insert(invocation, (set, cancel.on_drop()));
+        }
         let set = self.sets.lock().get(&set).cloned();
         let group = set.as_ref().and_then(|set| match method.as_str() {
             "call" => None,
@@ -85,8 +98,6 @@ impl CallbackRunner {
         if method == "abandon" {
             return;
         }
-        let (runner, cancel) = (self.clone(), Cancel::new());
-        self.running.lock().insert(invocation, cancel.on_drop());
         drop(env::blocking::run(move || {
             let _read = ActiveRead::begin(env::now() + FOREVER, &cancel);
             let body = set.as_ref().and_then(|set| set.bodies.get(callback as usize));

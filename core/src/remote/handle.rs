@@ -1,6 +1,5 @@
 //! [`RemoteNode`]: the state of one handle that was opened as a client.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -131,9 +130,9 @@ impl RemoteNode {
         }))
     }
 
-    /// The canonical path of the data directory.
-    pub(crate) fn dir(&self) -> &Path {
-        &self.handle.attachment.dialer.dir
+    /// The source of links, for tasks that must not keep the handle open.
+    pub(super) fn attachment(&self) -> Arc<Attachment> {
+        self.handle.attachment.clone()
     }
 
     /// The highest log index that this handle has written or may have read.

@@ -25,6 +25,9 @@ use crate::protocol::{
     frame, from_micros, reply, request, request_frame, unexpected,
 };
 
+/// How long a broken link tries to send its last requests.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Why a call has no reply.
 #[derive(Debug)]
 pub(crate) enum CallError {
@@ -96,6 +99,8 @@ impl Link {
             received: AtomicU64::new(0),
             has_pinged: AtomicBool::new(false),
         });
+        // Confirms the handshake: see `Hello.claims`.
+        shared.outbox.send(frame(&Request::default()));
         env::spawn(run(CloseOnDrop(shared.clone()), stream, reader));
         let link = Link(Arc::new(CloseOnDrop(shared)));
         // With one direct connection, the first synchronous calls do not depend on the runtime.
@@ -160,6 +165,9 @@ async fn run(link: CloseOnDrop, stream: Arc<Stream>, mut reader: FrameReader) {
                 _ => shared.deliver(reply),
             }
         }
+        // After a malformed reply the owner is still running.
+        shared.request_disconnect();
+        _ = env::timeout(FLUSH_TIMEOUT, shared.outbox.drained_to(0)).await;
     };
     tokio::select! {
         biased;
@@ -254,7 +262,13 @@ impl Shared {
         Error::new(ErrorKind::Timeout, "TIMEOUT", message)
     }
 
-    pub(super) fn close(&self) {
+    /// Asks the owner to end the link. If this side ended it, the owner would release the client's
+    /// locks while they are still in use.
+    pub(super) fn request_disconnect(&self) {
+        self.outbox.send(request_frame(&Request::default(), &request::Body::Disconnect(Empty {})));
+    }
+
+    fn close(&self) {
         self.ended.cancel();
         self.outbox.close();
         self.pool.close();

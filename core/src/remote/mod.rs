@@ -2,25 +2,25 @@
 //!
 //! A [`Link`] connects to one owner. A [`RemoteNode`] outlives its links.
 
+mod admin;
+mod attachment;
 mod call;
 mod callbacks;
 mod cursor;
 mod direct;
-mod attachment;
-mod admin;
 mod events;
 mod handle;
 mod handshake;
 mod link;
 mod reads;
-mod subscriptions;
 mod status;
+mod subscriptions;
 mod writes;
 
+pub(crate) use attachment::{Attachment, Dialer};
 pub(crate) use callbacks::CallbackGuard;
 pub use direct::blocking;
 pub(crate) use direct::may_block;
-pub(crate) use attachment::{Attachment, Dialer};
 pub(crate) use handle::RemoteNode;
 pub(crate) use link::{CallError, Link, RemoteObject};
 pub(crate) use writes::PendingRequest;

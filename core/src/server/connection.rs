@@ -185,8 +185,8 @@ impl Registration {
             biased;
             () = disconnecting => false,
             () = client.outbox.run(stream) => false,
-            end = client.ended.unless(receiving) => {
-                end.is_ok_and(|end| end.kind() != io::ErrorKind::InvalidData) && !client.ended.ended()
+            has_left = client.ended.unless(receiving) => {
+                has_left.unwrap_or(false) && !client.ended.ended()
             }
         }
     }
@@ -199,14 +199,17 @@ impl Drop for Registration {
     }
 }
 
-/// Starts each call in request order. Only one that has to wait gets a task.
-async fn receive(client: &Arc<Client>, stream: &Stream, reader: &mut FrameReader) -> io::Error {
+/// Starts each call in request order. Only one that has to wait gets a task. Returns whether
+/// the client closed a connection that it had begun to use.
+async fn receive(client: &Arc<Client>, stream: &Stream, reader: &mut FrameReader) -> bool {
+    let mut was_used = false;
     loop {
         client.outbox.drained_to(MAX_UNSENT_BYTES).await;
         let request = match reader.receive::<Request>(stream).await {
             Ok(request) => request,
-            Err(error) => return error,
+            Err(error) => return was_used && error.kind() != io::ErrorKind::InvalidData,
         };
+        was_used = true;
         let client = client.clone();
         let mut call = boxed(async move {
             dispatch::answer(&client, request, false, |reply| _ = client.outbox.send(reply)).await;

@@ -54,6 +54,8 @@ fn serve(client: &Arc<Client>, stream: Arc<BlockingStream>, mut reader: FrameRea
     };
     match error.kind() {
         io::ErrorKind::InvalidData => client.disconnect(),
+        // A call may have run without a reply, and the client would take this message for one.
+        _ if client.ended.ended() => {}
         _ => write(&stream, &frame(&dispatch::moved())),
     }
 }

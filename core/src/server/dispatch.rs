@@ -39,6 +39,7 @@ pub(super) async fn answer(
     let mut body = match body {
         Some(Body::Cancel(call)) => return client.cancel(call),
         Some(Body::CallbackResult(result)) => return client.invocations.complete(result),
+        Some(Body::Disconnect(_)) => return client.disconnect(),
         Some(Body::Ping(_)) => return finish(Ok(Reply::default())),
         Some(body) => body,
         None if id == 0 => return,
@@ -105,7 +106,7 @@ fn route<'a>(
         Body::Transaction(call) => boxed(transactions::handle(client, call, timeout)),
         Body::Admin(call) => boxed(admin::handle(client, call, timeout)),
         Body::Backup(call) => boxed(backups::handle(client, call, timeout)),
-        Body::Cancel(_) | Body::Ping(_) | Body::CallbackResult(_) => {
+        Body::Cancel(_) | Body::Ping(_) | Body::CallbackResult(_) | Body::Disconnect(_) => {
             boxed(async { Err(unsupported()) })
         }
     }

@@ -3,9 +3,9 @@
 //! [`listener`] accepts connections, [`connection`] and [`direct`] serve them, and [`dispatch`]
 //! passes each call to the module for its family. [`handover`] orders the shutdown.
 
-mod callbacks;
 mod admin;
 mod backups;
+mod callbacks;
 mod client;
 mod connection;
 mod direct;
@@ -13,11 +13,11 @@ mod dispatch;
 mod handover;
 mod listener;
 mod reads;
+mod sessions;
+mod subscriptions;
 #[cfg(test)]
 mod tests;
+mod transactions;
+mod writes;
 
 pub(crate) use listener::start;
-mod subscriptions;
-mod writes;
-mod sessions;
-mod transactions;

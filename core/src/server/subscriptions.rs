@@ -65,8 +65,7 @@ pub(super) async fn handle(
         }
         Call::FetchFeed(FetchFeed { feed, token, after }) => {
             let reader = FeedReader::new(local, feed.unwrap_or_default())?;
-            let (commits, newest) = reader.fetch(token, after).await?;
-            Some(Body::Commits(Commits { newest, ..Commits::new(commits) }))
+            Some(Body::Commits(Commits::new(reader.fetch(token, after).await?)))
         }
         Call::FeedEnded(feed) => {
             let Err(error) = FeedReader::new(local, feed)?.ended().await;

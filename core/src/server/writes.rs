@@ -13,6 +13,7 @@ use quorumlite_sqlite::CommandResult;
 
 use super::client::Client;
 use crate::local::LocalNode;
+use crate::lock::check_name;
 use crate::protocol::write_call::Call;
 use crate::protocol::{
     Claim, ClaimAction, ClaimSet, ClaimWrite, GroupEntry, Reply, RequestId, Write, WriteCall,
@@ -65,6 +66,7 @@ pub(super) async fn handle(
         Call::Claim(ClaimWrite { request_id, claim, action }) => {
             let id = decode_id(request_id, resent)?;
             let claim = claim.ok_or_else(|| malformed("a claim"))?;
+            check_name(&claim.name)?;
             let action = ClaimAction::try_from(action).map_err(|_| unsupported())?;
             let write = node.write_claim(claim.clone(), action, deadline, Some(id));
             client.claims.0.track(claim, action, write).await

@@ -166,8 +166,8 @@ public enum ErrorCode {
     public static let `busyDisk` = "BUSY_DISK"
     /// A stream timed out waiting for a permit, or its thread could not be started.
     public static let `busyStreams` = "BUSY_STREAMS"
-    /// The node's owner has 512 clients, or one client has 100,000 calls in flight or open
-    /// objects (sessions, streams, live queries).
+    /// The node's owner has 512 clients, or one client has 10,000 locks, or 100,000 calls in
+    /// flight or open objects (sessions, streams, live queries).
     public static let `busyAttached` = "BUSY_ATTACHED"
     /// A stream was not read within its `idle_timeout` (5 minutes by default); rows already
     /// returned are correct but incomplete.

@@ -1,6 +1,6 @@
 //! Starting tasks.
 
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::task::TaskTracker;
 
@@ -39,6 +39,14 @@ impl Spawner {
     pub fn in_context<T>(&self, work: impl FnOnce() -> T) -> T {
         let _context = self.0.enter();
         work()
+    }
+
+    /// Whether blocking the caller may stop all tasks of that runtime.
+    pub fn may_need_this_thread(&self) -> bool {
+        match self.0.runtime_flavor() {
+            RuntimeFlavor::CurrentThread => Handle::try_current().is_ok(),
+            _ => self.0.metrics().num_workers() == 1 && tokio::task::try_id().is_some(),
+        }
     }
 
     /// Spawns `task` on that runtime.

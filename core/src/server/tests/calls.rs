@@ -180,3 +180,18 @@ async fn a_position_delays_only_its_own_client() {
     assert_works(&ahead).await;
     node.close().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_blocking_call_does_not_wait_for_its_own_thread() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, endless) = (open(dir.path()).await, read(ENDLESS, ReadMode::Query));
+    let link = link_to(dir.path()).await;
+    // This occupies the only direct connection.
+    let mut call = link.call(&endless, None);
+    assert!(poll_once(&mut call, true).is_none());
+    let (ping, cancel) = (request::Body::Ping(Default::default()), Cancel::with_check(|| false));
+    assert_eq!(link.call_blocking(&ping, None, TIMEOUT, &cancel), None);
+    assert!(!cancel.is_cancelled(), "the check runs after each wait");
+    drop(call);
+    node.close().await.unwrap();
+}

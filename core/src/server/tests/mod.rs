@@ -1,6 +1,7 @@
 //! An owner and its links in one process.
 
 mod calls;
+mod disconnects;
 mod socket;
 
 use std::path::Path;
@@ -29,6 +30,10 @@ async fn until<T>(what: &str, mut check: impl AsyncFnMut() -> Option<T>) -> T {
 
 async fn open(dir: &Path) -> Node {
     Node::open(Config::new(dir).timeout(TIMEOUT)).await.unwrap()
+}
+
+async fn client_of(dir: &Path) -> Node {
+    Node::open(Config::new(dir).timeout(TIMEOUT).client_only(true)).await.unwrap()
 }
 
 /// Its timeout outlasts [`until`], so a read that ends was cancelled.

@@ -8,6 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use quorumlite_base::env::local_socket::{self, Stream, WakeSocket};
 
 use super::*;
+use crate::backend::Backend;
 use crate::protocol::{
     FrameReader, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, PREAMBLE, Request, SOCKET, Welcome, frame,
     write_all,
@@ -222,5 +223,22 @@ async fn a_cancellation_may_overtake_its_direct_call() {
     drop(main);
     until_reads(&node, 0).await;
     assert_eq!(direct.reply().await, None);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abandoned_handshake_releases_no_lock() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
+    let lock = client.lock("job", Default::default()).await.unwrap();
+    let Backend::Remote(remote) = &client.backend else { panic!("not a client") };
+    let hello = Hello { claims: remote.write_state().claims(), ..hello() };
+    drop(Raw::greet(dir.path(), hello.clone()).await);
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    node.execute(lock.guard(), ()).await.expect("the token is still valid");
+
+    drop(link_with(dir.path(), hello).await.unwrap());
+    until("the lock is released", async || node.execute(lock.guard(), ()).await.err()).await;
+    client.close().await.unwrap();
     node.close().await.unwrap();
 }

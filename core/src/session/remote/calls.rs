@@ -1,7 +1,7 @@
 //! The calls of a client's session.
 
 use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::{DeclaredTypes, Rows, Statement};
 use quorumlite_cluster::consensus::codec::statement_to_proto;
 use quorumlite_sqlite::{StatementInfo, Verb, first_statement};
@@ -179,6 +179,9 @@ impl<'a> Turn<'a> {
             output = boxed(self.autocommit(calls)).await;
         }
         self.if_dropped = None;
+        if output.as_ref().is_err_and(|error| error.kind() == ErrorKind::Timeout) {
+            self.interrupt_callbacks();
+        }
         output
     }
 

@@ -225,6 +225,18 @@ impl<'a> Turn<'a> {
         self.session.node.runtime().spawn(async move { _ = link.call(&body, None).await });
     }
 
+    /// Stops the callbacks of an interrupted statement, which a driver would otherwise run during the
+    /// next one. Some may still be in transit, so the next call registers a new set, unless the open
+    /// transaction needs the old ones.
+    pub(super) fn interrupt_callbacks(&mut self) {
+        if self.is_open() {
+            self.state.registration.guards.iter().for_each(CallbackGuard::interrupt);
+        } else if !self.state.registration.guards.is_empty() {
+            self.state.registration.guards.clear();
+            self.session.callbacks.lock().1 += 1;
+        }
+    }
+
     /// Addresses `call` to the session, which it creates or restores as necessary.
     pub(super) fn message(&self, call: Call) -> SessionCall {
         let id = self.state.object.as_ref().map_or(0, |object| object.id);
@@ -248,6 +260,7 @@ impl Drop for Turn<'_> {
     fn drop(&mut self) {
         if let Some(phase) = self.if_dropped.take() {
             self.reset(phase);
+            self.interrupt_callbacks();
         }
         let has_ended = matches!(self.state.phase, Phase::Autocommit | Phase::CommitFailed(_));
         self.session.in_transaction.store(!has_ended, Ordering::Release);

@@ -210,8 +210,8 @@ public object ErrorCode {
     /** A stream timed out waiting for a permit, or its thread could not be started. */
     public const val BUSY_STREAMS: String = "BUSY_STREAMS"
     /**
-     * The node's owner has 512 clients, or one client has 100,000 calls in flight or open
-     * objects (sessions, streams, live queries).
+     * The node's owner has 512 clients, or one client has 10,000 locks, or 100,000 calls in
+     * flight or open objects (sessions, streams, live queries).
      */
     public const val BUSY_ATTACHED: String = "BUSY_ATTACHED"
     /**
