@@ -1,4 +1,4 @@
-//! [`Flags`]: the options in a request's query string.
+//! [`Flags`]: the options in a request's query string, and the parameter in its path.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -14,6 +14,18 @@ use crate::error::ApiError;
 /// A request extension with a query string that is too long for a [`Uri`].
 #[derive(Debug, Clone)]
 pub struct LongQuery(pub Arc<str>);
+
+/// The decoded value of the route's `{parameter}`.
+#[derive(Debug, Clone)]
+pub struct PathParameter(pub String);
+
+impl<S: Sync> FromRequestParts<S> for PathParameter {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<PathParameter, ApiError> {
+        parts.extensions.remove().ok_or_else(|| ApiError::not_found("the path is incomplete"))
+    }
+}
 
 /// The decoded query string. Use this extractor and not the request's URI, which lacks a query
 /// string of more than 64 KiB.

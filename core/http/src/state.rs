@@ -9,12 +9,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::EventLog;
 
-/// The state of one server. It is cloned for each request.
-#[derive(Clone)]
-pub struct AppState {
+pub type AppState = Arc<ServerState>;
+
+pub struct ServerState {
     /// A handle that does not keep the node open.
     pub node: Node,
-    pub options: Arc<HttpOptions>,
+    pub options: HttpOptions,
     /// Cancelled when the node begins to close. Event streams must then end; other requests finish.
     pub shutdown: CancellationToken,
     /// When the server started.

@@ -1,14 +1,14 @@
 //! Changes of leadership and membership. A follower forwards them to the leader.
 
 use axum::body::Bytes;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use quorumlite::{Error, Member, Role};
 use serde::Deserialize;
 
 use super::json::parse;
 use crate::error::ApiError;
-use crate::flags::Flags;
+use crate::flags::{Flags, PathParameter};
 use crate::redirect;
 use crate::state::AppState;
 
@@ -70,7 +70,7 @@ pub async fn remove(
 /// `POST /api/members/{id}/promote`.
 pub async fn promote(
     State(state): State<AppState>,
-    Path(id): Path<String>,
+    PathParameter(id): PathParameter,
     flags: Flags,
 ) -> Result<(), ApiError> {
     Ok(state.node.promote(&id, flags.duration("timeout")?).await?)
@@ -79,7 +79,7 @@ pub async fn promote(
 /// `POST /api/members/{id}/demote`.
 pub async fn demote(
     State(state): State<AppState>,
-    Path(id): Path<String>,
+    PathParameter(id): PathParameter,
     flags: Flags,
 ) -> Result<(), ApiError> {
     Ok(state.node.demote(&id, flags.has("force"), flags.duration("timeout")?).await?)

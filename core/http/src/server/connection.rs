@@ -38,10 +38,10 @@ const URI_TOO_LONG: &[u8] =
 pub async fn serve(
     stream: Stream,
     tls: Option<Arc<ServerConfig>>,
-    pipeline: Pipeline,
+    pipeline: Arc<Pipeline>,
     activity: Arc<Activity>,
 ) {
-    let shutdown = &pipeline.admission.state.shutdown;
+    let shutdown = &pipeline.state.shutdown;
     let transport: Box<dyn Transport> = match tls.map(TlsAcceptor::from) {
         None => Box::new(stream),
         Some(tls) => match shutdown.run_until_cancelled(Box::pin(tls.accept(stream))).await {
@@ -78,27 +78,28 @@ pub async fn serve(
 /// `long_query` belongs to the first request.
 async fn serve_requests(
     socket: Socket,
-    pipeline: Pipeline,
+    pipeline: Arc<Pipeline>,
     long_query: Option<LongQuery>,
 ) -> Socket {
     // Polling the server's own token would take a lock that all connections share.
-    let shutdown = pipeline.admission.state.shutdown.child_token();
+    let shutdown = pipeline.state.shutdown.child_token();
     let activity = socket.activity.clone();
     let long_query = Cell::new(long_query);
     let service = service_fn(move |mut request: Request<Incoming>| {
         activity.on_request();
-        request.extensions_mut().insert(activity.clone());
         if let Some(query) = long_query.take() {
             request.extensions_mut().insert(query);
         }
         let (pipeline, activity) = (pipeline.clone(), activity.clone());
         async move {
-            let response = pipeline.respond(request).await;
+            let response = pipeline.respond(request.map(Body::new), &activity).await;
             Ok::<_, Infallible>(response.map(|body| ResponseBody { body, activity }))
         }
     });
     let mut connection = http1::Builder::new()
         .header_read_timeout(None)
+        // Most responses are small, and cheaper to copy than to send in pieces.
+        .writev(false)
         .max_buf_size(MAX_HEAD_BYTES)
         .max_header_size(MAX_HEAD_BYTES)
         // As Go writes them, for clients that compare header names exactly.

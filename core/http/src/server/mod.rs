@@ -5,6 +5,7 @@ mod activity;
 mod body;
 mod connection;
 mod pipeline;
+mod router;
 mod socket;
 mod workers;
 
@@ -12,17 +13,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-pub use pipeline::Route;
-use pipeline::{Admission, Pipeline};
+use pipeline::Pipeline;
 use quorumlite::Result;
 use quorumlite::http::{HttpOptions, Server};
+pub use router::Route;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::EventLog;
 use crate::security::auth::Auth;
 use crate::security::browser::BrowserPolicy;
 use crate::security::tls;
-use crate::state::AppState;
+use crate::state::ServerState;
 
 /// Reads the files that `options` name, and returns a server for `routes`.
 pub fn prepare(options: HttpOptions, bound: SocketAddr, routes: Vec<Route>) -> Result<Server> {
@@ -31,11 +32,19 @@ pub fn prepare(options: HttpOptions, bound: SocketAddr, routes: Vec<Route>) -> R
     let tls = tls::load(&options)?;
     let workers = workers::Worker::start_all()?;
     let server: Server = Box::new(move |listener, node, shutdown| {
-        let (options, events) = (Arc::new(options), EventLog::start(&node));
-        let state = AppState { node, options, shutdown, started: SystemTime::now(), events };
+        let events = EventLog::start(&node);
+        let state =
+            Arc::new(ServerState { node, options, shutdown, started: SystemTime::now(), events });
         let (bodies, interrupt) = (body::Budget::default(), CancellationToken::new());
-        let admission = Admission { state, auth, browser, bodies, interrupt };
-        Box::pin(accept::serve(listener, workers, tls, Pipeline::new(admission, routes)))
+        let pipeline = Pipeline {
+            router: router::Router::new(routes),
+            state,
+            auth,
+            browser,
+            bodies,
+            interrupt,
+        };
+        Box::pin(accept::serve(listener, workers, tls, pipeline))
     });
     Ok(server)
 }

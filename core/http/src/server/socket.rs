@@ -1,6 +1,6 @@
 //! [`Socket`]: the stream that hyper reads and writes.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -43,32 +43,18 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
         // Between requests hyper writes only its own error responses, so no body can match.
-        if bufs.first().is_some_and(|first| first.starts_with(b"HTTP/1.1 414 "))
-            && self.activity.is_between_requests()
-        {
+        if buf.starts_with(b"HTTP/1.1 414 ") && self.activity.is_between_requests() {
             self.uri_too_long = true;
             return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
         }
-        let written = Pin::new(&mut self.transport).poll_write_vectored(cx, bufs);
+        let written = Pin::new(&mut self.transport).poll_write(cx, buf);
         self.activity.on_write(written.is_pending());
         written
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.transport.is_write_vectored()
     }
 
     /// hyper calls this only when its own buffer is empty.

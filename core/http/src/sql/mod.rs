@@ -110,7 +110,9 @@ async fn serve(
     {
         return Ok(redirect);
     }
-    let (pretty, node) = (flags.has("pretty"), state.node);
+    // Parse the other waiting requests first, so that their writes share a log entry.
+    tokio::task::yield_now().await;
+    let (pretty, node) = (flags.has("pretty"), state.node.clone());
     response::streamed(pretty, move |chunks| run::run(node, options, plan, chunks)).await
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use axum::response::sse::Event;
@@ -15,7 +15,7 @@ use super::sse::{self, begin_object, write_array, write_row};
 use crate::cluster::catch_up;
 use crate::cluster::json::unix_ms;
 use crate::error::ApiError;
-use crate::flags::Flags;
+use crate::flags::{Flags, PathParameter};
 use crate::sql::values::{Conversion, Encoder};
 use crate::state::AppState;
 
@@ -25,7 +25,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(15);
 /// `GET /api/feeds/{name}/changes`.
 pub async fn changes(
     State(state): State<AppState>,
-    Path(name): Path<String>,
+    PathParameter(name): PathParameter,
     flags: Flags,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
@@ -37,7 +37,8 @@ pub async fn changes(
         }
     };
     let encoder = Encoder::new(&flags, &state.options);
-    let mut cursor = Cursor { node: state.node, name, after, may_skip: flags.has("skip"), encoder };
+    let mut cursor =
+        Cursor { node: state.node.clone(), name, after, may_skip: flags.has("skip"), encoder };
     // An error status, unlike the end of a stream, stops a browser from reconnecting.
     let first = cursor.read(Duration::ZERO).await?;
     let rest = stream::unfold(Some(cursor), |cursor| async move {
@@ -48,7 +49,7 @@ pub async fn changes(
         })
     });
     let events = stream::iter(first).chain(rest.flat_map(stream::iter));
-    Ok(sse::respond(events.boxed(), state.shutdown))
+    Ok(sse::respond(events.boxed(), state.shutdown.clone()))
 }
 
 struct Cursor {

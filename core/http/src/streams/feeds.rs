@@ -4,7 +4,7 @@
 //! which need the permission `all`.
 
 use axum::body::Bytes;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::response::Response;
 use quorumlite::{Error, FeedInfo, FeedOptions, Node, Webhook, WebhookFormat};
 use serde::Deserialize;
@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::cluster::json::{parse, respond};
 use crate::cluster::{catch_up, generated};
 use crate::error::ApiError;
-use crate::flags::Flags;
+use crate::flags::{Flags, PathParameter};
 use crate::state::AppState;
 
 #[derive(Deserialize)]
@@ -48,7 +48,7 @@ pub async fn list_feeds(State(state): State<AppState>, flags: Flags) -> Result<R
 /// `PUT /api/feeds/{name}`.
 pub async fn create_feed(
     State(state): State<AppState>,
-    Path(name): Path<String>,
+    PathParameter(name): PathParameter,
     body: Bytes,
 ) -> Result<(), ApiError> {
     let options = feed_options(&body)?;
@@ -59,7 +59,7 @@ pub async fn create_feed(
 /// `PUT /api/webhooks/{name}`.
 pub async fn create_webhook(
     State(state): State<AppState>,
-    Path(name): Path<String>,
+    PathParameter(name): PathParameter,
     body: Bytes,
 ) -> Result<(), ApiError> {
     let options = feed_options(&body)?;
@@ -70,7 +70,7 @@ pub async fn create_webhook(
 /// `DELETE /api/feeds/{name}`.
 pub async fn drop_feed(
     State(state): State<AppState>,
-    Path(name): Path<String>,
+    PathParameter(name): PathParameter,
     flags: Flags,
 ) -> Result<(), ApiError> {
     catch_up(&state.node, &flags).await?;
@@ -81,7 +81,7 @@ pub async fn drop_feed(
 /// `DELETE /api/webhooks/{name}`.
 pub async fn drop_webhook(
     State(state): State<AppState>,
-    Path(name): Path<String>,
+    PathParameter(name): PathParameter,
     flags: Flags,
 ) -> Result<(), ApiError> {
     catch_up(&state.node, &flags).await?;
@@ -92,7 +92,7 @@ pub async fn drop_webhook(
 /// `POST /api/feeds/{name}/ack`. The node rejects a feed that has a webhook.
 pub async fn ack_feed(
     State(state): State<AppState>,
-    Path(name): Path<String>,
+    PathParameter(name): PathParameter,
     body: Bytes,
 ) -> Result<(), ApiError> {
     let AckBody { position } = parse(&body)?;
@@ -102,7 +102,7 @@ pub async fn ack_feed(
 /// `POST /api/webhooks/{name}/resume`.
 pub async fn resume_webhook(
     State(state): State<AppState>,
-    Path(name): Path<String>,
+    PathParameter(name): PathParameter,
 ) -> Result<(), ApiError> {
     Ok(state.node.resume_feed(&name).await?)
 }

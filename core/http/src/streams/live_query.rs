@@ -47,7 +47,7 @@ pub async fn watch(
             }
         }
     });
-    Ok(sse::respond(events.boxed(), state.shutdown))
+    Ok(sse::respond(events.boxed(), state.shutdown.clone()))
 }
 
 /// The ID and the event of a result.
