@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::Either;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::{ExecuteResult, Rows, Statement};
@@ -76,11 +75,6 @@ impl Backend {
 
     pub(crate) fn deadline(&self, timeout: Option<Duration>) -> Instant {
         env::now() + self.timeout(timeout)
-    }
-
-    /// The default consistency level.
-    pub(crate) fn consistency(&self) -> Consistency {
-        both!(self, node => node.consistency())
     }
 
     /// See [`Node::query_with`](crate::Node::query_with).

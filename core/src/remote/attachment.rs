@@ -23,7 +23,7 @@ use crate::protocol::{Hello, Owner, to_micros};
 pub(crate) struct Dialer {
     dir: PathBuf,
     pub(super) timeout: Duration,
-    pub(super) consistency: Consistency,
+    consistency: Consistency,
     pub(super) write_state: WriteState,
     keeps_open: bool,
     /// Locked during promotion, because a reply of the old owner can be read at any time.

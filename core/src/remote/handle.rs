@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 use tokio_util::sync::CancellationToken;
@@ -166,10 +165,6 @@ impl RemoteNode {
 
     pub(crate) fn timeout(&self, timeout: Option<Duration>) -> Duration {
         timeout.unwrap_or(self.handle.attachment.dialer.timeout).min(env::FOREVER)
-    }
-
-    pub(crate) fn consistency(&self) -> Consistency {
-        self.handle.attachment.dialer.consistency
     }
 
     /// Drains the queue and the writes, then closes the link, then the promoted handle.
