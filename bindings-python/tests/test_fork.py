@@ -41,7 +41,7 @@ def test_every_call_in_the_child(run_python: RunPython) -> None:
                         call()
                         print("no error")
                     except quorumlite.InterfaceError as e:
-                        assert e.code == "FORKED" and "after the fork" in str(e)
+                        assert e.code == "FORKED" and "again in the child" in str(e)
                 print(repr(node).rsplit("(")[1], node.closed, len(calls), flush=True)
                 del node, anode, calls, call
                 sys.exit(7)  # through atexit and the destructors

@@ -243,11 +243,11 @@ def test_two_handles_share_one_node(tmp_path: Path) -> None:
         assert one.query("SELECT count(*) FROM t") == [(2,)]
 
 
-def test_a_directory_belongs_to_one_process(tmp_path: Path, run_python: RunPython) -> None:
+def test_exclusive_refuses_a_directory_in_use(tmp_path: Path, run_python: RunPython) -> None:
     script = """
         import sys, quorumlite
         try:
-            quorumlite.open(sys.argv[1])
+            quorumlite.open(sys.argv[1], exclusive=True)
         except quorumlite.Error as e:
             print(type(e).__name__, e.code, str(e))
     """

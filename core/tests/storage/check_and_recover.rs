@@ -42,7 +42,9 @@ fn contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
         }
     }
     // Skip SQLite's shared memory file and the lock file.
-    files.retain(|(path, _)| !path.to_string_lossy().ends_with("-shm"));
+    files.retain(|(path, _)| {
+        !path.to_string_lossy().ends_with("-shm") && !path.ends_with("quorumlite.lock")
+    });
     files.sort();
     files
 }
