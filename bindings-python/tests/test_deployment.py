@@ -1,4 +1,4 @@
-"""Several gunicorn workers on one directory, as in docs/deployment.md."""
+"""Several workers on one directory, as in docs/deployment.md."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from conftest import HANG, check, until
+from conftest import HANG, RunPython, check, until
 
 pytest.importorskip("gunicorn", reason="needs gunicorn; install the dev extra")
 pytestmark = pytest.mark.slow
@@ -137,3 +137,66 @@ def test_management_commands_run_beside_the_server(
         manage("migrate")
         manage("shell", "-c", "from notes.models import Note; Note.objects.create(title='hello')")
         until(all_workers_have_answered)
+
+
+CELERY_TASKS = """
+import time, celery, sqlalchemy
+URL = "sqlite+quorumlite:///data"
+app = celery.Celery(broker="filesystem://", backend="db+" + URL)
+app.conf.broker_transport_options = {"data_folder_in": "queue", "data_folder_out": "queue"}
+app.conf.worker_prefetch_multiplier = 100
+engine = sqlalchemy.create_engine(URL)
+
+@app.task
+def run(sql):
+    with engine.begin() as connection:
+        connection.exec_driver_sql(sql)
+        time.sleep(0.05)
+"""
+
+
+def test_replacing_celery_workers_fails_no_task(tmp_path: Path, run_python: RunPython) -> None:
+    (tmp_path / "tasks.py").write_text(CELERY_TASKS)
+    (tmp_path / "queue").mkdir()
+    submit = """
+        from tasks import run
+        run("CREATE TABLE t(a UNIQUE)")
+        for i in range(45):
+            assert run.delay(f"INSERT INTO t VALUES ({i})").state == "PENDING"
+    """
+    check(run_python(submit))
+    command = "-m celery -A tasks worker -c 3 -l info -f log --max-tasks-per-child 5"
+    log = tmp_path / "log"
+    log.touch()
+    with subprocess.Popen([sys.executable, *command.split()], cwd=tmp_path) as worker:
+        try:
+            until(lambda: sum(map(log.read_text().count, ("succeeded", "raised unexp"))) >= 45)
+        finally:
+            worker.terminate()
+    assert log.read_text().count("succeeded") == 45, log.read_text()
+
+
+def test_root_does_not_take_over_from_the_service_user(run_python: RunPython) -> None:
+    if os.geteuid() != 0:
+        pytest.skip("needs root")
+    script = """
+        import os, signal, tempfile, quorumlite
+        with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+            os.chown(folder, 54321, -1)
+            ready, opened = os.pipe()
+            if not (service := os.fork()):
+                os.setuid(54321)
+                node = quorumlite.open(folder)
+                os.close(opened)
+                signal.pause()
+            os.close(opened)
+            os.read(ready, 1)
+            with quorumlite.open(folder) as node:
+                os.kill(service, signal.SIGKILL)
+                os.waitpid(service, 0)
+                try:
+                    node.query("SELECT 1", timeout=1)
+                except quorumlite.TimeoutError as error:
+                    print(error)
+    """
+    assert "run it as that user" in check(run_python(script))

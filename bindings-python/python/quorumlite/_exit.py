@@ -1,7 +1,7 @@
-"""Closes open nodes at process exit, also in ``multiprocessing`` children.
+"""Closes open nodes at process exit, also in children of ``multiprocessing`` and Celery.
 
 Forked children exit through ``os._exit``, which skips ``atexit`` but follows the finalizers of
-``multiprocessing``.
+``multiprocessing`` and the shutdown signal of Celery.
 """
 
 from __future__ import annotations
@@ -19,12 +19,18 @@ _LAST = -100
 _registered: int | None = None
 
 
+def _on_worker_shutdown(**_: object) -> None:
+    _quorumlite._shutdown()
+
+
 def prepare() -> None:
     """Arrange for this process's nodes to close at exit. Imports nothing."""
     global _registered
     if _registered == os.getpid():
         return
     _registered = os.getpid()
+    if celery := sys.modules.get("celery.signals"):
+        celery.worker_process_shutdown.connect(_on_worker_shutdown)
     # One that was spawned has atexit, whose handlers come later and may use open nodes.
     if "--multiprocessing-fork" in sys.orig_argv:
         return

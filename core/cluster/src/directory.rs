@@ -300,7 +300,8 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
         Cause::Permission => (
             "CONFIG_PERMISSION",
             format!(
-                "no permission to use the data directory {path}; choose one that this user may write to"
+                "no permission to use the data directory {path}; run as the user who owns its files, \
+                 or choose one that this user may write to"
             ),
         ),
         Cause::ReadOnly => (

@@ -52,8 +52,8 @@ impl Node {
     }
 
     /// Closes this handle. Closing the owner's last one transfers leadership, stops the node and
-    /// releases its directory. Its clients get three seconds to finish their transactions, and then
-    /// one of them takes over.
+    /// releases its directory. Its clients get up to seven seconds to finish their transactions, and
+    /// then one of them takes over.
     ///
     /// Running reads fail with `Closed`, and this waits up to five seconds for them to stop. Writes
     /// in progress get two seconds to finish, and [queued writes](Node::enqueue) five. Idempotent;

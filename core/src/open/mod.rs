@@ -133,6 +133,9 @@ impl Opening {
             let connect = dialer.connect(None, deadline);
             let connected = self.abandoned.run_until_cancelled(connect).await;
             if let Some(link) = connected.ok_or_else(Error::closed)?? {
+                if link.is_other_user() && matches!(succession, Succession::Eligible) {
+                    succession = Succession::Barred(other_user());
+                }
                 return client::open(config, dialer, link, succession, host).await;
             }
             refusals = if lock_file.refuses_clients() { refusals + 1 } else { 0 };
@@ -151,6 +154,12 @@ fn is_test_client(config: &Config) -> bool {
 fn not_running(config: &Config) -> Error {
     let message = format!("no node is running in {}", config.dir().display());
     Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
+}
+
+fn other_user() -> Error {
+    let message = "this process does not take over from another user, who could then neither \
+                   connect nor open the new files: run it as that user";
+    Error::config("CONFIG_PERMISSION", message)
 }
 
 fn not_accepting(config: &Config) -> Error {

@@ -86,7 +86,9 @@ impl Takeover {
             if matches!(self.is_same_directory(previous), Ok(false)) {
                 return Err(replaced(self.config.dir()));
             }
-            if matches!(self.succession, Succession::Eligible) && env::now() >= lock_at {
+            // An owner never steps back, so an idle shell must not replace a restarting server.
+            let is_due = env::now() >= lock_at && (!serves_less || attachment.has_waiters());
+            if matches!(self.succession, Succession::Eligible) && is_due {
                 match self.try_own(previous, ports).await {
                     Ok(Some(node)) => {
                         tracing::info!(previous = previous.pid, "this process now owns the node");

@@ -123,6 +123,11 @@ impl Attachment {
         self.link.send_replace(link);
     }
 
+    /// Whether a call is waiting for the next link.
+    pub(crate) fn has_waiters(&self) -> bool {
+        self.link.receiver_count() > 0
+    }
+
     /// Sets the explanation for calls that time out. Returns true if its code has changed.
     pub(crate) fn set_obstacle(&self, error: &Error) -> bool {
         self.obstacle.lock().replace(error.clone()).is_none_or(|old| old.code() != error.code())

@@ -50,6 +50,7 @@ struct CloseOnDrop(Arc<Shared>);
 /// The state that a link shares with its tasks.
 pub(super) struct Shared {
     owner: Owner,
+    is_other_user: bool,
     pub(super) default_timeout: Duration,
     pub(super) runtime: env::Spawner,
     pub(super) outbox: Arc<Outbox>,
@@ -86,6 +87,7 @@ impl Link {
         let outbox = Arc::new(Outbox::new(stream.clone()));
         let shared = Arc::new(Shared {
             owner: welcome.owner.ok_or_else(unexpected)?,
+            is_other_user: stream.is_other_user(),
             default_timeout,
             runtime: env::Spawner::current(),
             callbacks: CallbackRunner::new(outbox.clone()),
@@ -114,6 +116,11 @@ impl Link {
 
     pub(crate) fn owner(&self) -> &Owner {
         &self.shared().owner
+    }
+
+    /// Whether the owner runs as another user than this process.
+    pub(crate) fn is_other_user(&self) -> bool {
+        self.shared().is_other_user
     }
 
     /// Lets the owner invoke `callbacks` until the guard is dropped. It sends nothing.

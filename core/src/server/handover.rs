@@ -9,6 +9,9 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 /// The time for open transactions, cursors and backups to finish.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// The further time for a transaction that holds the write lock. All stages together stay below the
+/// ten seconds of an exit hook, and of the default timeout of the calls that wait.
+const WRITER_TIMEOUT: Duration = Duration::from_secs(4);
 /// The time for calls in flight to finish after that.
 const CALLS_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -38,15 +41,21 @@ impl Handover {
     }
 
     /// Returns when all clients are disconnected.
-    pub(super) async fn run(&self) {
-        for (work, timeout) in [(&self.open_work, DRAIN_TIMEOUT), (&self.calls, CALLS_TIMEOUT)] {
-            work.close();
-            if env::timeout(timeout, work.wait()).await.is_err() {
-                tracing::info!("timed out waiting for the work of other processes while closing");
-            }
+    pub(super) async fn run(&self, has_writer: impl Fn() -> bool) {
+        if !finish(&self.open_work, DRAIN_TIMEOUT).await && has_writer() {
+            finish(&self.open_work, WRITER_TIMEOUT).await;
+        }
+        if !finish(&self.calls, CALLS_TIMEOUT).await || !self.open_work.is_empty() {
+            tracing::info!("timed out waiting for the work of other processes while closing");
         }
         self.disconnecting.cancel();
         self.connections.close();
         self.connections.wait().await;
     }
+}
+
+/// Returns false if `work` is still running after `timeout`.
+async fn finish(work: &TaskTracker, timeout: Duration) -> bool {
+    work.close();
+    env::timeout(timeout, work.wait()).await.is_ok()
 }

@@ -17,6 +17,7 @@ use quorumlite_cluster::config::Config;
 
 use super::connection::Server;
 use crate::local::LocalNode;
+use crate::node::Node;
 use crate::protocol::{Owner, SOCKET};
 
 /// How long the socket stays after the last wake-up.
@@ -53,7 +54,8 @@ pub(crate) fn start(core: &ClusterCore, config: &Config, node: LocalNode, owner:
         handover.draining.run_until_cancelled(acceptor.run(wake_socket)).await;
         // The acceptor returns early if it has no socket.
         handover.draining.cancelled().await;
-        handover.run().await;
+        let node = Node::new(server.node.clone());
+        handover.run(|| node.status().is_ok_and(|s| s.write_lock_holder == Some(s.node_id))).await;
         // Closing can fail only if writes are queued.
         let _ = server.node.close().await;
     });

@@ -121,6 +121,21 @@ async fn a_client_that_cannot_own_says_why_and_waits_for_another_owner() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_client_without_the_address_takes_over_only_for_a_call() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = || Child::open_with(dir.path(), &[("listen", ANY_PORT)]);
+    let (first, shell) = (server(), Node::open(config(dir.path())).await.unwrap());
+    first.close();
+    tokio::time::sleep(Duration::from_millis(600)).await;
+    let mut restarted = server();
+    assert!(restarted.is_owner());
+    restarted.close();
+    shell.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    assert!(shell.is_owner());
+    shell.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_without_the_address_lets_one_with_it_take_over() {
     let dir = tempfile::tempdir().unwrap();
     let [owner, mut heir] = [(); 2].map(|()| Child::open_with(dir.path(), &[("listen", ANY_PORT)]));

@@ -8,6 +8,7 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::geteuid;
 use socket2::{SockRef, Socket};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
@@ -34,8 +35,12 @@ impl Stream {
 
     /// Whether the peer runs as this process's user, or as root, who can read the files anyway.
     pub fn is_trusted(&self) -> bool {
-        let user = rustix::process::geteuid().as_raw();
-        self.0.peer_cred().is_ok_and(|peer| [user, 0].contains(&peer.uid()))
+        self.0.peer_cred().is_ok_and(|peer| [geteuid().as_raw(), 0].contains(&peer.uid()))
+    }
+
+    /// Whether the peer is known to run as another user.
+    pub fn is_other_user(&self) -> bool {
+        self.0.peer_cred().is_ok_and(|peer| peer.uid() != geteuid().as_raw())
     }
 
     /// Waits until an operation of this kind may succeed.

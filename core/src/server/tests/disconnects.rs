@@ -52,6 +52,18 @@ mod slow {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn a_closing_owner_waits_longer_for_the_holder_of_the_write_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);
+        let session = begin_insert(&client).await;
+        let closing = tokio::spawn(node.close());
+        tokio::time::sleep(std::time::Duration::from_secs(4)).await;
+        session.execute("COMMIT", ()).await.unwrap();
+        closing.await.unwrap().unwrap();
+        client.close().await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn a_closing_owner_rolls_back_an_idle_transaction() {
         let dir = tempfile::tempdir().unwrap();
         let (node, client) = (open(dir.path()).await, client_of(dir.path()).await);

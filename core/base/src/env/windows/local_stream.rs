@@ -19,6 +19,10 @@ impl Stream {
         true
     }
 
+    pub fn is_other_user(&self) -> bool {
+        false
+    }
+
     pub async fn ready(&self, interest: Interest) -> io::Result<()> {
         match self {
             Stream::Client(pipe) => pipe.ready(interest).await.map(drop),
