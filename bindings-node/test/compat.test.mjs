@@ -8,11 +8,11 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { QuorumliteError } from "quorumlite";
 import Database, { SqliteError } from "quorumlite/compat";
-import { SLOW, cluster, directory, freeAddresses, run, standalone } from "./support.mjs";
+import { SLOW, cluster, directory, freeAddresses, run, scratch, standalone } from "./support.mjs";
 
 const PATIENT = { node: { timeoutMs: 60_000 } };
 
-function database(t, source = ":memory:", options = PATIENT) {
+function database(t, source = scratch(), options = PATIENT) {
   const db = new Database(source, options);
   t.after(() => db.close());
   return db;
@@ -128,7 +128,7 @@ test("the first write takes the lock, and another writer gets SQLITE_BUSY", asyn
 });
 
 test("the option timeout does not limit a running statement", (t) => {
-  const db = database(t, ":memory:", { ...PATIENT, timeout: 1 });
+  const db = database(t, scratch(), { ...PATIENT, timeout: 1 });
   db.exec(`CREATE TABLE t AS ${numbers(100_000)} SELECT max(i) FROM n`);
   assert.equal(db.prepare("SELECT * FROM t").pluck().get(), 100_000);
 });
@@ -295,7 +295,7 @@ test("any number of iterators may be open", (t) => {
 
 test("booleans and dates are refused, or stored as an option says", (t) => {
   const stored = (options, value) =>
-    database(t, ":memory:", { ...PATIENT, ...options })
+    database(t, scratch(), { ...PATIENT, ...options })
       .prepare("SELECT ?, typeof(:v)")
       .raw()
       .get(value, { v: value });

@@ -4,15 +4,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { open } from "quorumlite";
 import { CaseState, load, runStep } from "./conformance.mjs";
-import { SLOW, cluster, standalone } from "./support.mjs";
+import { IN_CLIENT, SLOW, cluster, standalone } from "./support.mjs";
 
 const CASES = load();
 const LEFT_OVER =
   "SELECT type, name FROM sqlite_schema" +
   " WHERE type IN ('table', 'view') AND substr(name, 1, length(:p)) = :p" +
   " ORDER BY sql LIKE 'CREATE VIRTUAL%' DESC, rowid DESC";
-
-const IN_CLIENT = process.env.QUORUMLITE_TEST_CLIENT === "1";
 
 const places = {
   standalone,

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { runInNewContext } from "node:vm";
 import ours, { DatabaseSync } from "quorumlite/sqlite";
-import { directory, standalone } from "./support.mjs";
+import { directory, scratch, standalone } from "./support.mjs";
 
 const require = createRequire(import.meta.url);
 const modules = { "quorumlite/sqlite": ours };
@@ -19,7 +19,7 @@ const STATE = { code: "ERR_INVALID_STATE" };
 
 for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(modules)) {
   function database(t, options = {}) {
-    const db = new DatabaseSync(":memory:", { ...PATIENT, ...options });
+    const db = new DatabaseSync(scratch(), { ...PATIENT, ...options });
     t.after(() => db[Symbol.dispose]());
     db.exec("CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT UNIQUE)");
     db.exec("INSERT INTO t(name) VALUES ('ann'), ('bob'); -- two");
@@ -193,7 +193,7 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
 }
 
 test("a first argument that cannot be bound does not shift the others", (t) => {
-  const db = new DatabaseSync(":memory:", { ...PATIENT, returnArrays: true });
+  const db = new DatabaseSync(scratch(), { ...PATIENT, returnArrays: true });
   t.after(() => db.close());
   const select = db.prepare("SELECT ?, ?");
   for (const value of [new Date(), new Map(), Promise.resolve(), new Blob(["a"]), Object(1)]) {
