@@ -50,6 +50,10 @@ pub enum EventKind {
     BackupMade,
     /// Uploading a backup or the log failed and will be retried.
     BackupFailed,
+    /// This node is short of space, or its replica is damaged.
+    Alarm,
+    /// The cause of an earlier alarm is gone.
+    AlarmCleared,
     /// This stream's buffer overflowed and its oldest events were dropped.
     Missed,
 }
@@ -73,6 +77,8 @@ impl EventKind {
             EventKind::SnapshotInstalled => "snapshot_installed",
             EventKind::BackupMade => "backup_made",
             EventKind::BackupFailed => "backup_failed",
+            EventKind::Alarm => "alarm",
+            EventKind::AlarmCleared => "alarm_cleared",
             EventKind::Missed => "missed",
         }
     }
@@ -96,6 +102,8 @@ impl EventKind {
             "snapshot_installed" => EventKind::SnapshotInstalled,
             "backup_made" => EventKind::BackupMade,
             "backup_failed" => EventKind::BackupFailed,
+            "alarm" => EventKind::Alarm,
+            "alarm_cleared" => EventKind::AlarmCleared,
             "missed" => EventKind::Missed,
             _ => return None,
         })

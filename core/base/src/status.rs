@@ -105,6 +105,12 @@ pub struct Status {
     /// The ID of the process that runs the node. Other processes that have the directory open are
     /// its clients.
     pub owner_pid: u32,
+    /// A warning if the disk or the size quota is nearly or completely used, and what to do.
+    pub space_warning: Option<String>,
+    /// Why this replica is quarantined, and what its repair waits for. `None` if it is sound.
+    pub damage: Option<String>,
+    /// Whether the database's pages have checksums. `VACUUM` adds them to an older database.
+    pub page_checksums: bool,
 }
 
 /// The definition and progress of a change feed.

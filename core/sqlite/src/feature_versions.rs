@@ -8,7 +8,7 @@
 use quorumlite_base::error::{Error, Result};
 
 /// The newest feature version that this build can apply.
-const NEWEST_FEATURE_VERSION: u32 = 7;
+const NEWEST_FEATURE_VERSION: u32 = 8;
 /// The oldest feature version that this build can apply. Raising it forces older members to upgrade
 /// through an intermediate release.
 const OLDEST_FEATURE_VERSION: u32 = 5;
@@ -18,6 +18,8 @@ pub const FIRST_FEATURE_VERSION: u32 = 5;
 pub const WRITE_LOCK_FEATURE_VERSION: u32 = 6;
 /// Adds change feeds.
 pub const FEEDS_FEATURE_VERSION: u32 = 7;
+/// Adds result digests, the active engine, VACUUM and its settings, and conditional loads.
+pub const MAINTENANCE_FEATURE_VERSION: u32 = 8;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -57,7 +57,8 @@ pub use exec::precheck::precheck_statements;
 pub use exec::recorded_calls::RecordedCalls;
 pub use exec::with_callbacks::CallbackEffect;
 pub use feature_versions::{
-    FEEDS_FEATURE_VERSION, FIRST_FEATURE_VERSION, FeatureVersions, WRITE_LOCK_FEATURE_VERSION,
+    FEEDS_FEATURE_VERSION, FIRST_FEATURE_VERSION, FeatureVersions, MAINTENANCE_FEATURE_VERSION,
+    WRITE_LOCK_FEATURE_VERSION,
 };
 pub use policy::catalog::journal_mode;
 pub use read::admission::ReadKind;
@@ -91,6 +92,7 @@ pub use storage::checkpoint_policy::{CheckpointPolicy, INTERVAL as CHECKPOINT_IN
 pub use storage::copy::{check_copy, check_free_space, vacuum_copy};
 pub use storage::database::Database;
 pub use storage::dump::dump;
+pub use storage::health::{Condition, Health};
 pub use storage::image::{Image, ImageRequest, verify_image};
 pub use watchdog::commit_guard::Hold;
 pub use watchdog::crash_marker::halted_in;

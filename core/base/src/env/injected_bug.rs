@@ -136,6 +136,18 @@ bugs! {
     ForgetTransactionReads,
     /// The metrics omit synchronous reads that were refused.
     UncountedRefusal,
+    /// A full disk becomes the command's result on that node.
+    FullDiskIsResult,
+    /// A leader with a full disk voids an entry without asking the members.
+    VoidWithoutHold,
+    /// A node stays paused after space is freed.
+    NeverResume,
+    /// Page checksums are not verified.
+    SkipPageChecksum,
+    /// A damaged log is treated as a torn one, and the node votes.
+    TruncateDamagedLog,
+    /// A quarantined replica fetches no pages.
+    NeverRepair,
 }
 
 impl InjectedBug {

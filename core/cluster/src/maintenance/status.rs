@@ -119,6 +119,12 @@ impl Reporter {
             feeds: self.feeds(),
             http_url: self.peers.http_url(self.replica.node_id()),
             owner_pid: std::process::id(),
+            // Disk space.
+            space_warning: None,
+            // Quarantine.
+            damage: self.consensus.database().health().get().damage,
+            // The file format.
+            page_checksums: false,
         }
     }
 

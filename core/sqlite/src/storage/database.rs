@@ -24,6 +24,7 @@ use crate::speculative::write_history::WriteHistory;
 use crate::state::meta::{Applied, Position};
 use crate::storage::checkpointer::Checkpointer;
 use crate::storage::content_hash;
+use crate::storage::health::Health;
 use crate::storage::image_file::ImageFile;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::file_names::FileNames;
@@ -50,6 +51,7 @@ pub(crate) struct Shared {
     pub files: Files,
     pub names: Arc<FileNames>,
     pub readers: Readers,
+    pub health: Health,
     applied_index: Arc<AtomicU64>,
     /// The index of the last transaction whose `COMMIT` has begun.
     committing_index: AtomicU64,
@@ -112,6 +114,11 @@ impl Database {
     /// Compiles statements before they are proposed.
     pub fn preflight(&self) -> &Preflight {
         &self.shared.preflight
+    }
+
+    /// The recoverable conditions of this replica.
+    pub fn health(&self) -> &Health {
+        &self.shared.health
     }
 
     /// The pool of read connections.
@@ -362,6 +369,7 @@ impl Shared {
         let applied_index = Arc::new(AtomicU64::new(applied.index()));
         Shared {
             readers: Readers::new(&files.main, applied_index.clone()),
+            health: Health::default(),
             files,
             names,
             applied_index,

@@ -10,6 +10,7 @@ pub(crate) mod copy;
 pub(crate) mod database;
 pub(crate) mod dump;
 pub(crate) mod feeds;
+pub(crate) mod health;
 pub(crate) mod image;
 pub(crate) mod image_file;
 pub(crate) mod integrity;
