@@ -68,7 +68,8 @@ demo-build: $(STAMPS)/venv
 # The two sides of a + run at the same time. Among tests, each side needs about one core.
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
 	python-test,docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),client-test
-SLOW_STAGES = rust-slow-test instructions example-test django-test $(call with,NODE,node-example-test console-test) \
+SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-test) \
+	instructions example-test django-test $(call with,NODE,node-example-test console-test) \
 	$(call with,KOTLIN,kotlin-slow-test kotlin-example-test $(call with,NODE,demo-mixed)) \
 	$(call with,SWIFT,swift-lint swift-test swift-client-test swift-example-test swift-docs-test) \
 	python-release-test $(call with,NODE,node-release-test node-deployment-test) client-suites \

@@ -49,6 +49,11 @@ upgrade-test: rust-build cargo-nextest
 		--no-run --message-format json-render-diagnostics >$(OLD)/built
 	QUORUMLITE_OTHER_BUILD=$$(sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' $(OLD)/built) $(LONG_RUN) --test upgrade
 
+# The same between two versions of SQLite, on Linux.
+sqlite-upgrade-test: rust-build cargo-nextest
+	core/tests/link-older-sqlite.sh $(TARGET)/older-sqlite env $(BUILD)
+	QUORUMLITE_OTHER_SQLITE=1 QUORUMLITE_OTHER_BUILD=$(TARGET)/older-sqlite/upgrade $(LONG_RUN) --test upgrade
+
 # The log's and SQLite's tests under valgrind, and some of the log's under Miri.
 VALGRIND := valgrind --quiet --leak-check=full --show-leak-kinds=definite \
 	--errors-for-leak-kinds=definite --error-exitcode=9 --fair-sched=yes --num-callers=25

@@ -22,6 +22,9 @@ pub struct NodeOptions {
     /// QUORUMLITE_SECRET.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     secret_file: Option<PathBuf>,
+    /// A file with another secret that peers may present, during a rotation. May be repeated.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    accepted_secret_file: Vec<PathBuf>,
     /// A file with the secret of the webhook credential NAME. May be repeated.
     #[arg(long, value_name = "NAME=FILE", hide_short_help = true)]
     credential_file: Vec<String>,
@@ -58,6 +61,9 @@ impl NodeOptions {
         if let Some(secret) = self.secret()? {
             config = config.secret(secret);
         }
+        let files = self.accepted_secret_file.iter();
+        let accepted = files.map(|file| read_secret("--accepted-secret-file", file));
+        config = config.accepted_secrets(accepted.collect::<Result<Vec<_>>>()?);
         let credentials = self.credential_file.iter().map(|argument| read_credential(argument));
         config = config.credentials(credentials.collect::<Result<_>>()?);
         if let (Some(ca), Some(cert), Some(key)) = (&self.ca, &self.cert, &self.key) {
@@ -84,6 +90,7 @@ impl NodeOptions {
     pub fn are_for_opening(&self) -> bool {
         self.flags != Flags::default()
             || self.secret_file.is_some()
+            || !self.accepted_secret_file.is_empty()
             || !self.credential_file.is_empty()
             || self.ca.is_some()
             || self.role.is_some()

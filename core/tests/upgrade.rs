@@ -4,6 +4,8 @@
 //! `make upgrade-test` builds this very file in another revision too, and names the executable in
 //! `QUORUMLITE_OTHER_BUILD`; so it may use only what that revision has. Without that variable this only tests a rolling
 //! restart. `storage/fixtures.rs` tests the files of earlier builds. What changes with a feature version is tested in `cluster/versions.rs`.
+//!
+//! `make sqlite-upgrade-test` names this executable linked with an older SQLite instead.
 
 #![cfg(unix)]
 
@@ -14,12 +16,15 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use quorumlite::{Consistency, Node, Result, Transaction, params};
+use quorumlite::{Backups, Config, Consistency, Node, Restore, Result, Transaction, params};
 use support::{eventually_sync, free_address, integer, member, query};
 
 const CHILD: &str = "QUORUMLITE_UPGRADE_CHILD";
 const OTHER: &str = "QUORUMLITE_OTHER_BUILD";
+/// Set if the other build must have another version of SQLite.
+const OTHER_SQLITE: &str = "QUORUMLITE_OTHER_SQLITE";
 /// In each process.
 const WRITERS: usize = 6;
 const INSERT: &str = "INSERT OR IGNORE INTO t VALUES (?, ?, random(), strftime('%f', 'now'))";
@@ -38,11 +43,16 @@ struct Seen {
 fn child_node() {
     let Ok(setup) = std::env::var(CHILD) else { return };
     let setup: Vec<&str> = setup.split('|').collect();
-    let [dir, id, listen, join, life] = setup[..] else { panic!("bad setup") };
+    let [dir, id, listen, join, life, store] = setup[..] else { panic!("bad setup") };
     let join: Vec<&str> = join.split(',').filter(|a| !a.is_empty()).collect();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let opened = runtime.block_on(async {
-        let node = Node::open(member(Path::new(dir), id, listen, &join)).await?;
+        let mut config = member(Path::new(dir), id, listen, &join);
+        if !store.is_empty() {
+            let continuous = Duration::from_millis(10);
+            config = config.backups(Backups { continuous, ..Backups::new(store) });
+        }
+        let node = Node::open(config).await?;
         let table = "CREATE TABLE IF NOT EXISTS t(writer, seq, r, at, PRIMARY KEY (writer, seq))";
         node.execute(table, ()).await.map(|_| node)
     });
@@ -60,6 +70,8 @@ fn child_node() {
                 seen.lock().expect("no panic").acknowledged.values().sum::<i64>().to_string()
             }
             ["counts"] => counts(&seen),
+            ["sqlite"] => node.status().expect("a status").sqlite_version.to_owned(),
+            ["archived"] => node.status().expect("a status").backup_index.to_string(),
             ["stop"] => {
                 writers.iter().for_each(tokio::task::JoinHandle::abort);
                 "stopped".to_owned()
@@ -223,7 +235,7 @@ impl Mixed {
         self.lives += 1;
         let join = if i == 0 { "" } else { &self.addresses[0] };
         let (dir, address, life) = (self.dir.path().display(), &self.addresses[i], self.lives);
-        Process::start(&build.path(), &format!("{dir}|n{}|{address}|{join}|{life}", i + 1))
+        Process::start(&build.path(), &format!("{dir}|n{}|{address}|{join}|{life}|", i + 1))
     }
 
     fn open(&mut self, i: usize, build: Build) {
@@ -321,4 +333,34 @@ fn members_are_upgraded_and_downgraded_one_after_the_other_under_load() {
         }
         all.check();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_archived_log_of_the_old_build_is_restored() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let store = dir.path().join("store").display().to_string();
+    let setup = format!("{}|n1|{}||1|{store}", dir.path().display(), free_address());
+    let mut old = Process::start(&Build::Old.path(), &setup).expect("it opens");
+    eventually_sync("a full backup", || (old.ask("archived") != "0").then_some(()));
+    let before = old.written();
+    eventually_sync("later writes", || (old.written() > before + 100).then_some(()));
+    old.ask("stop");
+    let (content, sqlite) = (old.ask("hash"), old.ask("sqlite"));
+    let (index, hash) = content.split_once(' ').expect("a hash");
+    let to_index = Some(index.parse::<u64>().expect("an index"));
+    eventually_sync("the archived log", || {
+        (old.ask("archived").parse::<u64>().ok() >= to_index).then_some(())
+    });
+    old.ask("close");
+
+    let restore = Restore { to_index, ..Restore::new(store) };
+    let node = Node::open(Config::new(dir.path().join("new")).restore(restore))
+        .await
+        .expect("it restores");
+    if std::env::var_os(OTHER_SQLITE).is_some() {
+        assert_ne!(node.status().expect("a status").sqlite_version, sqlite);
+    }
+    assert_eq!(node.content_hash().await.expect("a hash").hash, hash);
+    node.execute("DELETE FROM t", ()).await.expect("a write");
+    node.close().await.expect("it closes");
 }

@@ -76,8 +76,8 @@ pub struct Status {
     /// leader raises it once every member supports a newer one. It is 0 until this node has
     /// received an entry.
     pub cluster_feature_version: u32,
-    /// A hash of SQLite's version and options, the SQL functions, the limits and the platform: 16
-    /// hexadecimal digits. Only members with equal fingerprints replicate to each other.
+    /// A hash of Quorumlite's SQL functions, the limits and the platform: 16 hexadecimal digits.
+    /// Only members with equal fingerprints replicate to each other. SQLite's version may differ.
     pub fingerprint: String,
     /// The command at which this node stopped applying the log, if any. See `Node::void_command`
     /// and `Node::retry_apply`.

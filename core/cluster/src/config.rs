@@ -46,6 +46,7 @@ pub struct Config {
     #[doc(hidden)]
     pub peers: Vec<String>,
     security: Security,
+    accepted_secrets: Secrets,
     ca: Option<PathBuf>,
     cert: Option<PathBuf>,
     key: Option<PathBuf>,
@@ -83,7 +84,17 @@ pub struct Config {
     #[doc(hidden)]
     pub pretended_feature_versions: Option<(u32, u32)>,
     pub(crate) pretended_fingerprint: Option<String>,
+    pub(crate) pretended_engine: Option<u64>,
     pub(crate) pretended_clock_us: Option<i64>,
+}
+
+#[derive(Clone, PartialEq)]
+struct Secrets(Vec<String>);
+
+impl std::fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "({} hidden)", self.0.len())
+    }
 }
 
 /// The ports that a node has bound, or 0.
@@ -141,7 +152,7 @@ impl Config {
 
     /// A secret that all nodes share. It encrypts and authenticates their connections.
     pub fn secret(mut self, secret: impl Into<String>) -> Self {
-        self.security = Security::Secret(secret.into());
+        self.security = Security::Secret(secret.into(), Vec::new());
         self
     }
 
@@ -373,6 +384,13 @@ impl Config {
         self.exclusive = exclusive;
         self
     }
+
+    /// Other secrets that peers may present. To rotate `secret`, restart the nodes one at a time in
+    /// three rounds: accept the new secret; present it and accept the old one; drop the old one.
+    pub fn accepted_secrets(mut self, list: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.accepted_secrets = Secrets(list.into_iter().map(Into::into).collect());
+        self
+    }
 }
 
 impl Config {
@@ -391,6 +409,7 @@ impl Config {
             join: Vec::new(),
             peers: Vec::new(),
             security: Security::Plain,
+            accepted_secrets: Secrets(Vec::new()),
             ca: None,
             cert: None,
             key: None,
@@ -420,6 +439,7 @@ impl Config {
             runaway_after: None,
             pretended_feature_versions: None,
             pretended_fingerprint: None,
+            pretended_engine: None,
             pretended_clock_us: None,
         }
     }
@@ -517,7 +537,7 @@ impl Config {
         let (http, webhooks) = (&self.http, &self.webhooks);
         let (secret, certificates) = match self.security().unwrap_or_default() {
             Security::Plain => (None, None),
-            Security::Secret(secret) => (Some(secret), None),
+            Security::Secret(secret, _) => (Some(secret), None),
             Security::Certificates { ca, cert, key } => (None, Some([ca, cert, key])),
         };
         // The `Debug` output of `Backups` omits these fields.
@@ -528,6 +548,7 @@ impl Config {
         let digest = |value: &dyn std::fmt::Debug| Sha256::digest(format!("{value:?}")).to_vec();
         vec![
             ("secret", digest(&secret)),
+            ("accepted_secrets", digest(&self.accepted_secrets.0)),
             ("certificates", digest(&certificates)),
             ("backups", digest(&backups)),
             ("listen", digest(&self.listen)),
@@ -593,6 +614,14 @@ impl Config {
         self
     }
 
+    /// For tests: an engine ID from 1 to 255. Commands that mention `engine_dependent` see a time
+    /// that is so many years ahead.
+    #[doc(hidden)]
+    pub fn pretended_engine(mut self, id: u64) -> Self {
+        self.pretended_engine = Some(id);
+        self
+    }
+
     /// How far this node's clock is ahead of the system's, in microseconds: for tests.
     #[doc(hidden)]
     pub fn pretended_clock_us(mut self, ahead: i64) -> Self {
@@ -606,8 +635,11 @@ impl Config {
     /// `CONFIG_CERTIFICATES` if `ca`, `cert` and `key` are incomplete or combined with a secret.
     pub(crate) fn security(&self) -> Result<Security> {
         let message = match (&self.security, self.ca.clone(), self.cert.clone(), self.key.clone()) {
+            (Security::Secret(secret, _), None, None, None) => {
+                return Ok(Security::Secret(secret.clone(), self.accepted_secrets.0.clone()));
+            }
             (security, None, None, None) => return Ok(security.clone()),
-            (Security::Secret(_), ..) => {
+            (Security::Secret(..), ..) => {
                 "secret and ca, cert, key exclude each other; give one or the other"
             }
             (_, Some(ca), Some(cert), Some(key)) => {
@@ -658,11 +690,18 @@ impl Config {
             ));
         }
         match &security {
-            Security::Secret(s) if s.is_empty() => {
+            Security::Secret(s, accepted)
+                if s.is_empty() || accepted.iter().any(String::is_empty) =>
+            {
                 return Err(Error::config(
                     "CONFIG_SECRET",
                     "the secret is empty; use a long random text, the same on every node",
                 ));
+            }
+            Security::Plain | Security::Certificates { .. }
+                if !self.accepted_secrets.0.is_empty() =>
+            {
+                return Err(Error::config("CONFIG_SECRET", "accepted_secrets needs a secret too"));
             }
             _ => {}
         }

@@ -27,6 +27,7 @@ use crate::dispatch::{Dispatcher, Services};
 use crate::http_options::HttpOptions;
 use crate::identity::load_identity;
 use crate::maintenance::backups::BackupService;
+use crate::maintenance::engine_switch::EngineSwitch;
 use crate::maintenance::load::Loader;
 use crate::maintenance::observer::Observer;
 use crate::maintenance::replica_check::ReplicaCheck;
@@ -35,7 +36,7 @@ use crate::maintenance::void::ApplyRecovery;
 use crate::maintenance::{backups, observer, replica_check, shipper, status, watchdog};
 use crate::membership::feature_versions::VersionUpgrade;
 use crate::membership::service::MembershipService;
-use crate::membership::{feature_versions, removal, voter_manager};
+use crate::membership::{digests, feature_versions, removal, voter_manager};
 use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::failover::Failover;
@@ -130,6 +131,7 @@ impl ClusterCore {
             feature_versions: config.feature_versions(),
             transaction_entries: config.transaction_entries,
             pretended_clock_us: config.pretended_clock_us,
+            pretended_engine: config.pretended_engine,
         };
         let consensus = Consensus::start(
             directory.path(),
@@ -168,6 +170,7 @@ impl ClusterCore {
         let replica = Replica::new(identity, client, consensus.clone(), server, address);
         let counters = Arc::<Counters>::default();
         let peers = Peers::new(&replica, http_url);
+        digests::start(&peers);
         let router = Router::new(&replica, &peers);
         let arbiter = LeaseArbiter::new(&replica, &peers);
         let writes = Writes::new(&replica, &router, &arbiter, request_ids);
@@ -190,6 +193,7 @@ impl ClusterCore {
             &webhooks,
             counters.clone(),
         );
+        let engine_switch = EngineSwitch::new(&peers, &arbiter, &check);
         let bootstrap = Arc::new(Bootstrap {
             consensus: consensus.clone(),
             peers: peers.clone(),
@@ -251,6 +255,7 @@ impl ClusterCore {
             Ok(()) => {
                 core.replica.identity.set_address(core.replica.address.clone());
                 core.upgrade.publish_feature_version();
+                engine_switch.start(&core.client_tasks, &core.stop_clients, deadline).await;
                 if config.announce {
                     core.announce().await;
                 }

@@ -52,6 +52,7 @@ impl Handler for Dispatcher {
             && let Some(address) = &peer.address
         {
             services.replica.client.reset_backoff(address);
+            services.peers.note_engine(peer.build.engine);
         }
     }
 
@@ -182,6 +183,7 @@ impl Services {
                 let transfer = self.membership.handle_transfer(&request.node_id);
                 member_response(within(request.timeout_ms, transfer).await?)
             }
+            Method::Digests => self.peers.handle_digests(body).await,
             Method::Ping => self.peers.handle_ping(body),
             Method::ReplicaHash => {
                 let request: proto::HashRequest = codec::decode(body, "a hash request")?;

@@ -9,7 +9,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::RwLock;
 use quorumlite_log::Log;
-use quorumlite_sqlite::{Database, FeatureVersions, fingerprint};
+use quorumlite_sqlite::{Database, FeatureVersions, engine, platform_fingerprint};
 use quorumlite_transport::{Build, ClusterId, Local, Peer, Traffic};
 
 use crate::config::Config;
@@ -27,6 +27,7 @@ pub struct Identity {
     directory: RwLock<Option<Arc<DataDirectory>>>,
     feature_versions: FeatureVersions,
     fingerprint: String,
+    engine: u64,
     /// The feature version of its cluster, once that has one.
     feature_version: RwLock<Arc<AtomicU32>>,
     /// This node's address, once it is a member.
@@ -55,7 +56,8 @@ impl Identity {
             stored: RwLock::new(stored),
             directory: RwLock::new(directory),
             feature_versions,
-            fingerprint: pretended.unwrap_or_else(|| fingerprint().to_owned()),
+            fingerprint: pretended.unwrap_or_else(|| platform_fingerprint().to_owned()),
+            engine: engine().id,
             feature_version: RwLock::default(),
             address: RwLock::new(None),
             peers_digest: RwLock::new(None),
@@ -244,6 +246,7 @@ impl Local for Identity {
             oldest_feature_version: self.feature_versions.oldest,
             newest_feature_version: self.feature_versions.newest,
             fingerprint: self.fingerprint.clone(),
+            engine: self.engine,
         }
     }
 
@@ -357,5 +360,7 @@ pub(crate) fn load_identity(
         }
     };
     let build = (config.feature_versions(), config.pretended_fingerprint.clone());
-    Ok(Identity::new(stored, Some(directory.clone()), build, instance))
+    let mut identity = Identity::new(stored, Some(directory.clone()), build, instance);
+    identity.engine = config.pretended_engine.unwrap_or(identity.engine);
+    Ok(identity)
 }

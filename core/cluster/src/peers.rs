@@ -13,7 +13,7 @@ use quorumlite_base::error::Result;
 use quorumlite_base::status::VERSION;
 use quorumlite_base::sync::Mutex;
 use quorumlite_transport::{CallError, Lane, Local};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use crate::consensus::{Consensus, MemberEntry, codec};
 use crate::proto;
@@ -41,6 +41,10 @@ pub(crate) struct PeerHealth {
 pub struct Peers {
     consensus: Arc<Consensus>,
     pub(crate) replica: Arc<Replica>,
+    /// Notified when a member lacks the active engine.
+    pub(crate) mixed_engines: Notify,
+    /// Limits the requests for digests that wait for an entry.
+    pub(crate) digest_polls: Semaphore,
     /// By member ID. `None` for a member that did not respond.
     health: Mutex<BTreeMap<String, Option<PeerHealth>>>,
     /// The last known URL of each member's HTTP server, including this node's.
@@ -53,6 +57,8 @@ impl Peers {
         Arc::new(Self {
             consensus: replica.consensus.clone(),
             replica: replica.clone(),
+            mixed_engines: Notify::new(),
+            digest_polls: Semaphore::new(64),
             health: Mutex::default(),
             http_urls: Mutex::new(BTreeMap::from([(replica.node_id().to_owned(), http_url)])),
             wake: Arc::default(),
@@ -139,6 +145,7 @@ impl Peers {
         }
         let pong: proto::PingResponse =
             codec::decode(answer.map_err(CallError::into_error)?, "the answer to a ping")?;
+        self.note_engine(pong.engine);
         self.replica.record_membership(&pong);
         // A starting node also pings its own ID, to find another process that uses it.
         if node_id != self.replica.node_id() {
@@ -157,12 +164,16 @@ impl Peers {
         let request: proto::PingRequest = codec::decode(body, "a ping")?;
         let (membership, listed) =
             self.consensus.membership.is_committed_member(&request.node_id, &request.directory);
-        let applied_index = self.consensus.database().applied_index();
+        let applied = self.consensus.database().applied();
+        let (applied_index, engine) = (applied.index(), self.consensus.database().engine());
         let instance = self.replica.identity.instance();
         let clock_us = self.consensus.clock().now_us();
         let halted_index = self.consensus.database().halted().map_or(0, |h| h.index);
         Ok(codec::encode(&proto::PingResponse {
             applied_index,
+            digest: applied.digest,
+            engine: engine.id,
+            engine_release: engine.release,
             instance,
             halted_index,
             clock_us,

@@ -195,9 +195,10 @@ impl Replica {
     /// # Errors
     /// `error`, if no such transaction is running.
     pub(crate) fn open_while_replaying(&self, before: u64, index: u64, error: Error) -> Result<()> {
-        if self.consensus.database().applied_index() != before
-            || !self.consensus.apply.is_applying()
-        {
+        let database = self.consensus.database();
+        let is_busy = database.applied_index() == before && self.consensus.apply.is_applying();
+        // A foreign replica may need members that have not restarted yet.
+        if !is_busy && !database.awaits_digest() {
             return Err(error);
         }
         tracing::error!(after = before, "opened while a long transaction is being applied");

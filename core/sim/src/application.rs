@@ -20,8 +20,9 @@ use crate::{kernel, rng};
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// How long a node that may have been removed is left without a leader.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The feature versions of the old and the new build. They give commands different times.
-const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [7..=7, 7..=8];
+/// The feature versions of the old and the new build. They give commands different times, and
+/// their engines have different IDs.
+const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [8..=8, 8..=9];
 
 pub fn main(machine: usize) {
     identity::enter(machine);
@@ -116,7 +117,7 @@ fn config(machine: usize) -> Config {
         .max_log_bytes(MAX_LOG_BYTES)
         .check_interval(Duration::from_secs(4));
     if plan.is_upgraded {
-        config = config.pretended_feature_versions(build);
+        config = config.pretended_engine((*build.end()).into()).pretended_feature_versions(build);
     }
     if plan.has_learner && machine == plan.machines - 1 {
         config = config.role(Role::Learner);

@@ -1,9 +1,10 @@
-//! The build fingerprint: a hash of everything besides a command that can affect its result. Nodes
-//! compare fingerprints before they replicate.
+//! Hashes of everything besides a command that can affect its result. Members must have the same
+//! [`platform_fingerprint`]. Their [`engine`] may differ during a rolling upgrade.
 
 use std::sync::OnceLock;
 
 use quorumlite_base::host::fork;
+use quorumlite_base::status::VERSION;
 use rusqlite::{Connection, ffi};
 use sha2::{Digest, Sha256};
 
@@ -13,9 +14,10 @@ use crate::functions;
 use crate::functions::{regexp, zones};
 use crate::policy::modules::known_functions;
 use crate::runtime::allocator;
+use crate::state::meta::Engine;
 
 /// The compile options that the fingerprint omits, because they vary by platform and cannot affect
-/// a result. Every other option is included, so an unknown one keeps builds apart.
+/// a result. Every other option is part of the engine, since any release of SQLite may change it.
 const IGNORED_OPTIONS: &[&str] = &[
     // The toolchain and its synchronization primitives.
     "ATOMIC_INTRINSICS",
@@ -76,65 +78,114 @@ pub fn version() -> &'static str {
 /// Leave out anything that a later feature version adds, such as a function. Including it is safe,
 /// but makes compatible builds reject each other.
 pub fn fingerprint() -> &'static str {
-    static FINGERPRINT: OnceLock<String> = OnceLock::new();
-    fork::once::<String>(&FINGERPRINT, || {
-        let mut hash = Sha256::new();
-        for part in parts() {
-            hash.update((part.len() as u64).to_le_bytes());
-            hash.update(part);
+    &hashes().whole
+}
+
+/// 16 hexadecimal digits for the part of the [`fingerprint`] that all members must share: the
+/// platform, the limits and our own functions.
+pub fn platform_fingerprint() -> &'static str {
+    &hashes().platform
+}
+
+/// The rest of the [`fingerprint`]: SQLite with its options and functions, time zones and Unicode
+/// data.
+pub fn engine() -> Engine {
+    let release =
+        format!("quorumlite {VERSION} (SQLite {}, time zones {})", version(), zones::version());
+    Engine { id: engine_id(), release }
+}
+
+pub(crate) fn engine_id() -> u64 {
+    hashes().engine
+}
+
+struct Hashes {
+    whole: String,
+    platform: String,
+    engine: u64,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Layer {
+    Platform,
+    Engine,
+}
+
+fn hashes() -> &'static Hashes {
+    static HASHES: OnceLock<Hashes> = OnceLock::new();
+    fork::once(&HASHES, || {
+        let parts = layered_parts();
+        let hash = |layers: &[Layer]| {
+            let mut hash = Sha256::new();
+            for (_, part) in parts.iter().filter(|(layer, _)| layers.contains(layer)) {
+                hash.update((part.len() as u64).to_le_bytes());
+                hash.update(part);
+            }
+            let hash: [u8; 32] = hash.finalize().into();
+            u64::from_be_bytes(std::array::from_fn(|i| hash[i]))
+        };
+        Hashes {
+            whole: format!("{:016x}", hash(&[Layer::Platform, Layer::Engine])),
+            platform: format!("{:016x}", hash(&[Layer::Platform])),
+            engine: hash(&[Layer::Engine]),
         }
-        hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
     })
 }
 
-fn parts() -> Vec<String> {
+/// Archive headers store the hash of these parts, so their order is fixed.
+fn layered_parts() -> Vec<(Layer, String)> {
     let mut parts = vec![
         // Not the newest one: builds with different feature versions work together.
-        format!("feature version {FIRST_FEATURE_VERSION}"),
+        (Layer::Platform, format!("feature version {FIRST_FEATURE_VERSION}")),
         // Added within that feature version, before the first release. A build without them would
         // reject commands that other builds apply.
-        "locks, migrations, answers of functions".to_owned(),
-        format!("sqlite {}", source_id()),
-        format!("pointers {}", usize::BITS),
-        format!("little-endian {}", cfg!(target_endian = "little")),
-        format!("limits {}", connection::limits()),
-        format!("time zones {}", zones::version()),
-        format!("characters {}", regexp::characters()),
+        (Layer::Platform, "locks, migrations, answers of functions".to_owned()),
+        (Layer::Engine, format!("sqlite {}", source_id())),
+        (Layer::Platform, format!("pointers {}", usize::BITS)),
+        (Layer::Platform, format!("little-endian {}", cfg!(target_endian = "little"))),
+        (Layer::Platform, format!("limits {}", connection::limits())),
+        (Layer::Engine, format!("time zones {}", zones::version())),
+        (Layer::Engine, format!("characters {}", regexp::characters())),
         // Handshakes with peers happen before the database is opened.
-        format!("memory bounded {}", allocator::is_bounded()),
+        (Layer::Platform, format!("memory bounded {}", allocator::is_bounded())),
     ];
     // The compile option does not imply this: another dependency of the program may have set it.
     if cfg!(preupdate_hook) {
-        parts.push("feeds".to_owned());
+        parts.push((Layer::Platform, "feeds".to_owned()));
     }
     let patterns = regexp::sizes();
     if patterns != PATTERNS {
-        parts.push(format!("patterns {patterns:?}"));
+        parts.push((Layer::Engine, format!("patterns {patterns:?}")));
     }
-    let conn = Connection::open_in_memory();
-    // Fix the list of functions now. Later registrations are rejected.
-    known_functions();
     // If the connection fails, the fingerprint matches that of no working node.
-    let listed = conn.map_err(|e| e.to_string()).and_then(|conn| {
-        functions::install(&conn).map_err(|e| e.to_string())?;
-        functions::install_seeded_random(&conn).map_err(|e| e.to_string())?;
-        let options = "SELECT compile_options FROM pragma_compile_options ORDER BY 1";
-        let all = "SELECT name || ' ' || type || ' ' || narg || ' ' || flags || ' ' || builtin \
-                   FROM pragma_function_list ORDER BY 1";
-        Ok((list(&conn, options)?, list(&conn, all)?, list(&conn, ROUNDING)?))
-    });
-    match listed {
-        Ok((options, functions, rounding)) => {
-            parts.extend(options.into_iter().filter(|option| is_significant(option)));
-            parts.extend(functions);
-            // Only unusual rounding is added, so that older builds keep a matching fingerprint.
-            if rounding != [ROUNDED_TWICE] {
-                parts.push(format!("multiplies and adds in one step: {rounding:?}"));
-            }
-        }
-        Err(e) => parts.push(e),
+    if let Err(e) = add_sql_parts(&mut parts) {
+        parts.push((Layer::Platform, e));
     }
     parts
+}
+
+fn add_sql_parts(parts: &mut Vec<(Layer, String)>) -> Result<(), String> {
+    let conn = Connection::open_in_memory().map_err(|e| e.to_string())?;
+    // Fix the list of functions now. Later registrations are rejected.
+    known_functions();
+    let all = "SELECT name || ' ' || type || ' ' || narg || ' ' || flags || ' ' || builtin \
+               FROM pragma_function_list ORDER BY 1";
+    // The `builtin` column omits the functions of FTS5 and R*Tree.
+    let of_sqlite = list(&conn, all)?;
+    functions::install(&conn).map_err(|e| e.to_string())?;
+    functions::install_seeded_random(&conn).map_err(|e| e.to_string())?;
+    let options = list(&conn, "SELECT compile_options FROM pragma_compile_options ORDER BY 1")?;
+    parts.extend(options.into_iter().filter(|o| is_significant(o)).map(|o| (Layer::Engine, o)));
+    for function in list(&conn, all)? {
+        let is_ours = of_sqlite.binary_search(&function).is_err();
+        parts.push((if is_ours { Layer::Platform } else { Layer::Engine }, function));
+    }
+    let rounding = list(&conn, ROUNDING)?;
+    // Only unusual rounding is added, so that older builds keep a matching fingerprint.
+    if rounding != [ROUNDED_TWICE] {
+        parts.push((Layer::Platform, format!("multiplies and adds in one step: {rounding:?}")));
+    }
+    Ok(())
 }
 
 fn list(conn: &Connection, sql: &str) -> Result<Vec<String>, String> {
@@ -153,6 +204,23 @@ fn source_id() -> String {
 mod tests {
     use super::*;
 
+    fn parts() -> Vec<String> {
+        layered_parts().into_iter().map(|(_, part)| part).collect()
+    }
+
+    #[test]
+    fn only_the_engine_depends_on_the_sqlite_release() {
+        let parts = layered_parts();
+        let layer = |start: &str| parts.iter().find(|(_, part)| part.starts_with(start)).unwrap().0;
+        for part in ["sqlite 20", "time zones ", "MAX_MMAP_SIZE", "typeof s ", "fts5_source_id s "]
+        {
+            assert!(layer(part) == Layer::Engine, "{part}");
+        }
+        for part in ["pointers ", "limits ", "feeds", "uuid7 s "] {
+            assert!(layer(part) == Layer::Platform, "{part}");
+        }
+    }
+
     #[test]
     fn fingerprint_covers_behaviour_but_not_the_compiler() {
         let parts = parts();
@@ -170,7 +238,7 @@ mod tests {
             assert!(parts.iter().any(|p| p.starts_with(expected)), "{expected}: {parts:?}");
         }
         assert!(!parts.iter().any(|p| p.contains("COMPILER") || p.contains("MUTEX")), "{parts:?}");
-        assert_eq!(parts, super::parts());
+        assert_eq!(parts, self::parts());
         assert_eq!(fingerprint().len(), 16);
     }
 
@@ -190,7 +258,7 @@ mod tests {
         assert!(!restores_temp_store(Some("-DSQLITE_TEMP_STORE=3")) && !restores_temp_store(None));
     }
 
-    /// If this fails after a regex engine update, the build cannot replicate with earlier builds.
+    /// If this fails after a regex engine update, the build has a new [`engine`].
     #[test]
     fn compiled_regex_sizes_are_unchanged() {
         assert_eq!(regexp::sizes(), PATTERNS);

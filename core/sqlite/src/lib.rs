@@ -43,7 +43,7 @@ pub use apply::load_step::{CHUNK as LOAD_CHUNK, LoadAction, LoadStep};
 pub use apply::locked::{Chunk, Locked};
 pub use apply::step::{Observed, Step, StepKind, digest, digest_error};
 pub use apply::writer::Writer;
-pub use build::{fingerprint, version};
+pub use build::{engine, fingerprint, platform_fingerprint, version};
 pub use exec::compile::too_complex;
 pub use exec::cursor::{StatementOutcome, limit_results, lossy_text};
 pub use exec::describe::{ColumnInfo, StatementInfo};
@@ -85,12 +85,13 @@ pub use sql::{
     tokens, unquote, verb,
 };
 pub use state::keys::Key;
-pub use state::meta::{Applied, Position};
+pub use state::meta::{Applied, Engine, Position};
 pub use state::record::{CommandResult, result_dropped};
 pub use storage::check::check_database;
 pub use storage::checkpoint_policy::{CheckpointPolicy, INTERVAL as CHECKPOINT_INTERVAL};
 pub use storage::copy::{check_copy, check_free_space, vacuum_copy};
 pub use storage::database::Database;
+pub use storage::digests::{DigestSource, Reference};
 pub use storage::dump::dump;
 pub use storage::health::{Condition, Health};
 pub use storage::image::{Image, ImageRequest, verify_image};

@@ -63,7 +63,7 @@ async fn stalled_peer(of: &Node, node_id: &str) -> (Server, proto::JoinRequest) 
     let stalled_peer =
         Arc::new(StalledPeer { node_id, cluster, build, instance: instance.clone() });
     let address = free_address();
-    let tls = Tls::from_config(&Security::Secret(SECRET.to_owned())).unwrap();
+    let tls = Tls::from_config(&Security::Secret(SECRET.to_owned(), Vec::new())).unwrap();
     let server =
         Server::bind(&address, tls, stalled_peer.clone(), stalled_peer.clone()).await.unwrap();
     let request = proto::JoinRequest {

@@ -2,6 +2,7 @@
 
 mod clocks;
 mod divergence;
+mod engines;
 mod exactly_once;
 mod feeds;
 mod halted_commands;

@@ -361,6 +361,8 @@ async fn every_invalid_option_is_refused_with_advice() {
         (base().max_log_bytes(1_048_575), "CONFIG_LIMIT", "at least 1048576"),
         (base().secret(""), "CONFIG_SECRET", "use a long random text"),
         (node().secret(""), "CONFIG_SECRET", "use a long random text"),
+        (node().secret("s").accepted_secrets([""]), "CONFIG_SECRET", "use a long random text"),
+        (base().accepted_secrets(["s"]), "CONFIG_SECRET", "needs a secret"),
         // Options of a cluster without a port.
         (base().advertise("127.0.0.1:1"), "CONFIG_NEEDS_LISTEN", "advertise was given without listen; add listen="),
         (base().join(["127.0.0.1:1"]), "CONFIG_NEEDS_LISTEN", "join was given without listen; add listen="),
@@ -423,4 +425,21 @@ async fn every_invalid_option_is_refused_with_advice() {
     let node = Node::open(base()).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_secret_is_rotated_by_rolling_restarts() {
+    let mut cluster = Cluster::start().await;
+    for (secret, accepted) in [(SECRET, Some("new")), ("new", Some(SECRET)), ("new", None)] {
+        for i in 0..3 {
+            let config = cluster.config(i).accepted_secrets(accepted).secret(secret);
+            assert!(!format!("{config:?}").contains(SECRET));
+            cluster.nodes[i].close().await.unwrap();
+            cluster.nodes[i] = Node::open(config).await.unwrap();
+            cluster.nodes[i].execute("CREATE TABLE IF NOT EXISTS t(v)", ()).await.unwrap();
+        }
+    }
+    cluster.nodes.pop().unwrap().close().await.unwrap();
+    refused(cluster.config(2), "FORBIDDEN_SECRET").await;
+    cluster.close().await;
 }

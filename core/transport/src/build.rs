@@ -6,6 +6,9 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 
 use crate::{Local, Peer};
 
+/// From this feature version on, members check their results, so their engines may differ.
+const MIXED_ENGINES_FEATURE_VERSION: u32 = 8;
+
 /// The properties of a node's binary that affect the result of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Build {
@@ -15,8 +18,10 @@ pub struct Build {
     pub oldest_feature_version: u32,
     /// The newest feature version that the build supports.
     pub newest_feature_version: u32,
-    /// Covers SQLite's version and options, our functions and limits, and the platform.
+    /// Covers our functions and limits, and the platform.
     pub fingerprint: String,
+    /// Covers SQLite's version and options, time zones and Unicode data.
+    pub engine: u64,
 }
 
 impl Build {
@@ -27,6 +32,7 @@ impl Build {
             oldest_feature_version: feature_version,
             newest_feature_version: feature_version,
             fingerprint,
+            engine: 0,
         }
     }
 
@@ -102,6 +108,12 @@ fn advice(a: (&str, &Build), b: (&str, &Build)) -> Option<String> {
             ));
         }
     }
+    if a.1.engine != b.1.engine && feature_version < MIXED_ENGINES_FEATURE_VERSION {
+        return Some(format!(
+            "run releases with the same SQLite and time zone data on both, until the cluster has \
+             formed and reached feature version {MIXED_ENGINES_FEATURE_VERSION}"
+        ));
+    }
     (a.1.fingerprint != b.1.fingerprint).then(|| {
         "install the same version of quorumlite, for the same kind of platform, on both; compile a Rust \
          program with CFLAGS=-ffp-contract=off, enable the cargo feature `feeds` on both or neither (all \
@@ -124,6 +136,7 @@ mod tests {
             oldest_feature_version,
             newest_feature_version,
             fingerprint: "same".into(),
+            engine: 0,
         }
     }
 
@@ -141,6 +154,8 @@ mod tests {
             // B is joining.
             (build(6, 5, 6), build(0, 6, 7), None),
             (build(5, 5, 6), build(0, 6, 7), Some("upgrade \"a\", and first")),
+            (build(7, 5, 8), Build { engine: 1, ..build(7, 5, 8) }, Some("run releases")),
+            (build(8, 5, 8), Build { engine: 1, ..build(0, 5, 8) }, None),
             (build(4, 4, 4), Build::default(), Some("upgrade \"b\"")),
             (
                 build(4, 4, 4),

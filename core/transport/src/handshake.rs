@@ -288,7 +288,7 @@ fn feature_versions(build: &Build) -> FeatureVersions {
         newest_feature_version: newest,
         ..
     } = *build;
-    FeatureVersions { oldest, newest, undecided: feature_version == 0 }
+    FeatureVersions { oldest, newest, undecided: feature_version == 0, engine: build.engine }
 }
 
 fn build_from_wire(
@@ -298,13 +298,14 @@ fn build_from_wire(
 ) -> Build {
     match feature_versions {
         None => Build::of_one_feature_version(feature_version, fingerprint),
-        Some(FeatureVersions { oldest, newest, undecided }) => {
+        Some(FeatureVersions { oldest, newest, undecided, engine }) => {
             let feature_version = if undecided { 0 } else { feature_version };
             Build {
                 feature_version,
                 oldest_feature_version: oldest,
                 newest_feature_version: newest,
                 fingerprint,
+                engine,
             }
         }
     }

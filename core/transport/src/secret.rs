@@ -27,15 +27,12 @@ const PKCS8_ED25519_PREFIX: [u8; 16] = [
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
 ];
 
-/// The TLS configurations of a node that knows `secret`.
-pub(super) fn configs(secret: &str) -> Result<Configs> {
+/// The TLS configurations of a node that presents `secret`, and also trusts `accepted`.
+pub(super) fn configs(secret: &str, accepted: &[String]) -> Result<Configs> {
     let failed = |e: &dyn std::fmt::Display| {
         Error::config("CONFIG_SECRET", format!("no certificate can be made from the secret: {e}"))
     };
-    let authority_key = authority_key(secret).map_err(|e| failed(&e))?;
-    let authority_params = authority_params();
-    let authority = authority_params.self_signed(&authority_key).map_err(|e| failed(&e))?;
-    let issuer = Issuer::new(authority_params, authority_key);
+    let issuer = Issuer::new(authority_params(), authority_key(secret).map_err(|e| failed(&e))?);
 
     let leaf_key = KeyPair::generate_for(&PKCS_ED25519).map_err(|e| failed(&e))?;
     let leaf = leaf_params()
@@ -43,7 +40,10 @@ pub(super) fn configs(secret: &str) -> Result<Configs> {
         .map_err(|e| failed(&e))?;
 
     let mut roots = RootCertStore::empty();
-    roots.add(authority.der().clone()).map_err(|e| failed(&e))?;
+    for secret in [secret].into_iter().chain(accepted.iter().map(String::as_str)) {
+        let authority = authority_key(secret).and_then(|key| authority_params().self_signed(&key));
+        roots.add(authority.map_err(|e| failed(&e))?.der().clone()).map_err(|e| failed(&e))?;
+    }
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(leaf_key.serialize_der()));
     Configs::new(provider(), roots, vec![leaf.der().clone()], key).map_err(|e| failed(&e))
 }

@@ -8,8 +8,8 @@ pub enum Security {
     /// Plain TCP: only on loopback, unless [`Config::insecure`] says otherwise.
     #[default]
     Plain,
-    /// Mutual TLS from one secret that all nodes share.
-    Secret(String),
+    /// Mutual TLS from shared secrets: the one that this node presents, and others that it accepts.
+    Secret(String, Vec<String>),
     /// Mutual TLS with user-provided certificates (PEM files).
     Certificates {
         /// Certificates of the authority that signed every node's certificate.
@@ -26,7 +26,7 @@ impl std::fmt::Debug for Security {
         // The secret itself must never reach a log.
         f.write_str(match self {
             Security::Plain => "Plain",
-            Security::Secret(_) => "Secret(..)",
+            Security::Secret(..) => "Secret(..)",
             Security::Certificates { .. } => "Certificates(..)",
         })
     }

@@ -25,6 +25,7 @@ enum Source {
     Secret {
         configs: Configs,
         token: TokenKey,
+        accepted: Vec<TokenKey>,
         /// Refuses every handshake, as `access_denied`, before it computes anything.
         refusing: Arc<ServerConfig>,
     },
@@ -39,9 +40,10 @@ impl Tls {
     pub fn from_config(security: &Security) -> Result<Option<Arc<Tls>>> {
         let source = match security {
             Security::Plain => return Ok(None),
-            Security::Secret(secret) => Source::Secret {
-                configs: secret::configs(secret)?,
+            Security::Secret(secret, accepted) => Source::Secret {
+                configs: secret::configs(secret, accepted)?,
                 token: TokenKey::new(secret),
+                accepted: accepted.iter().map(|secret| TokenKey::new(secret)).collect(),
                 refusing: refusing().map_err(|e| Error::config("CONFIG_SECRET", e.to_string()))?,
             },
             Security::Certificates { ca, cert, key } => {
@@ -81,8 +83,11 @@ impl Tls {
         hello: &ClientHello<'_>,
     ) -> std::result::Result<Arc<ServerConfig>, Arc<ServerConfig>> {
         match &self.0 {
-            Source::Secret { configs, token, refusing } => {
-                let shown = hello.alpn().is_some_and(|mut names| names.any(|n| token.accepts(n)));
+            Source::Secret { configs, token, accepted, refusing } => {
+                let is_valid = |name: &[u8]| {
+                    token.accepts(name) || accepted.iter().any(|key| key.accepts(name))
+                };
+                let shown = hello.alpn().is_some_and(|mut names| names.any(is_valid));
                 if shown { Ok(configs.server.clone()) } else { Err(refusing.clone()) }
             }
             Source::Certificates(certificates) => Ok(certificates.current().server),
@@ -141,7 +146,7 @@ pub(super) fn wrong_secret(peer: &str) -> Error {
         "FORBIDDEN_SECRET",
         format!(
             "the peer at {peer} uses another secret; give every node of the cluster the same \
-             secret"
+             secret, or list it in accepted_secrets during a rotation"
         ),
     )
 }

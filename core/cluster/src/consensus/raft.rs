@@ -50,6 +50,7 @@ pub(crate) struct Options {
     pub feature_versions: FeatureVersions,
     pub transaction_entries: Option<usize>,
     pub pretended_clock_us: Option<i64>,
+    pub pretended_engine: Option<u64>,
 }
 
 /// Starts, owns and stops the components of one Raft node.
@@ -106,6 +107,7 @@ impl Consensus {
         })
         .await
         .map_err(|e| Error::closed().with_source(e))??;
+        database.require_digests(options.pretended_engine);
         let incoming = SnapshotReceiver::new(dir.join("incoming"), database.clone())?;
         let (machine, apply_thread) =
             tracing::info_span!("sqlite", node = node_id).in_scope(|| {
@@ -327,6 +329,7 @@ impl Consensus {
 
     /// Stops Raft, lets what is committed be applied, and releases all files.
     pub async fn shutdown(&self) {
+        self.database.stop_digests();
         self.database.watchdog().close();
         let _timer = ShutdownTimer::begin(self.database.clone());
         self.compaction.stop().await;

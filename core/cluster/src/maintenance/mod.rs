@@ -2,6 +2,7 @@
 //! recovery from stuck commands.
 
 pub(super) mod backups;
+pub(super) mod engine_switch;
 pub(super) mod load;
 pub(super) mod observer;
 pub(super) mod replica_check;

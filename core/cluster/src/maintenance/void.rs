@@ -135,6 +135,9 @@ impl ApplyRecovery {
     /// Retries the halted entry on this node.
     pub async fn retry_apply(&self, deadline: Instant) -> Result<()> {
         self.replica.check_running()?;
+        if self.consensus.database().awaits_digest() {
+            self.consensus.database().allow_unchecked(self.consensus.commit_index());
+        }
         let Some(halted) = self.consensus.database().halted() else { return Ok(()) };
         env::timeout_at(deadline, self.consensus.apply.retry_apply()).await.unwrap_or_else(
             |_| {

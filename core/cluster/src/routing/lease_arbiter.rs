@@ -126,6 +126,15 @@ impl LeaseArbiter {
         Ok(self.current_term().await?.admit(None).await)
     }
 
+    /// Waits until all admitted writes are applied, and admits no more while the guard lives.
+    ///
+    /// # Errors
+    /// `NOT_LEADER`.
+    pub(crate) async fn hold_writes(self: &Arc<Self>) -> Result<OwnedRwLockWriteGuard<()>> {
+        let term = self.current_term().await?;
+        Ok(term.wait(term.order.clone().write_owned()).await)
+    }
+
     /// Requests or renews a lease, and waits briefly for its state to change. Dropping the future
     /// ends the lease, because it means that the node's connection has closed.
     ///

@@ -84,6 +84,7 @@ impl Writer {
             && let Some(result) = self.prepare_locked(index, locked, applied)?
         {
             self.dedup.record(index, &request_id, &result, false);
+            applied.note_result(index, slot, &result);
             return Ok(Outcome::Done(result));
         }
         let conn = connection(&self.conn)?;
@@ -93,7 +94,7 @@ impl Writer {
             capture: &self.capture,
             index,
             slot,
-            timestamp_us,
+            timestamp_us: timestamp_us + self.pretended_skew_us(command),
             command,
             uses_changes: self.uses_changes,
             virtual_tables: self.virtual_tables,
@@ -153,6 +154,7 @@ impl Writer {
                 self.stale_statistics = may_touch_virtual_table(conn, &command.statements)?;
             }
             self.dedup.record(index, &request_id, result, !command.steps.is_empty());
+            applied.note_result(index, slot, result);
             // A failed command leaves its key unused.
             if let (Some(key), Ok(_)) = (&command.key, result)
                 && !InjectedBug::ForgetKeys.is_active()

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::apply::command::Command;
 use crate::apply::load_step::LoadStep;
-use crate::state::meta::Position;
+use crate::state::meta::{Engine, Position};
 
 /// A committed entry of the log.
 #[derive(Debug, Clone)]
@@ -33,6 +33,9 @@ pub enum EntryKind {
     ResetClock(i64),
     /// Raises the feature version for later entries; see `FeatureVersions`.
     FeatureVersion(u32),
+    /// Sets the active engine for later entries. It can also raise the feature version, so that no
+    /// command of version 8 runs without an active engine.
+    Engine { feature_version: u32, engine: Engine },
     /// One step of replacing the database with a file.
     Load(LoadStep),
 }
@@ -53,6 +56,7 @@ impl Entry {
             | EntryKind::Void(_)
             | EntryKind::ResetClock(_)
             | EntryKind::FeatureVersion(_)
+            | EntryKind::Engine { .. }
             | EntryKind::Load(_) => &[],
         }
     }

@@ -13,4 +13,5 @@ pub(crate) mod open;
 pub(crate) mod repair;
 pub(crate) mod replay;
 pub(crate) mod step;
+pub(crate) mod verify;
 pub(crate) mod writer;

@@ -77,6 +77,7 @@ impl Database {
             has_chunks: false,
             mark,
             voids: BTreeSet::new(),
+            expected: Default::default(),
             owner,
             feature_versions: FeatureVersions::default(),
             lock,

@@ -1,6 +1,6 @@
 //! [`Writer`]: applies log entries to the database, exactly once and the same on every node.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use quorumlite_base::env::simulation::simulator;
@@ -17,7 +17,7 @@ use crate::policy::analyze;
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
 use crate::state::dedup::DedupTable;
-use crate::state::meta::{Applied, Owner, Raised};
+use crate::state::meta::{Applied, Owner};
 use crate::state::record::{CommandResult, result_dropped, size_of_rows};
 use crate::state::settings::Switches;
 use crate::state::{meta, settings};
@@ -64,6 +64,8 @@ pub struct Writer {
     pub mark: CrashMarker,
     /// Unapplied entries that a later committed entry voids.
     pub voids: BTreeSet<u64>,
+    /// The digests that unapplied entries must produce, by index.
+    pub(crate) expected: BTreeMap<u64, u64>,
     /// The ID of the data directory, if stored.
     pub owner: Option<Owner>,
     /// The feature versions that this build supports.
@@ -155,6 +157,9 @@ impl Writer {
         entry: Entry,
         is_committed: IsCommitted<'_>,
     ) -> Result<Option<Vec<CommandResult>>> {
+        if self.shared.digests.is_foreign(&self.applied) {
+            return Ok(None);
+        }
         let entries = [entry];
         self.shared.check()?;
         self.check_feature_versions(&entries).map_err(|e| self.shared.fail(e))?;
@@ -190,7 +195,8 @@ impl Writer {
         let mut feature_version = self.applied.feature_version();
         for entry in entries {
             match &entry.kind {
-                EntryKind::FeatureVersion(raised) => {
+                EntryKind::FeatureVersion(raised)
+                | EntryKind::Engine { feature_version: raised, .. } => {
                     // Two successive leaders may both have raised it.
                     feature_version = feature_version.max(*raised);
                     self.feature_versions.check(feature_version)?;
@@ -261,7 +267,7 @@ impl Writer {
         is_committed: IsCommitted<'_>,
     ) -> Result<Vec<Vec<CommandResult>>> {
         let shared = self.shared.clone();
-        let _write = shared.write_lock.lock();
+        let mut write = shared.write_lock.lock();
         let mut results = Vec::with_capacity(entries.len());
         let mut verdicts = Verdicts::new();
         let mut range = 0..entries.len();
@@ -269,7 +275,12 @@ impl Writer {
             if entries.get(range.start).is_some_and(|e| self.mark.is_suspect(e.position.index)) {
                 range.end = range.start + 1;
             }
-            let attempt = match self.transaction(entries, range.clone(), &verdicts, is_committed) {
+            let attempt =
+                self.await_digests(&entries[range.clone()], &mut write).and_then(|ready| {
+                    range.end = range.start + ready;
+                    self.transaction(entries, range.clone(), &verdicts, is_committed)
+                });
+            let attempt = match attempt {
                 Ok(committed @ Attempt::Committed(_)) => Ok(committed),
                 other => match self.shared.watchdog.rolled_back() {
                     RolledBack::Normally => other,
@@ -360,6 +371,7 @@ impl Writer {
         let mut applied = self.applied.clone();
         let mut results = Vec::with_capacity(range.len());
         let mut buffered = 0;
+        let mut digests = Vec::with_capacity(range.len());
         if let Some([first, .., last] | [first @ last]) = entries.get(range.clone()) {
             let (first, last) = (first.position.index, last.position.index);
             self.mark.begin(first, last);
@@ -445,14 +457,10 @@ impl Writer {
                     }
                 }
                 EntryKind::ResetClock(time) => applied.timestamp_us = *time,
-                // Two leaders may both have raised it.
-                EntryKind::FeatureVersion(feature_version)
-                    if *feature_version <= applied.feature_version() => {}
-                EntryKind::FeatureVersion(feature_version) => {
-                    let after = if applied.timestamp_us == 0 { 0 } else { at.index };
-                    applied.raised = Some(Raised { feature_version: *feature_version, after });
-                    // Earlier writes may not have changed the data version.
-                    applied.note_write(at.index, 0);
+                EntryKind::FeatureVersion(raised) => applied.raise(at.index, *raised),
+                EntryKind::Engine { feature_version, engine } => {
+                    applied.raise(at.index, *feature_version);
+                    applied.engine = Some(engine.clone());
                 }
                 EntryKind::Load(step) => {
                     let (result, changes_schema) = step.apply(connection(&self.conn)?)?;
@@ -468,6 +476,8 @@ impl Writer {
                 }
             }
             applied.position = Some(at);
+            self.check_digest(&applied)?;
+            digests.push((at.index, applied.digest));
             results.push(entry_results);
         }
         let conn = connection(&self.conn)?;
@@ -478,6 +488,7 @@ impl Writer {
         if !is_committed() {
             return Ok(Attempt::Uncommitted);
         }
+        self.shared.health.check_sound()?;
         if !self.shared.watchdog.may_commit()? {
             return Ok(Attempt::Voided);
         }
@@ -489,6 +500,7 @@ impl Writer {
             self.shared.readers.statistics_changed();
         }
         self.savepoint_countdown = self.savepoint_countdown.saturating_sub(1);
+        self.publish_digests(&digests, &applied);
         self.applied = applied;
         if !self.voids.is_empty() {
             self.voids = self.voids.split_off(&(self.applied.index() + 1));

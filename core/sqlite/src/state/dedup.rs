@@ -323,12 +323,13 @@ impl DedupTable {
             if let Some(position) = applied.position
                 && position.index == *index
             {
-                let Applied { timestamp_us, data_version, .. } = *applied;
+                let Applied { timestamp_us, data_version, digest, .. } = *applied;
                 let end = RowMessage {
                     records: Vec::new(),
                     term: position.term,
                     timestamp_us,
                     data_version,
+                    digest,
                 };
                 bytes.extend(end.encode_to_vec());
                 position_in_dedup_table = true;

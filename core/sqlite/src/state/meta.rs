@@ -7,10 +7,13 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::types::Value as SqlValue;
 use rusqlite::{Connection, OptionalExtension, ToSql, params};
 
-use crate::feature_versions::{FIRST_FEATURE_VERSION, WRITE_LOCK_FEATURE_VERSION};
+use crate::feature_versions::{
+    FIRST_FEATURE_VERSION, MAINTENANCE_FEATURE_VERSION, WRITE_LOCK_FEATURE_VERSION,
+};
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
-use crate::state::record::RowHeads;
+use crate::state::hashing::chain;
+use crate::state::record::{CommandResult, RowHeads};
 
 /// The layout of the internal tables that this version writes.
 pub(crate) const FORMAT_VERSION: i64 = 1;
@@ -42,6 +45,19 @@ pub struct Applied {
     /// Identifies the state of the user data. Every write changes it, and no value occurs twice.
     /// Values with the top bit set are chosen by holders of the write lock.
     pub data_version: u64,
+    /// A running hash of the results of all executed commands; 0 below feature version 8.
+    pub digest: u64,
+    /// The active engine, which defines the results of commands. `None` below feature version 8.
+    pub engine: Option<Engine>,
+}
+
+/// A version of SQLite, the time zones and the Unicode data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Engine {
+    /// A hash that identifies it.
+    pub id: u64,
+    /// A release that has it, for messages.
+    pub release: String,
 }
 
 /// A feature version that the cluster was raised to.
@@ -102,6 +118,28 @@ impl Applied {
     pub(crate) fn note_write(&mut self, index: u64, slot: usize) {
         if self.has_write_lock() {
             self.data_version = index << 16 | slot as u64;
+        }
+    }
+
+    /// Adds the result of command `slot` of entry `index` to the digest.
+    pub(crate) fn note_result(&mut self, index: u64, slot: usize, result: &CommandResult) {
+        if self.digest != 0 {
+            // The data version reveals a load that only some replicas accepted.
+            self.digest = chain(self.digest, [index, slot as u64, self.data_version], result);
+        }
+    }
+
+    /// Raises the feature version at entry `index`, unless an earlier leader has done so.
+    pub(crate) fn raise(&mut self, index: u64, feature_version: u32) {
+        if feature_version <= self.feature_version() {
+            return;
+        }
+        let after = if self.timestamp_us == 0 { 0 } else { index };
+        self.raised = Some(Raised { feature_version, after });
+        // Earlier writes may not have changed the data version.
+        self.note_write(index, 0);
+        if feature_version >= MAINTENANCE_FEATURE_VERSION {
+            self.digest = self.digest.max(1);
         }
     }
 
@@ -166,6 +204,7 @@ impl Applied {
         };
         let mut timestamp_us = integer(conn, "timestamp_us")?.unwrap_or(0);
         let mut data_version = integer(conn, "data_version")?.unwrap_or(0).cast_unsigned();
+        let mut digest = integer(conn, "digest")?.unwrap_or(0).cast_unsigned();
         if let Some((at, row)) = position_in_dedup_table(conn)?
             && position.is_none_or(|p| at.index > p.index)
         {
@@ -173,10 +212,21 @@ impl Applied {
             // Use this time even if it is earlier, as the clock may have been reset.
             timestamp_us = row.timestamp_us;
             data_version = row.data_version;
+            digest = row.digest;
         }
         let voided = load_voided(conn)?;
         let raised = load_raised(conn)?;
-        Ok(Applied { position, membership, timestamp_us, voided, raised, data_version })
+        let engine = load_engine(conn)?;
+        Ok(Applied {
+            position,
+            membership,
+            timestamp_us,
+            voided,
+            raised,
+            data_version,
+            digest,
+            engine,
+        })
     }
 
     /// Writes the differences from `before` in the caller's transaction, except for a position and
@@ -205,12 +255,21 @@ impl Applied {
             put(conn, "level", raised.feature_version)?;
             put(conn, "level_after", to_integer(raised.after)?)?;
         }
+        if self.engine != before.engine
+            && let Some(engine) = &self.engine
+        {
+            put(conn, "engine", engine.id.cast_signed())?;
+            put(conn, "engine_release", engine.release.as_str())?;
+        }
         if position_in_dedup_table {
             return Ok(());
         }
         put(conn, "timestamp_us", self.timestamp_us)?;
         if self.data_version != 0 {
             put(conn, "data_version", self.data_version.cast_signed())?;
+        }
+        if self.digest != 0 {
+            put(conn, "digest", self.digest.cast_signed())?;
         }
         store_position(conn, ["applied_term", "applied_index"], self.position)
     }
@@ -233,6 +292,14 @@ fn load_raised(conn: &Connection) -> Result<Option<Raised>> {
     match (feature_version.try_into(), after.try_into()) {
         (Ok(feature_version), Ok(after)) => Ok(Some(Raised { feature_version, after })),
         _ => Err(not_a_replica("its feature version is invalid")),
+    }
+}
+
+fn load_engine(conn: &Connection) -> Result<Option<Engine>> {
+    let Some(id) = integer(conn, "engine")? else { return Ok(None) };
+    match get(conn, "engine_release")? {
+        Some(SqlValue::Text(release)) => Ok(Some(Engine { id: id.cast_unsigned(), release })),
+        _ => Err(not_a_replica("its engine has no release")),
     }
 }
 

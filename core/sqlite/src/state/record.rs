@@ -34,6 +34,8 @@ pub(crate) struct RowMessage {
     pub timestamp_us: i64,
     #[prost(uint64, tag = "4")]
     pub data_version: u64,
+    #[prost(fixed64, tag = "5")]
+    pub digest: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -72,6 +74,8 @@ pub(crate) struct RowHeads {
     pub timestamp_us: i64,
     #[prost(uint64, tag = "4")]
     pub data_version: u64,
+    #[prost(fixed64, tag = "5")]
+    pub digest: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -24,6 +24,7 @@ use crate::speculative::write_history::WriteHistory;
 use crate::state::meta::{Applied, Position};
 use crate::storage::checkpointer::Checkpointer;
 use crate::storage::content_hash;
+use crate::storage::digests::Digests;
 use crate::storage::health::Health;
 use crate::storage::image_file::ImageFile;
 use crate::vfs::file_lock::FileLock;
@@ -58,6 +59,7 @@ pub(crate) struct Shared {
     /// The highest applied or committed version; 0 before the first log entry.
     feature_version: Arc<AtomicU32>,
     applied: Mutex<Applied>,
+    pub digests: Digests,
     feeds: watch::Sender<Vec<FeedState>>,
     durable: Mutex<Option<Position>>,
     /// Held during a write transaction, or to exclude one.
@@ -378,6 +380,7 @@ impl Shared {
                 applied.position.map_or(0, |_| applied.feature_version()).into(),
             ),
             applied: Mutex::new(applied.clone()),
+            digests: Digests::new(applied),
             feeds: watch::Sender::default(),
             durable: Mutex::new(None),
             write_lock: Mutex::new(()),
@@ -443,6 +446,7 @@ impl Shared {
     }
 
     pub(crate) fn publish_applied(&self, applied: &Applied) {
+        self.digests.continue_at(applied);
         self.applied.lock().clone_from(applied);
         self.feature_version.fetch_max(applied.feature_version(), Ordering::AcqRel);
         self.applied_index.store(applied.index(), Ordering::Release);

@@ -8,6 +8,7 @@ pub(crate) mod checkpointer;
 pub(crate) mod content_hash;
 pub(crate) mod copy;
 pub(crate) mod database;
+pub(crate) mod digests;
 pub(crate) mod dump;
 pub(crate) mod feeds;
 pub(crate) mod health;

@@ -28,6 +28,7 @@ mod state_apply;
 mod state_byte_level;
 mod state_connection_caches;
 mod state_copy;
+mod state_digests;
 mod state_external_content;
 mod state_feature_versions;
 mod state_feeds;

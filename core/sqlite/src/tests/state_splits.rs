@@ -7,6 +7,7 @@ use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 
+use super::state_digests::activate;
 use super::state_feeds::{create, enable_feeds, single};
 use super::state_support::*;
 use crate::apply::command::Command;
@@ -195,6 +196,7 @@ fn a_log(virtual_tables: bool) -> impl Strategy<Value = Vec<Entry>> {
             kinds.insert(from + 1, single(101, create("all", &[], 1 << 20)).kind);
             kinds.insert(from + 2, single(102, create("small", &["t", "log"], 2000)).kind);
         }
+        kinds.insert(kinds.len() / 4, activate(0, crate::engine().id).kind);
         let first = entry(1, vec![command(100, 1, 0, &schema)]);
         let rest =
             kinds.into_iter().zip(2..).map(|(kind, index)| Entry { position: at(index), kind });
@@ -245,6 +247,8 @@ proptest! {
         prop_assert_eq!(&text(batched.writer.apply(log.clone()).unwrap()), &expected);
         batched.check_memory();
         assert_same_state(&batched, &one_by_one);
+        prop_assert_ne!(batched.writer.applied().digest, 0);
+        prop_assert_eq!(batched.db.digests_from(0, 100), one_by_one.db.digests_from(0, 100));
 
         let mut mixed = Replica::with_limits(LIMITS);
         let mut results = Vec::new();

@@ -159,7 +159,7 @@ fn numbered(n: u64) -> Bytes {
 }
 
 fn secret(secret: &str) -> Option<Arc<Tls>> {
-    Tls::from_config(&Security::Secret(secret.to_owned())).unwrap()
+    Tls::from_config(&Security::Secret(secret.to_owned(), Vec::new())).unwrap()
 }
 
 /// Short timeouts, for tests that wait for one to expire.

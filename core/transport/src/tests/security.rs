@@ -67,6 +67,25 @@ async fn a_wrong_secret_is_refused_with_a_clear_error_on_both_sides() {
 }
 
 #[tokio::test]
+async fn only_adjacent_steps_of_a_rotation_connect() {
+    let steps = [("old", None), ("old", Some("new")), ("new", Some("old")), ("new", None)];
+    let steps = steps.map(|(secret, accepted)| {
+        let accepted = accepted.into_iter().map(str::to_owned).collect();
+        Tls::from_config(&Security::Secret(secret.to_owned(), accepted)).unwrap()
+    });
+    for (i, server) in steps.iter().enumerate() {
+        let server = serve(server.clone(), node("n1"), &probe()).await;
+        for (j, tls) in steps.iter().enumerate() {
+            let answer = call(&client(tls.clone()), server.local_addr(), ECHO, Bytes::new()).await;
+            match i.abs_diff(j) {
+                0 | 1 => assert!(answer.is_ok(), "{i} and {j}: {answer:?}"),
+                _ => assert_eq!(not_sent(answer).code(), "FORBIDDEN_SECRET", "{i} and {j}"),
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_secret_is_not_mistaken_for_a_similar_one() {
     for other in ["S", "s ", "ss", "\0", "s\0"] {
         let probe = probe();

@@ -281,6 +281,9 @@ pub(crate) fn decode(entry: types::Entry) -> Result<(quorumlite_sqlite::Entry, b
             Decoded::Void(index) => EntryKind::Void(index),
             Decoded::Clock(time) => EntryKind::ResetClock(time),
             Decoded::FeatureVersion(feature_version) => EntryKind::FeatureVersion(feature_version),
+            Decoded::Engine(feature_version, engine) => {
+                EntryKind::Engine { feature_version, engine }
+            }
             Decoded::Load(step) => EntryKind::Load(step),
             Decoded::Commands(batch) => {
                 check = batch.check_replicas;

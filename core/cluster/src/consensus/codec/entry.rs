@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_sqlite::{Command, LoadAction, LoadStep};
+use quorumlite_sqlite::{Command, Engine, LoadAction, LoadStep};
 
 use super::command::command_from_proto;
 use super::message::{decode, malformed};
@@ -28,6 +28,7 @@ const ENTRY_KNOWN_READS: u8 = 9;
 const ENTRY_ANSWERS: u8 = 10;
 /// Commands that include those of a holder of the write lock.
 const ENTRY_LOCKED: u8 = 11;
+const ENTRY_ENGINE: u8 = 12;
 const COMMANDS: [u8; 6] = [
     ENTRY_COMMANDS,
     ENTRY_TRANSACTIONS,
@@ -64,13 +65,14 @@ pub(crate) fn payload_to_bytes(payload: &Payload) -> Bytes {
 }
 
 /// The entry kinds that are opaque to Raft.
-const NORMAL: [u8; 10] = [
+const NORMAL: [u8; 11] = [
     ENTRY_COMMANDS,
     ENTRY_TRANSACTIONS,
     ENTRY_KEYS,
     ENTRY_VOID,
     ENTRY_CLOCK,
     ENTRY_FEATURE_VERSION,
+    ENTRY_ENGINE,
     ENTRY_LOAD,
     ENTRY_KNOWN_READS,
     ENTRY_ANSWERS,
@@ -143,11 +145,17 @@ pub(crate) fn feature_version_to_entry(feature_version: u32) -> EntryData {
     to_entry(ENTRY_FEATURE_VERSION, &proto::FeatureVersionEntry { feature_version })
 }
 
+/// Encodes the entry that activates `engine`, and raises the cluster to at least `feature_version`.
+pub(crate) fn engine_to_entry(feature_version: u32, engine: Engine) -> EntryData {
+    let Engine { id, release } = engine;
+    to_entry(ENTRY_ENGINE, &proto::EngineEntry { feature_version, id, release })
+}
+
 /// The feature version to which this entry raises the cluster, if any.
 pub(crate) fn raised_by(data: &EntryData) -> Option<u32> {
     match data.0.first() {
         // A decoding error is reported when the entry is applied.
-        Some(&ENTRY_FEATURE_VERSION) => {
+        Some(&(ENTRY_FEATURE_VERSION | ENTRY_ENGINE)) => {
             Some(decode::<proto::FeatureVersionEntry>(data.0.slice(1..), "").ok()?.feature_version)
         }
         _ => None,
@@ -220,6 +228,8 @@ pub enum Decoded {
     Clock(i64),
     /// See [`proto::FeatureVersionEntry`].
     FeatureVersion(u32),
+    /// See [`proto::EngineEntry`].
+    Engine(u32, Engine),
     /// See [`proto::LoadEntry`].
     Load(LoadStep),
 }
@@ -242,6 +252,10 @@ pub(crate) fn decode_entry(data: EntryData) -> Result<Decoded> {
             )?
             .feature_version,
         ),
+        Some(&ENTRY_ENGINE) => {
+            let entry: proto::EngineEntry = decode(body(), "an entry that sets the engine")?;
+            Decoded::Engine(entry.feature_version, Engine { id: entry.id, release: entry.release })
+        }
         Some(&ENTRY_LOAD) => {
             Decoded::Load(load_step_from_proto(decode(body(), "a step of a load")?)?)
         }
@@ -337,7 +351,7 @@ mod tests {
     #[test]
     fn an_unknown_entry_kind_requires_an_upgrade() {
         let unknown =
-            payload_from_bytes(Bytes::from_static(&[ENTRY_LOCKED + 1, 8, 1])).unwrap_err();
+            payload_from_bytes(Bytes::from_static(&[ENTRY_ENGINE + 1, 8, 1])).unwrap_err();
         assert_eq!((unknown.kind(), unknown.code()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
         assert!(unknown.message().contains("Upgrade this node"), "{unknown}");
         let empty = payload_from_bytes(Bytes::new()).unwrap_err();
