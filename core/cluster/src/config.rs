@@ -64,6 +64,7 @@ pub struct Config {
     pub timeout: Duration,
     #[doc(hidden)]
     pub consistency: Consistency,
+    pub(crate) max_database_bytes: Option<u64>,
     pub(crate) max_log_bytes: u64,
     pub(crate) check_interval: Option<Duration>,
     pub(crate) webhooks: WebhookOptions,
@@ -202,7 +203,7 @@ impl Config {
     }
 
     /// The size in bytes that the Raft log may reach before its applied and durable entries are
-    /// purged. The default is 32 MiB and the minimum is 1 MiB.
+    /// purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is used.
     pub fn max_log_bytes(mut self, bytes: u64) -> Self {
         self.max_log_bytes = bytes;
         self
@@ -391,6 +392,14 @@ impl Config {
         self.accepted_secrets = Secrets(list.into_iter().map(Into::into).collect());
         self
     }
+
+    /// An approximate limit in bytes for the database's used pages. Above it, writes that add data
+    /// fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By default
+    /// there is no limit.
+    pub fn max_database_bytes(mut self, bytes: u64) -> Self {
+        self.max_database_bytes = Some(bytes);
+        self
+    }
 }
 
 impl Config {
@@ -422,6 +431,7 @@ impl Config {
             voters: None,
             timeout: Duration::from_secs(10),
             consistency: Consistency::Session,
+            max_database_bytes: None,
             max_log_bytes: 32 * 1024 * 1024,
             check_interval: None,
             webhooks: WebhookOptions::default(),
@@ -557,6 +567,7 @@ impl Config {
             ("announce", digest(&self.announce)),
             ("role", digest(&self.role)),
             ("failure_domain", digest(&self.failure_domain)),
+            ("max_database_bytes", digest(&self.max_database_bytes)),
             ("max_log_bytes", digest(&self.max_log_bytes)),
             ("check_interval", digest(&self.check_interval)),
             ("rqlite_defaults", digest(&self.rqlite_defaults)),

@@ -247,6 +247,9 @@ impl ClusterCore {
         // Start before catching up: a runaway command may be what blocks the replay.
         tracing::info_span!("cluster", node = core.replica.node_id())
             .in_scope(|| watchdog::start(&core.recovery, config.runaway_after));
+        tracing::info_span!("cluster", node = core.replica.node_id()).in_scope(|| {
+            crate::maintenance::space::start(&core.recovery, config.max_database_bytes)
+        });
         let entered = tokio::select! {
             entered = core.bootstrap.enter_cluster(config, deadline) => entered,
             () = abandoned => Err(Error::closed()),

@@ -12,7 +12,7 @@ use quorumlite_base::host::disk::Cause;
 use quorumlite_base::host::folder::Folder;
 use quorumlite_base::host::fork::{CloseOnFork, OpenDirectory};
 use quorumlite_base::host::memory_folder::MemoryFolder;
-use quorumlite_base::host::{disk, files, fork, private, system};
+use quorumlite_base::host::{ballast, disk, files, fork, private, system};
 use quorumlite_transport::ClusterId;
 
 use crate::consensus::DirectoryId;
@@ -126,6 +126,7 @@ impl DataDirectory {
         if !locked {
             return Ok(None);
         }
+        ballast::release_if_full(folder.path());
         LockFile::write(&mut lock, accepts_clients).map_err(failed)?;
         let open = OpenDirectory::new(folder.id());
         Ok(Some(DataDirectory::Disk(Locked { folder, lock, _open: open })))

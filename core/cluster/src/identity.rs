@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk;
 use quorumlite_base::sync::RwLock;
 use quorumlite_log::Log;
 use quorumlite_sqlite::{Database, FeatureVersions, engine, platform_fingerprint};
@@ -177,6 +178,13 @@ impl Identity {
     pub fn staging_dir(&self) -> Result<PathBuf> {
         let directory = self.directory.read();
         directory.as_ref().map(|d| d.path().join(STAGING_DIR)).ok_or_else(Error::closed)
+    }
+
+    /// As [`Identity::staging_dir`], or the system's temporary folder if `bytes` do not fit there.
+    /// Other users share that folder, so create a private subfolder with a random name.
+    pub fn staging_dir_for(&self, bytes: u64) -> Result<PathBuf> {
+        let own = self.staging_dir()?;
+        Ok(own.parent().and_then(|dir| disk::alternative_to(dir, bytes)).unwrap_or(own))
     }
 
     /// The cluster's id in hexadecimal; empty before the node has one.

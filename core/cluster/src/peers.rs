@@ -31,6 +31,8 @@ pub(crate) struct PeerHealth {
     pub applied_index: u64,
     /// Includes connection setup, if that was needed.
     pub round_trip: Duration,
+    /// How many bytes a write may add there, if known.
+    pub writable_bytes: Option<u64>,
     /// How far its clock is ahead of this node's, in microseconds, if reported.
     pub clock_offset_us: Option<i64>,
     /// The version of the library that it runs, if reported.
@@ -89,7 +91,13 @@ impl Peers {
         let halfway = before + round_trip.as_micros() as i64 / 2;
         let clock_offset_us = (pong.clock_us != 0).then(|| pong.clock_us.saturating_sub(halfway));
         let version = Some(pong.version).filter(|version| !version.is_empty());
-        Some(PeerHealth { applied_index: pong.applied_index, round_trip, clock_offset_us, version })
+        Some(PeerHealth {
+            applied_index: pong.applied_index,
+            round_trip,
+            writable_bytes: pong.writable_bytes,
+            clock_offset_us,
+            version,
+        })
     }
 
     pub(crate) fn compare_clocks(&self) {
@@ -168,7 +176,7 @@ impl Peers {
         let (applied_index, engine) = (applied.index(), self.consensus.database().engine());
         let instance = self.replica.identity.instance();
         let clock_us = self.consensus.clock().now_us();
-        let halted_index = self.consensus.database().halted().map_or(0, |h| h.index);
+        let halted_index = self.consensus.database().blocked_index().unwrap_or(0);
         Ok(codec::encode(&proto::PingResponse {
             applied_index,
             digest: applied.digest,
@@ -181,6 +189,7 @@ impl Peers {
             listed,
             newest_feature_version: self.replica.identity.build().newest_feature_version,
             version: VERSION.to_owned(),
+            writable_bytes: self.consensus.database().measure_disk().writable(),
             free_bytes: self.consensus.database().free_bytes().map_or(0, |free| free.max(1)),
             http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),
         }))

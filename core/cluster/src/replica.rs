@@ -175,6 +175,20 @@ impl Replica {
     /// Like [`Replica::wait_applied`], during startup. Also succeeds on a halted node, which can
     /// still serve reads.
     pub(crate) async fn wait_caught_up(&self, index: u64, deadline: Instant) -> Result<()> {
+        let mut health = self.consensus.database().health().watch();
+        tokio::select! {
+            biased;
+            result = self.wait_replayed(index, deadline) => return result,
+            () = async { _ = health.wait_for(|now| now.full_at.is_some()).await } => {}
+        }
+        // The node opens on a full disk, but reads must not miss what a power cut has undone.
+        let undone = index.min(self.consensus.database().watchdog().assumed_applied());
+        self.replay_target.store(undone, Ordering::Release);
+        self.session_index.fetch_max(undone, Ordering::AcqRel);
+        Ok(())
+    }
+
+    async fn wait_replayed(&self, index: u64, deadline: Instant) -> Result<()> {
         if *self.consensus.apply.applied().borrow() < index
             && let Err(e) = self.check_halted_before(index + 1)
         {

@@ -334,6 +334,12 @@ impl Log {
         self.0.shared.core.lock().index.last_up_to(lost.header.sequence)
     }
 
+    /// Sets whether operations wait while the disk has no room for a segment. By default, and
+    /// while the log closes, they fail it.
+    pub fn wait_for_space(&self, waits: bool) {
+        self.0.shared.core.lock().waits_for_space = waits;
+    }
+
     /// A histogram of sync durations since the log was opened.
     pub fn syncs(&self) -> Buckets {
         self.0.shared.syncs.buckets()

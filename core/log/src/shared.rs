@@ -86,6 +86,8 @@ pub(super) struct Core {
     committed_since: Option<Instant>,
     /// The writer is waiting without a timeout, so new work must wake it.
     pub asleep: bool,
+    /// Whether creating a segment on a full disk waits instead of failing.
+    pub waits_for_space: bool,
     closing: bool,
     next_ticket: u64,
 }
@@ -103,7 +105,7 @@ impl Core {
         }
     }
 
-    fn check(&self) -> io::Result<()> {
+    pub(super) fn check(&self) -> io::Result<()> {
         self.check_error()?;
         if self.closing { Err(io::Error::other(Error::closed())) } else { Ok(()) }
     }
@@ -183,6 +185,7 @@ impl Shared {
             queue: Vec::new(),
             committed_since: None,
             asleep: false,
+            waits_for_space: false,
             closing: false,
             next_ticket: 0,
         };

@@ -10,12 +10,13 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::host::disk::is_too_many_files;
+use quorumlite_base::host::ballast;
+use quorumlite_base::host::disk::{Cause, is_too_many_files};
 use quorumlite_base::host::folder::replaced;
 use quorumlite_base::sync::Mutex;
 
 use crate::format::{FRAME_HEAD_LEN, Kind, encode_frame, frame_len};
-use crate::preallocation::Preallocation;
+use crate::preallocation::{Preallocation, temp_name};
 use crate::recovery::Recovered;
 use crate::segment::{FIRST_SEGMENT_BYTES, Segment, file_name};
 use crate::shared::{Batch, Shared, Work, copy};
@@ -25,6 +26,8 @@ use crate::{Done, LogOptions, LogPosition, Record};
 
 /// Segments of at least this size are preallocated.
 const PREALLOCATE_BYTES: u64 = 4 << 20;
+/// The size of a new segment on a full disk.
+const SMALL_SEGMENT_BYTES: u64 = 64 << 10;
 /// The buffer is written out at this size, even in the middle of a batch.
 const BUFFER_BYTES: usize = 4 << 20;
 
@@ -264,7 +267,7 @@ impl Writer {
         // Check this segment now: the next one depends on it, and no check follows until a purge.
         self.flush(true)?;
         let sequence = self.active.header.sequence + 1;
-        let capacity = self.next_capacity();
+        let mut capacity = self.next_capacity();
         let begun = env::now();
         let segment = loop {
             let (storage, end, preallocation) =
@@ -285,6 +288,9 @@ impl Writer {
                 {
                     env::block_for(CHECK_INTERVAL);
                 }
+                Err(e) if Cause::of(&e) == Cause::Full && self.make_room(sequence, capacity) => {
+                    capacity = capacity.min(SMALL_SEGMENT_BYTES);
+                }
                 made => break Arc::new(made?),
             }
         };
@@ -303,6 +309,18 @@ impl Writer {
         self.tail = Default::default();
         self.seen = Default::default();
         Ok(())
+    }
+
+    /// Frees or waits for space after segment `sequence` did not fit. Returns false to give up.
+    fn make_room(&self, sequence: u64, capacity: u64) -> bool {
+        _ = self.storage.remove(&temp_name(sequence));
+        let folder = self.storage.path("");
+        if folder.parent().is_some_and(ballast::release) || capacity > SMALL_SEGMENT_BYTES {
+            return true;
+        }
+        env::block_for(CHECK_INTERVAL);
+        let core = self.shared.core.lock();
+        core.waits_for_space && core.check().is_ok()
     }
 
     fn write_buffer(&mut self) -> io::Result<()> {

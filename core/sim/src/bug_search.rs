@@ -58,6 +58,8 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         KeepLeadingAfterRestart => {
             can_fail_over && (injects(Fault::PowerCut) || injects(Fault::DiskFailure))
         }
+        FullDiskIsResult | VoidWithoutHold => can_fail_over && injects(Fault::DiskFull),
+        NeverResume => injects(Fault::DiskFull),
         ReadIndexWithoutQuorum => can_fail_over && injects(Fault::Isolation),
         ForgetEarlierLeader => can_fail_over && injects(Fault::LaggingLeader),
         KeepEarlyRead => runs(Workload::Registers) || runs(Workload::Counter),

@@ -34,6 +34,12 @@ impl Simulator for Hooks {
         network::listen(&world().network, address)
     }
 
+    fn disk_space(&self) -> (u64, u64) {
+        let is_full =
+            world().machine(caller()).running.as_ref().is_some_and(|it| it.watch.is_full());
+        (if is_full { 0 } else { 32 << 30 }, 64 << 30)
+    }
+
     fn observe(&self, what: Observed) {
         let machine = caller();
         if let Observed::Committed { index, .. } = what

@@ -166,7 +166,9 @@ pub enum Fault {
     Move,
     /// Syncs take seconds.
     DiskStall,
-    /// A disk is full, fails a sync, or fails altogether.
+    /// Other programs fill disks for a while.
+    DiskFull,
+    /// A disk fails a sync, or fails altogether.
     DiskFailure,
     /// Leadership is transferred.
     Transfer,
@@ -200,6 +202,7 @@ impl Fault {
             PowerCut,
             Move,
             DiskStall,
+            DiskFull,
             DiskFailure,
             Transfer,
             LaggingLeader,

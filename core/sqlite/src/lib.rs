@@ -4,8 +4,8 @@
 //! Each module imports only those before it: `sql`, `runtime`, `vfs`, `functions`, `policy`,
 //! `state`, `exec`, `feeds`, `speculative`, `read`, `watchdog`, `storage`, `apply`.
 //!
-//! A *local failure* (disk, memory, corruption) may differ between nodes, so it stops the node
-//! instead of becoming a result. A *cold* connection has empty caches, as after a restart.
+//! A *local failure* (disk, memory, corruption) may differ between nodes, so it pauses or stops the
+//! node instead of becoming a result. A *cold* connection has empty caches, as after a restart.
 //!
 //! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
 
@@ -95,6 +95,8 @@ pub use storage::digests::{DigestSource, Reference};
 pub use storage::dump::dump;
 pub use storage::health::{Condition, Health};
 pub use storage::image::{Image, ImageRequest, verify_image};
+pub use storage::space::{Usage, no_space};
+pub use vfs::disk_full::is_disk_full;
 pub use watchdog::commit_guard::Hold;
 pub use watchdog::crash_marker::halted_in;
 pub use watchdog::monitor::{ApplyMonitor, CommandTimer};

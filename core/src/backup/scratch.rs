@@ -1,4 +1,4 @@
-//! Temporary folders in the data directory, for backups and loads in progress.
+//! Temporary folders for backups and loads in progress.
 
 use std::path::{Path, PathBuf};
 
@@ -9,9 +9,12 @@ use quorumlite_cluster::random::random_u64;
 
 use crate::local::LocalNode;
 
-/// A new path for a [`StagingDir`] in the data directory. Opening the node removes leftovers.
+/// A new path for a [`StagingDir`] with room for two copies of the database, if possible in the
+/// data directory. Opening the node removes leftovers there.
 pub(super) fn scratch(node: &LocalNode) -> Result<PathBuf> {
-    Ok(node.core()?.replica.identity.staging_dir()?.join(format!("{:016x}", random_u64()?)))
+    let core = node.core()?;
+    let bytes = 2 * core.consensus.database().usage().size;
+    Ok(core.replica.identity.staging_dir_for(bytes)?.join(format!("{:016x}", random_u64()?)))
 }
 
 /// Deletes the folder and its content when dropped.

@@ -498,7 +498,7 @@ fn a_command_that_one_member_has_applied_is_not_voided_and_it_leads() {
 }
 
 #[test]
-fn a_member_that_applied_a_voided_command_stops() {
+fn a_member_that_applied_a_voided_command_is_repaired() {
     let mut cluster = Cluster::start(["abort", "abort", ""]);
     cluster.node(2).send(&format!("execute {ABORT}"));
     cluster.restart_until_halted(&[0, 1]);
@@ -509,21 +509,10 @@ fn a_member_that_applied_a_voided_command_stops() {
     assert_eq!(cluster.node(0).ask(&format!("void {index}")), "");
     cluster.node(1).ask("execute INSERT INTO t VALUES (8)");
 
-    let output = cluster.launch(2);
-    let corruption = match output {
-        ChildOutput::Failed(why) => why,
-        ChildOutput::Open => eventually_sync("it stops", || {
-            let answer = cluster.node(2).ask("execute INSERT INTO t VALUES (9)");
-            answer.strip_prefix("error ").map(str::to_owned)
-        }),
-        other => panic!("{other:?}"),
-    };
-    assert!(corruption.contains("CORRUPTION_VOIDED"), "{corruption}");
-    // It joins again with an empty directory.
-    cluster.processes[2] = None;
-    std::fs::remove_dir_all(cluster.dir.path().join("n3")).expect("an empty directory");
     assert_eq!(cluster.launch(2), ChildOutput::Open);
-    cluster.node(2).ask("execute INSERT INTO t VALUES (9)");
+    let sql = "linearizable SELECT count(*) FROM t";
+    let expected = cluster.node(1).ask(sql);
+    eventually_sync("it is repaired", || (cluster.node(2).ask(sql) == expected).then_some(()));
     cluster.equal_content();
 }
 

@@ -1,9 +1,10 @@
-//! Sync failures, I/O errors and a full disk on a running node. The node reports the error and
-//! stops, and has all acknowledged writes when reopened on a healthy disk.
+//! Sync failures, I/O errors and a full disk on a running node. The node reports the error, stops
+//! unless it only lacks space, and has all acknowledged writes when reopened.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use quorumlite::{Error, ErrorKind, Node};
 
@@ -21,7 +22,9 @@ async fn script(dir: &Path, watch: &Watch) -> Result<(), Error> {
     let node = Node::open(ledger::config(dir)).await?;
     watch.doing(RUNNING);
     let result = writes(&node, dir, &mut ledger, watch).await;
-    if let Err(e) = &result
+    if !watch.is_broken() {
+        assert_ne!(node.status()?.state, "stopped", "{result:?}");
+    } else if let Err(e) = &result
         && e.code() != "SQLITE_CONSTRAINT_PRIMARYKEY"
     {
         eventually("the node stops after a failure", || async {
@@ -64,7 +67,8 @@ pub fn may_be_silent(fault: Fault, doing: &str, path: &Path) -> bool {
     // SQLite syncs the directory before its first file sync and ignores the result. We have already
     // synced the directory when the files were created.
     let by_sqlite = matches!(fault, Fault::Sync(_)) && path == Path::new("state");
-    end_of_log || last_mark || by_sqlite
+    // A node waits for space, or leaves the write to other members.
+    end_of_log || last_mark || by_sqlite || matches!(fault, Fault::Space(_))
 }
 
 async fn writes(
@@ -97,7 +101,9 @@ async fn wait_for_checkpoint(node: &Node, dir: &Path, watch: &Watch, index: u64)
         let status = node.status().expect("a status");
         let done = match watch.failed() {
             // The checkpoint's thread needs a moment to record its failure.
-            Some((_, path)) if path.ends_with("quorumlite.replica") => status.state == "stopped",
+            Some((_, path)) if path.ends_with("quorumlite.replica") => {
+                status.state == "stopped" || !watch.is_broken()
+            }
             Some(_) => true,
             // An idle node truncates a WAL of 4 MiB or more.
             None => status.durable_index > index && wal.metadata().expect("a WAL").len() < 4 << 20,
@@ -105,6 +111,17 @@ async fn wait_for_checkpoint(node: &Node, dir: &Path, watch: &Watch, index: u64)
         done.then_some(())
     })
     .await;
+}
+
+/// Ends a full disk a while after the first failed call. Never returns.
+async fn free_space_later<T>(watch: &Watch) -> T {
+    loop {
+        let has_failed = watch.injected() > 0;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        if has_failed {
+            watch.free_space();
+        }
+    }
 }
 
 /// Injects a failure at each call in turn. `fault` maps the call number to a fault.
@@ -118,7 +135,10 @@ async fn fail_at_each(name: &str, seed: u64, numbers: Vec<usize>, fault: fn(usiz
     for n in numbers {
         let dir = temporary();
         let watch = Watch::failing(dir.path(), Some(fault(n)));
-        let result = script(dir.path(), &watch).await;
+        let result = tokio::select! {
+            result = script(dir.path(), &watch) => result,
+            result = free_space_later(&watch) => result,
+        };
         hit += usize::from(watch.injected() > 0);
         let code = match &result {
             Ok(()) => "none".to_owned(),
@@ -133,7 +153,8 @@ async fn fail_at_each(name: &str, seed: u64, numbers: Vec<usize>, fault: fn(usiz
             }
         }
         if let Err(e) = &result {
-            let clear = matches!(e.kind(), ErrorKind::Unavailable | ErrorKind::Config);
+            let clear = matches!(e.kind(), ErrorKind::Unavailable | ErrorKind::Config)
+                || e.code() == "SQLITE_FULL";
             if !clear || e.retryable() || e.message().is_empty() {
                 tally.fail(&state, "the error is not clear");
             }
@@ -196,7 +217,7 @@ async fn an_input_output_error_stops_the_node_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_stops_the_node_and_loses_nothing() {
+async fn a_full_disk_pauses_the_node_and_loses_nothing() {
     let seed = seed();
     let (calls, _) = counts().await;
     fail_at_each("space", seed, chosen(seed, calls), Fault::Space).await;

@@ -1,5 +1,5 @@
 //! Real file system faults: a full disk, a read-only remount and a removed directory. The node
-//! reports the error and stops, the others continue, and no data is missing after the repair.
+//! reports the fault, the others continue, and no data is missing after the repair.
 //!
 //! Mounting needs privileges. Without them these tests report a skip.
 
@@ -79,33 +79,19 @@ async fn heals(trio: &Trio, mut nodes: [Node; 3], mut rows: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_stops_only_its_node() {
+async fn a_member_whose_disk_fills_restarts_and_catches_up() {
     let trio = Trio::new(tempfile::tempdir().unwrap());
-    let Some(small) = SmallDisk::mount(trio.third.clone(), 24) else { return };
+    let Some(small) = SmallDisk::mount(trio.third.clone(), 8) else { return };
     let nodes = trio.start().await;
-    let mut rows = 0;
-    while nodes[2].status().unwrap().state != "stopped" {
-        let sql = "INSERT INTO t(x) VALUES (?)";
-        nodes[rows as usize % 2].execute(sql, params![vec![1; 500_000]]).await.unwrap();
-        rows += 1;
-        assert!(rows < 500, "24 MB are never full");
+    // Neither its database nor its log has room for these.
+    for _ in 0..20 {
+        nodes[0].execute("INSERT INTO t(x) VALUES (?)", params![vec![1; 500_000]]).await.unwrap();
     }
-    let refused = refusal(&nodes[2]).await;
-    assert!(
-        ["STORAGE_FAILED", "SQLITE_FULL"].contains(&refused.code()),
-        "the reason is a full disk: {refused:?}"
-    );
+    eventually("it warns", || async { nodes[2].status().unwrap().space_warning }).await;
+    assert_ne!(nodes[2].status().unwrap().state, "stopped");
     nodes[2].close().await.unwrap();
-    // Reopening fails with a clear error while the disk is full.
-    let refused = Node::open(trio.config(2)).await;
-    if let Err(e) = &refused {
-        assert_eq!(e.kind(), ErrorKind::Unavailable, "{e:?}");
-    }
-    if let Ok(node) = refused {
-        node.close().await.unwrap();
-    }
     small.set("size=1g", 0).unwrap();
-    heals(&trio, nodes, rows).await;
+    heals(&trio, nodes, 20).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

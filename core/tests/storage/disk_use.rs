@@ -33,7 +33,7 @@ fn wal_bytes(dir: &Path) -> u64 {
     bytes(&database(dir).with_extension("replica-wal"))
 }
 
-/// The size of all files under `dir` except the database.
+/// The size of all files under `dir` except the database and the ballast.
 fn overhead_bytes(dir: &Path) -> u64 {
     let mut sum = 0;
     let mut folders = vec![dir.to_owned()];
@@ -42,7 +42,7 @@ fn overhead_bytes(dir: &Path) -> u64 {
             let path = entry.path();
             match entry.file_type() {
                 Ok(kind) if kind.is_dir() => folders.push(path),
-                _ if path == database(dir) => {}
+                _ if path == database(dir) || path.ends_with("quorumlite.ballast") => {}
                 _ => sum += bytes(&path),
             }
         }

@@ -8,6 +8,7 @@ mod crash_recovery;
 mod disk_faults;
 mod disk_use;
 mod fixtures;
+mod full_disk;
 mod load;
 mod memory;
 mod random_kills;

@@ -26,7 +26,6 @@ async fn filled(dir: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_is_reported_on_reopening() {
     let dir = tempfile::tempdir().unwrap();
-    // Depending on the size, either the log or the database runs out of space.
     for megabytes in [6, 10, 12, 14] {
         let place = dir.path().join(megabytes.to_string());
         let Some(small) = SmallDisk::mount(place.clone(), megabytes) else { return };
@@ -39,7 +38,7 @@ async fn a_full_disk_is_reported_on_reopening() {
                 break e;
             }
         };
-        assert_eq!(e.kind(), ErrorKind::Unavailable, "{e:?}");
+        assert_eq!(e.code(), "SQLITE_FULL", "{e:?}");
         node.close().await.unwrap();
         // Not even a byte is left.
         let _ = fs::write(place.join("filler"), vec![1; 32 << 20]);
@@ -57,9 +56,10 @@ async fn a_full_disk_is_reported_on_reopening() {
         let named = ["disk is full", "No space left on device"];
         assert!(named.iter().any(|n| e.message().contains(n)), "{megabytes} MB: {e:?}");
         assert!(e.message().contains("free space on"), "{megabytes} MB: {e:?}");
-        assert_eq!(e.kind(), ErrorKind::Unavailable, "{megabytes} MB: {e:?}");
-        assert_ne!(e.code(), "START_FAILED", "{e:?}");
+        assert!(["SQLITE_FULL", "STORAGE_FAILED"].contains(&e.code()), "{megabytes} MB: {e:?}");
 
+        // Opening has released the ballast.
+        let _ = fs::write(place.join("filler"), vec![1; 32 << 20]);
         let e = refusal(&place.join("n2")).await;
         assert_eq!((e.kind(), e.code()), (ErrorKind::Unavailable, "STORAGE_FAILED"), "{e:?}");
         assert!(e.message().contains("free space on that disk"), "{e}");

@@ -31,6 +31,9 @@ pub trait Simulator: Sync {
     /// The address is in use.
     fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>>;
 
+    /// The free and total bytes of the calling node's disk.
+    fn disk_space(&self) -> (u64, u64);
+
     /// Reports an event on the calling node.
     fn observe(&self, what: Observed);
 
@@ -115,6 +118,7 @@ pub enum Observed {
 /// Installs `simulator` for all nodes in this process. Later calls have no effect.
 pub fn install(simulator: &'static dyn Simulator) {
     _ = SIMULATOR.set(simulator);
+    _ = crate::host::disk::SIMULATED.set(|| SIMULATOR.get().map_or((0, 0), |it| it.disk_space()));
 }
 
 #[inline(always)]

@@ -1,10 +1,55 @@
-//! Classifies file system errors and suggests a fix for each.
+//! Measures free space, classifies file system errors and suggests a fix for each.
 
 use std::fmt::Display;
 use std::io::{Error as IoError, ErrorKind as IoKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use crate::error::{Error, ErrorKind};
+use crate::host::memory_folder::MemoryFolder;
+
+/// Replaces every measurement in a simulation.
+pub(crate) static SIMULATED: OnceLock<fn() -> (u64, u64)> = OnceLock::new();
+
+/// The size of a file system, and what this user may still allocate, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Space {
+    pub free: u64,
+    pub total: u64,
+}
+
+impl Space {
+    /// Measures the file system of `path`, without opening it. `None` if it reports no size.
+    pub fn at(path: &Path) -> Option<Space> {
+        if MemoryFolder::is_memory_path(path) {
+            return None;
+        }
+        Space::measure(|| fs4::statvfs(path).map(|it| (it.available_space(), it.total_space())))
+    }
+
+    fn measure(real: impl FnOnce() -> Result<(u64, u64), IoError>) -> Option<Space> {
+        let (free, total) = SIMULATED.get().map_or_else(real, |space| Ok(space())).ok()?;
+        // Elastic file systems report sizes that would overflow sums.
+        (total > 0).then_some(Space { free: free.min(1 << 60), total })
+    }
+
+    /// The size of the [ballast file](super::ballast).
+    pub fn ballast(self) -> u64 {
+        (self.total / 16).min(16 << 20)
+    }
+
+    /// What SQLite leaves free for the log. Releasing the ballast gives room to both.
+    pub fn reserve(self) -> u64 {
+        self.ballast() / 2
+    }
+}
+
+/// The system's temporary folder, if `bytes` do not fit well in `dir` and it has more room.
+pub fn alternative_to(dir: &Path, bytes: u64) -> Option<PathBuf> {
+    let here = Space::at(dir).filter(|here| here.free < bytes + 4 * here.ballast())?;
+    let temporary = std::env::temp_dir();
+    (Space::at(&temporary)?.free > here.free + here.reserve()).then_some(temporary)
+}
 
 /// Causes that need different advice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,9 +113,8 @@ pub fn backup_failed(verb: &str, path: &Path, e: IoError) -> Error {
 /// Free bytes on the file system of `file`, minus a reserve of `left` bytes (at most a sixteenth of
 /// its size). `None` if unknown.
 pub fn free_bytes(file: &std::fs::File, left: u64) -> Option<u64> {
-    let (free, all) = crate::host::system::space(file).ok()?;
-    // Some file systems, such as in-memory ones, report no size.
-    (all > 0).then(|| free.saturating_sub(left.min(all / 16)))
+    let Space { free, total } = Space::measure(|| crate::host::system::space(file))?;
+    Some(free.saturating_sub(left.min(total / 16)))
 }
 
 /// # Errors

@@ -3,6 +3,7 @@
 //!
 //! The Windows implementations are in `windows/`.
 
+pub mod ballast;
 pub mod boot;
 #[cfg_attr(windows, path = "windows/descriptors.rs")]
 pub mod descriptors;

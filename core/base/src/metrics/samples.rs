@@ -11,6 +11,8 @@ pub(super) const SERVING: &str = "quorumlite_serving";
 /// Totals from a node's components since it was opened.
 pub struct Totals<'a> {
     pub counters: &'a Counters,
+    pub disk_free_bytes: Option<u64>,
+    pub database_used_bytes: u64,
     pub sent_bytes: u64,
     pub received_bytes: u64,
     pub snapshots_sent: u64,
@@ -66,6 +68,11 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         gauge(status.applied_index),
     );
     add("quorumlite_log_bytes", "Size of the Raft log on disk.", gauge(status.log_bytes));
+    let used = gauge(totals.database_used_bytes);
+    add("quorumlite_database_used_bytes", "Size of the database without free pages.", used);
+    if let Some(free) = totals.disk_free_bytes {
+        add("quorumlite_disk_free_bytes", "Free space for the data directory.", gauge(free));
+    }
     add(
         "quorumlite_waiting_proposals",
         "Writes waiting to be appended to the log.",

@@ -87,6 +87,7 @@ impl CompactionTask {
         let mut metrics = self.raft.server_metrics();
         let mut checkpoints = CheckpointPolicy::default();
         let mut next_check = env::now();
+        let configured = self.max_log_bytes;
         let (mut idle, mut purges) = (false, Purges::default());
         loop {
             tokio::select! {
@@ -119,6 +120,9 @@ impl CompactionTask {
                     }
                     self.applied.mark_unchanged();
                     let due = checkpoints.checkpoint(&self.database).await;
+                    // On a nearly full disk, even a retained log stays within the limit.
+                    let is_low = self.database.usage().is_low();
+                    self.max_log_bytes = if is_low { configured / 8 } else { configured };
                     self.purge(keep_from.load(Ordering::Relaxed), &mut purges).await;
                     idle = checkpoints.is_idle;
                     let due = if idle { env::coalesced_delay(IDLE_INTERVAL) } else { due };

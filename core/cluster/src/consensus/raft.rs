@@ -10,6 +10,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::{TaskGroup, blocking};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::events::Events;
+use quorumlite_base::host::disk::Space;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::{Log, LogOptions};
 use quorumlite_sqlite::{Database, FeatureVersions};
@@ -86,7 +87,8 @@ impl Consensus {
         events: Events,
     ) -> Result<Consensus> {
         let span = tracing::info_span!("consensus", node = node_id);
-        let max_log_bytes = options.max_log_bytes;
+        let disk_share = Space::at(dir).map_or(u64::MAX, |disk| (disk.total / 8).max(1 << 20));
+        let max_log_bytes = options.max_log_bytes.min(disk_share);
         // Disk use exceeds the log by two segments: a partly purged one and a preallocated one.
         let segment_bytes =
             (max_log_bytes / 8).clamp(256 << 10, LogOptions::default().segment_bytes);
@@ -169,6 +171,7 @@ impl Consensus {
                 return Err(e);
             }
         };
+        log.wait_for_space(true);
         let clock = Clock::ahead_by(options.pretended_clock_us);
         let seed = env::random::u64().map_err(|e| start_failed(&e))?;
         let proposer = span.in_scope(|| {
@@ -331,6 +334,7 @@ impl Consensus {
     pub async fn shutdown(&self) {
         self.database.stop_digests();
         self.database.watchdog().close();
+        self.log.wait_for_space(false);
         let _timer = ShutdownTimer::begin(self.database.clone());
         self.compaction.stop().await;
         self.raft.failure.close();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::{LoadAction, LoadStep};
+use quorumlite_sqlite::{LOAD_CHUNK, LoadAction, LoadStep, no_space};
 
 use crate::consensus::{Admission, Consensus, codec};
 use crate::peers::Peers;
@@ -52,8 +52,14 @@ impl Loader {
 
     /// # Errors
     /// `Busy` (`BUSY_DISK`) if the leader lacks disk space for the step. Followers were checked
-    /// earlier.
+    /// earlier. `SQLITE_FULL` if the file exceeds `max_database_bytes`.
     pub(crate) async fn handle_load(&self, step: &LoadStep) -> Result<u64> {
+        if let LoadAction::Store { number, .. } = step.act
+            && let Some(quota) = self.consensus.database().usage().quota
+            && number > quota / LOAD_CHUNK as u64
+        {
+            return Err(no_space("the file is larger than max_database_bytes"));
+        }
         check(self.replica.node_id(), self.consensus.database().free_bytes(), step.disk_bytes())?;
         let _admission = match step.act {
             LoadAction::Install { .. } => self.arbiter.admit_eventually().await?,
@@ -65,7 +71,7 @@ impl Loader {
     /// Checks that every reachable member has `bytes` of free disk space.
     ///
     /// # Errors
-    /// `Busy` (`BUSY_DISK`) if one has not, because it would stop during the load.
+    /// `Busy` (`BUSY_DISK`) if one has not, because it would pause during the load.
     pub async fn check_free_space(&self, bytes: u64) -> Result<()> {
         check(self.replica.node_id(), self.consensus.database().free_bytes(), bytes)?;
         let others = self.consensus.membership.others();

@@ -7,6 +7,7 @@ pub(super) mod load;
 pub(super) mod observer;
 pub(super) mod replica_check;
 pub(super) mod shipper;
+pub(super) mod space;
 pub(super) mod status;
 pub(super) mod void;
 pub(super) mod watchdog;

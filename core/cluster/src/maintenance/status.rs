@@ -120,7 +120,7 @@ impl Reporter {
             http_url: self.peers.http_url(self.replica.node_id()),
             owner_pid: std::process::id(),
             // Disk space.
-            space_warning: None,
+            space_warning: database.space_warning(),
             // Quarantine.
             damage: self.consensus.database().health().get().damage,
             // The file format.
@@ -193,6 +193,9 @@ impl Reporter {
         if let Some(reason) = reason {
             return Some(reason.message().to_owned());
         }
+        if self.consensus.database().health().get().full_at.is_some() {
+            return self.consensus.database().space_warning();
+        }
         if self.consensus.leadership.leader().is_some() {
             return None;
         }
@@ -209,8 +212,11 @@ impl Reporter {
     fn counted(&self) -> Totals<'_> {
         let traffic = self.replica.identity.traffic();
         let transfers = self.consensus.transfers();
+        let usage = self.consensus.database().usage();
         Totals {
             counters: &self.counters,
+            disk_free_bytes: usage.disk.map(|disk| disk.free),
+            database_used_bytes: usage.used,
             sent_bytes: traffic.sent(),
             received_bytes: traffic.received(),
             snapshots_sent: transfers.sent(),

@@ -1,5 +1,5 @@
 //! [`ApplyRecovery`]: voids a command that no node can apply, and moves leadership away from a
-//! halted node.
+//! node that is halted or out of space.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,10 +21,18 @@ use crate::routing::leader::Router;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A member's apply progress.
-struct MemberProgress {
+pub(super) struct MemberProgress {
     node_id: String,
     applied_index: u64,
     halted_index: u64,
+    damaged: bool,
+}
+
+impl MemberProgress {
+    /// Whether the member has stopped applying at or before `index`.
+    pub(super) fn cannot_apply(&self, index: u64) -> bool {
+        self.damaged || (1..=index).contains(&self.halted_index)
+    }
 }
 
 /// Voids or retries commands that block the apply thread, and resets the command clock.
@@ -89,7 +97,9 @@ impl ApplyRecovery {
         if self.consensus.control.commands_at(index)?.unwrap_or(0) == 0 {
             return Err(refused(format!("the entry at log index {index} holds no command")));
         }
-        if !force && self.consensus.apply.applying() == Some(index) {
+        // A node that is out of space retries by itself, so it must hold the entry too.
+        let running = database.health().get().full_at.or(self.consensus.apply.applying());
+        if !force && running == Some(index) {
             return self.void_running(index).await.map_err(refused);
         }
         if !force {
@@ -104,7 +114,7 @@ impl ApplyRecovery {
             return Err(refused(format!(
                 "{} has applied the entry at log index {index} and would differ from all others. Let \
                  it lead (transfer_leadership), and let the members that cannot apply the entry join \
-                 again with empty directories; or set force, and {} will stop and must be removed",
+                 again with empty directories; or set force, and {} will discard the write by a repair",
                 ahead.node_id, ahead.node_id
             )));
         }
@@ -119,14 +129,15 @@ impl ApplyRecovery {
     }
 
     /// What the other members that answer have applied.
-    async fn member_progress(&self) -> Vec<MemberProgress> {
+    pub(super) async fn member_progress(&self) -> Vec<MemberProgress> {
         let others = self.consensus.membership.others();
         let asked = others.map(|m| async move {
-            let pong = self.peers.ping(&m.info.address, &m.node_id).await?;
+            let pong = self.peers.ping_member(&m).await?;
             Some(MemberProgress {
                 node_id: m.node_id,
                 applied_index: pong.applied_index,
                 halted_index: pong.halted_index,
+                damaged: pong.damaged,
             })
         });
         futures_util::future::join_all(asked).await.into_iter().flatten().collect()
@@ -156,8 +167,11 @@ impl ApplyRecovery {
 
     /// Hands the leadership to a voter that has applied what this node has not.
     pub(super) async fn transfer_if_halted(&self) {
-        let Some(halted) =
-            self.consensus.database().halted().filter(|_| self.consensus.leadership.is_leader())
+        let Some(index) = self
+            .consensus
+            .database()
+            .blocked_index()
+            .filter(|_| self.consensus.leadership.is_leader())
         else {
             return;
         };
@@ -166,7 +180,7 @@ impl ApplyRecovery {
             .member_progress()
             .await
             .into_iter()
-            .filter(|m| m.applied_index >= halted.index && voters.contains(&m.node_id))
+            .filter(|m| m.applied_index >= index && !m.damaged && voters.contains(&m.node_id))
             .max_by_key(|m| m.applied_index);
         if let Some(to) = able
             && let Err(e) = self.consensus.leadership.transfer_leadership(&to.node_id).await

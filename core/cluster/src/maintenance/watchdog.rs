@@ -1,5 +1,5 @@
 //! The apply watchdog: voids a command on all nodes when it has run for far longer than a write
-//! may.
+//! may, or fits on no disk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,8 @@ use super::void::ApplyRecovery;
 
 /// The interval of checks while entries are being applied.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The first interval after the node has paused. It doubles up to [`POLL_INTERVAL`].
+const FIRST_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum attempts to void one entry. Each adds an entry that queues behind it.
 const ATTEMPTS: u32 = 3;
 
@@ -53,7 +55,9 @@ impl ApplyRecovery {
 pub(crate) fn start(recovery: &Arc<ApplyRecovery>, bound: Option<Duration>) {
     let weak = Arc::downgrade(recovery);
     let mut queued_index = recovery.consensus.apply.queued_index();
+    let mut health = recovery.consensus.database().health().watch();
     let task = async move {
+        let (mut interval, mut backoff) = (FIRST_INTERVAL, None);
         let (mut seen, mut attempts) = (CommandTimer::default(), Attempts::default());
         while let Some(recovery) =
             weak.upgrade().filter(|recovery| recovery.replica.stopped().is_none())
@@ -64,13 +68,18 @@ pub(crate) fn start(recovery: &Arc<ApplyRecovery>, bound: Option<Duration>) {
             if let Some(index) = pace.and_then(|pace| pace.runaway(&mut seen, bound)) {
                 recovery.try_void_running(index, &mut attempts).await;
             }
+            recovery.void_if_full(&mut backoff).await;
             recovery.transfer_if_halted().await;
             let is_idle = database.applied_index() >= *queued_index.borrow_and_update();
             drop(recovery);
             if is_idle && queued_index.changed().await.is_err() {
                 return;
             }
-            env::sleep(POLL_INTERVAL).await;
+            interval = tokio::select! {
+                biased;
+                Ok(()) = health.changed() => FIRST_INTERVAL,
+                () = env::sleep(interval) => POLL_INTERVAL.min(interval * 2),
+            };
         }
     };
     env::spawn(task.in_current_span());

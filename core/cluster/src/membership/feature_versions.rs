@@ -77,7 +77,7 @@ impl VersionUpgrade {
     /// The newest feature version that all members and initial peers support, or `None` if unknown.
     async fn feature_version_for_all(&self, seen: &CurrentMembership) -> Option<u32> {
         // A halted node may need a downgrade to continue.
-        if self.consensus.database().halted().is_some() {
+        if self.consensus.database().blocked_index().is_some() {
             return None;
         }
         let build = self.replica.identity.build();

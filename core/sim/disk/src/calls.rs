@@ -124,6 +124,23 @@ impl Watch {
         lock(&self.0.state).injected
     }
 
+    /// Whether a call has failed for another reason than lack of space.
+    pub fn is_broken(&self) -> bool {
+        let state = lock(&self.0.state);
+        state.injected > 0 && matches!(state.fault, Some(Fault::Sync(_) | Fault::Io(_)))
+    }
+
+    /// Whether calls that need space fail now.
+    pub fn is_full(&self) -> bool {
+        let state = lock(&self.0.state);
+        matches!(state.fault, Some(Fault::Space(n)) if state.calls >= n)
+    }
+
+    /// Ends a [`Fault::Space`].
+    pub fn free_space(&self) {
+        lock(&self.0.state).fault.take_if(|fault| matches!(fault, Fault::Space(_)));
+    }
+
     /// Enables `fault` and resets the call and sync counters.
     pub fn arm(&self, fault: Fault) {
         let mut state = lock(&self.0.state);

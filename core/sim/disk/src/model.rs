@@ -290,9 +290,10 @@ fn is_reached(names: &BTreeMap<PathBuf, Entry>, path: &Path) -> bool {
     above.all(|dir| names.get(dir) == Some(&Entry::Dir))
 }
 
-/// SQLite's shared memory file is rebuilt at each start and written through a mapping.
+/// SQLite's shared memory file is rebuilt at each start and written through a mapping. The ballast
+/// has no content.
 pub fn is_ignored(path: &Path) -> bool {
-    path.to_string_lossy().ends_with("-shm")
+    path.to_string_lossy().ends_with("-shm") || path.ends_with("quorumlite.ballast")
 }
 
 impl File {

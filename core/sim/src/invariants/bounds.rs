@@ -53,6 +53,7 @@ fn sizes(machine: usize) -> Option<(u64, u64, u64)> {
 fn bytes_in(path: &Path) -> u64 {
     match std::fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| bytes_in(&entry.path())).sum(),
+        Err(_) if path.ends_with("quorumlite.ballast") => 0,
         Err(_) => path.metadata().map_or(0, |file| file.len()),
     }
 }

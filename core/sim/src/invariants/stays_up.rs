@@ -4,6 +4,7 @@
 use quorumlite::{Error, ErrorKind, Status};
 
 use crate::identity::name;
+use crate::plan::Fault;
 use crate::trace::require;
 use crate::world::world;
 
@@ -21,6 +22,9 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
             machine.may_be_removed
         }
         (_, "CONFIG_NODE_ID") => world().machine(machine).has_replaced_disk,
+        (_, "SQLITE_FULL" | "COMMAND_VOIDED") if world().plan.faults.contains(&Fault::DiskFull) => {
+            true
+        }
         (_, "START_FAILED") => has_disk_failed,
         (Busy | Closed | Conflict | Timeout | Unavailable, _) => true,
         (kind, _) => expected.contains(&kind) || has_disk_failed,
@@ -32,7 +36,8 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
 pub fn is_usable(machine: usize, status: &Status) -> bool {
     let reason = status.not_serving.as_deref().unwrap_or_default();
     let is_allowed = if status.state == "stopped" {
-        world().machine(machine).has_disk_failed()
+        // A full disk is no reason to stop.
+        world().machine(machine).running.as_ref().is_some_and(|running| running.watch.is_broken())
     } else if reason.contains("was removed") {
         let machine = world().machine(machine);
         machine.may_be_removed || machine.has_replaced_disk

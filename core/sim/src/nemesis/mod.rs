@@ -37,6 +37,7 @@ impl Fault {
             Fault::Kill => processes::crash(false),
             Fault::PowerCut => processes::crash(true),
             Fault::Move => processes::change_addresses(),
+            Fault::DiskFull => processes::fill_disks(),
             Fault::DiskStall => processes::stall_disk(),
             Fault::DiskFailure => processes::fail_disk(),
             Fault::Transfer => members::transfer_to(members::any_machine()),
@@ -67,8 +68,11 @@ pub fn run() {
         world().count("faults");
     };
     let any_fault = || {
-        let _shared = FAULTS.read();
-        rng::pick(&plan.faults).inject();
+        let fault = rng::pick(&plan.faults);
+        // A member that misses a void may apply the entry and need a repair.
+        let _exclusive = (fault == Fault::DiskFull).then(|| FAULTS.write());
+        let _shared = (fault != Fault::DiskFull).then(|| FAULTS.read());
+        fault.inject();
     };
     scope(|threads| {
         for _ in 0..plan.overlap {

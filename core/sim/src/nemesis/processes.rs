@@ -130,9 +130,23 @@ pub fn stall_disk() {
     sleep(time);
 }
 
+pub fn fill_disks() {
+    let machines = victims();
+    note!("FAULT the disks of {} fill up", names(&machines));
+    for &machine in &machines {
+        let fault = DiskFault::Space(rng::within(1..=rng::pick(&[3, 40])));
+        world().machine(machine).running.iter().for_each(|running| running.watch.arm(fault));
+    }
+    sleep(fault_duration());
+    note!("REPAIRED the disks of {} have space", names(&machines));
+    for machine in machines {
+        world().machine(machine).running.iter().for_each(|running| running.watch.free_space());
+    }
+}
+
 pub fn fail_disk() {
     let (machine, after) = (victim(), rng::within(1..=rng::pick(&[3, 40])));
-    let fault = rng::pick(&[DiskFault::Sync(after), DiskFault::Io(after), DiskFault::Space(after)]);
+    let fault = rng::pick(&[DiskFault::Sync(after), DiskFault::Io(after)]);
     let Some(process) = process_of(machine) else { return };
     note!("FAULT the disk of {} fails: {fault:?}", name(machine));
     world().machine(machine).running.iter().for_each(|running| running.watch.arm(fault));

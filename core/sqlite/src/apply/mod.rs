@@ -10,6 +10,7 @@ pub(crate) mod load;
 pub(crate) mod load_step;
 pub(crate) mod locked;
 pub(crate) mod open;
+pub(crate) mod pause;
 pub(crate) mod repair;
 pub(crate) mod replay;
 pub(crate) mod step;

@@ -76,6 +76,7 @@ impl Database {
             switches: Switches::default(),
             has_chunks: false,
             mark,
+            pause: Default::default(),
             voids: BTreeSet::new(),
             expected: Default::default(),
             owner,

@@ -10,6 +10,7 @@ use rusqlite::Connection;
 use crate::apply::command::{Outcome, Verdict};
 use crate::apply::entry::{Entry, EntryKind};
 use crate::apply::locked;
+use crate::apply::pause::PauseState;
 use crate::feature_versions;
 use crate::feature_versions::FeatureVersions;
 use crate::feeds::capture::Capture;
@@ -23,14 +24,15 @@ use crate::state::settings::Switches;
 use crate::state::{meta, settings};
 use crate::storage::database::Shared;
 use crate::storage::integrity::IntegrityCache;
+use crate::vfs::disk_full;
 use crate::vfs::file_lock::FileLock;
 use crate::watchdog::commit_guard::RolledBack;
 use crate::watchdog::crash_marker::CrashMarker;
 
 /// The only writer of the database.
 ///
-/// After a local failure, such as a full disk, it refuses all calls. Uncommitted entries are
-/// applied from the log after a restart.
+/// After a full disk or damage it rolls back and can be called again. After any other local failure
+/// it refuses all calls, and uncommitted entries are applied from the log after a restart.
 pub struct Writer {
     pub(crate) shared: Arc<Shared>,
     /// None only when reopening after an install failed.
@@ -62,6 +64,7 @@ pub struct Writer {
     /// Chunks of a large transaction are stored. Loaded with the settings.
     pub(crate) has_chunks: bool,
     pub mark: CrashMarker,
+    pub(crate) pause: PauseState,
     /// Unapplied entries that a later committed entry voids.
     pub voids: BTreeSet<u64>,
     /// The digests that unapplied entries must produce, by index.
@@ -140,10 +143,12 @@ impl Writer {
     /// transaction. Returns one list of results per entry, empty if it has no commands.
     ///
     /// # Errors
-    /// The node must stop. A prefix of `entries` may have been committed.
+    /// A prefix of `entries` may have been committed. The node must stop if `Database::failure` is
+    /// set; otherwise the rest can be applied later.
     pub fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Vec<CommandResult>>> {
         self.shared.check()?;
         self.check_feature_versions(&entries).map_err(|e| self.shared.fail(e))?;
+        self.mark.unseal().map_err(|e| self.shared.fail(e))?;
         self.apply_all(&entries).map_err(|e| self.failed(e))
     }
 
@@ -151,7 +156,7 @@ impl Writer {
     /// and changes nothing if Raft does not commit it.
     ///
     /// # Errors
-    /// The node must stop.
+    /// As [`Writer::apply`].
     pub fn apply_ahead(
         &mut self,
         entry: Entry,
@@ -163,10 +168,14 @@ impl Writer {
         let entries = [entry];
         self.shared.check()?;
         self.check_feature_versions(&entries).map_err(|e| self.shared.fail(e))?;
+        self.mark.unseal().map_err(|e| self.shared.fail(e))?;
         Ok(self.apply_if(&entries, is_committed).map_err(|e| self.failed(e))?.pop())
     }
 
     fn failed(&mut self, error: Error) -> Error {
+        if self.recover_from(&error) {
+            return error;
+        }
         let cause = self.shared.fail_in_files(error);
         self.mark.failed(&cause);
         cause
@@ -270,6 +279,7 @@ impl Writer {
         let mut write = shared.write_lock.lock();
         let mut results = Vec::with_capacity(entries.len());
         let mut verdicts = Verdicts::new();
+        _ = disk_full::take();
         let mut range = 0..entries.len();
         while !range.is_empty() {
             if entries.get(range.start).is_some_and(|e| self.mark.is_suspect(e.position.index)) {
@@ -328,7 +338,9 @@ impl Writer {
                     {
                         tracing::warn!(error = %e, "rolling back after a failure failed too");
                     }
-                    return Err(error);
+                    let indexes = entries.iter().map(|entry| entry.position.index);
+                    self.pause.committed = indexes.zip(results).collect();
+                    return disk_full::take().and(Err(error));
                 }
             }
         }
@@ -336,7 +348,7 @@ impl Writer {
     }
 
     /// Rolls back the open transaction and invalidates the connection's caches.
-    fn roll_back(&mut self) -> Result<()> {
+    pub(crate) fn roll_back(&mut self) -> Result<()> {
         self.dedup.rolled_back();
         let conn = connection(&self.conn)?;
         if !conn.is_autocommit() {
@@ -484,6 +496,7 @@ impl Writer {
         let carried = self.dedup.store(conn, &applied)?;
         applied.store(&self.applied, carried, conn)?;
         let feeds = self.capture.feeds(conn)?;
+        disk_full::take()?;
         // Check this first: an entry committed meanwhile may void this one.
         if !is_committed() {
             return Ok(Attempt::Uncommitted);
@@ -535,7 +548,7 @@ fn applied_before(index: u64, at: u64) -> Error {
         "CORRUPTION_VOIDED",
         format!(
             "entry {at} of the log voids the command at index {index}, which this node has applied: its \
-             data differs from that of the others. Remove this node's directory and let it join again"
+             data differs from that of the others"
         ),
     )
 }

@@ -108,6 +108,7 @@ statement_context! {
     wrote_max_rowid: Cell<bool> = Cell::new(false),
     out_of_memory: Cell<bool> = Cell::new(false),
     disk_full: Cell<bool> = Cell::new(false),
+    transaction_disk_full: Cell<bool> = Cell::new(false),
     too_many_files: Cell<bool> = Cell::new(false),
 
     #[cfg(test)]

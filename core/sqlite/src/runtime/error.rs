@@ -74,7 +74,7 @@ fn from_code(code: i32, message: String) -> Failure {
     let kind = kind_of(code);
     let message = truncate_message(message);
     let message = if code & 0xff == ffi::SQLITE_FULL {
-        format!("{message}: free space on the disk of the data directory, then open the node again")
+        format!("{message}: free space on the disk of the data directory")
     } else {
         message
     };

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::ballast;
 use rusqlite::ffi;
 
 use crate::read::gate::{Eviction, ReaderGate};
@@ -12,6 +13,7 @@ use crate::state::meta::Applied;
 use crate::storage::checkpointer::{CheckpointOutcome, Checkpointer, Mode, sync};
 use crate::storage::database::{Database, Shared};
 use crate::vfs::background::Background;
+use crate::vfs::disk_full::is_disk_full;
 
 /// The maximum number of passive checkpoints before the blocking one.
 const PASSES: u32 = 4;
@@ -103,6 +105,11 @@ impl Database {
 }
 
 fn fail(shared: &Shared, error: Error) -> Error {
+    if is_disk_full(&error) {
+        // The WAL still has every page, so a later checkpoint can finish.
+        _ = shared.files.folder.parent().is_some_and(ballast::release);
+        return error;
+    }
     // After a failed sync the state of the disk is unknown, so the node must stop.
     if error.kind() == quorumlite_base::error::ErrorKind::Closed {
         error

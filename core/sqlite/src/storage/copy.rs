@@ -94,7 +94,10 @@ impl Database {
 
     fn copy_pages(&self, copy: &Path, cancel: &Cancel, progress: &dyn Fn(u64, u64)) -> Result<()> {
         let wanted = self.applied_index();
-        let image = self.image_with_grace_period(cancel)?;
+        let image = match self.image_with_grace_period(cancel) {
+            Err(e) if crate::vfs::disk_full::is_disk_full(&e) => None,
+            image => image?,
+        };
         // SQLite would replay the WAL of an earlier attempt over the new copy.
         remove(&beside(copy, "-wal"))?;
         let mut file = create(copy)?;

@@ -27,6 +27,7 @@ use crate::storage::content_hash;
 use crate::storage::digests::Digests;
 use crate::storage::health::Health;
 use crate::storage::image_file::ImageFile;
+use crate::storage::space::SharedSpace;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::file_names::FileNames;
 use crate::vfs::paths::Files;
@@ -78,6 +79,7 @@ pub(crate) struct Shared {
     pub monitor: Weak<ApplyMonitor>,
     pub watchdog: ApplyWatchdog,
     pub preflight: Preflight,
+    pub space: SharedSpace,
     pub written: Mutex<WriteHistory>,
     pub last_claim_index: AtomicU64,
     /// None once the node is closed.
@@ -394,6 +396,7 @@ impl Shared {
             monitor: Arc::downgrade(&mark.monitor()),
             watchdog: ApplyWatchdog::default(),
             preflight,
+            space: SharedSpace::default(),
             last_claim_index: AtomicU64::new(0),
             written: Mutex::new(WriteHistory::after(applied.index())),
             lock: Mutex::new(Some(lock.clone())),

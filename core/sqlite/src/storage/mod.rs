@@ -16,3 +16,4 @@ pub(crate) mod image;
 pub(crate) mod image_file;
 pub(crate) mod integrity;
 pub(crate) mod placeholders;
+pub(crate) mod space;

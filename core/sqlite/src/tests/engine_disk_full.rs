@@ -1,4 +1,4 @@
-//! A full disk stops the node; a full table is the statement's failure.
+//! A full disk is a local failure; a full table is the statement's failure.
 
 use quorumlite_base::error::ErrorKind;
 

@@ -307,26 +307,26 @@ fn an_entry_with_huge_results_is_deduplicated() {
 }
 
 #[test]
-fn a_full_disk_stops_the_node_without_a_result() {
-    let mut r = Replica::new();
-    r.execute(&["CREATE TABLE t(a)"]).unwrap();
-    let before = r.state();
-    let insert = || entry(2, vec![command(1, 1, 0, &["INSERT INTO t VALUES (1)"])]);
-    disk_full::inject(true);
-    let failed = r.writer.apply(vec![insert()]);
-    disk_full::inject(false);
-    let e = failed.unwrap_err();
-    assert_eq!((e.kind(), e.code()), (ErrorKind::Unavailable, "SQLITE_FULL"));
-    assert!(!e.retryable());
-    // The disk has free space again, but its contents are uncertain.
-    let e = r.writer.apply(vec![insert()]).unwrap_err();
-    assert_eq!(e.code(), "SQLITE_FULL");
-    assert!(r.db.barrier().is_err());
-    assert_eq!(r.count("t"), 0);
-    r = r.reopen();
-    assert_eq!(r.state(), before);
-    r.apply(insert()).remove(0).unwrap();
-    assert_eq!(r.count("t"), 1);
+fn a_full_disk_gives_no_result_and_the_entry_can_be_retried_or_voided() {
+    for voids in [false, true] {
+        let mut r = Replica::new();
+        r.execute(&["CREATE TABLE t(a)"]).unwrap();
+        let before = r.state();
+        let insert = || entry(2, vec![command(1, 1, 0, &["INSERT INTO t VALUES (1)"])]);
+        disk_full::inject(true);
+        let failed = r.writer.apply(vec![insert()]);
+        disk_full::inject(false);
+        let e = failed.unwrap_err();
+        assert_eq!((e.kind(), e.code()), (ErrorKind::Unavailable, "SQLITE_FULL"));
+        assert!(r.db.failure().is_none());
+        assert_eq!(r.state(), before);
+        assert_eq!(r.db.visible_index(), 1);
+        // The failed COMMIT does not count as one.
+        assert!(r.db.hold(crate::Hold { index: 2, term: 1, after: 2 }));
+        r.db.watchdog().observe(Position { term: 1, index: 3 }, Some(if voids { 2 } else { 0 }));
+        assert_eq!(r.apply(insert())[0].is_err(), voids);
+        assert_eq!(r.reopen().count("t") == 0, voids);
+    }
 }
 
 #[test]

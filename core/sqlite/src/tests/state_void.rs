@@ -66,11 +66,12 @@ fn retrying_a_voided_command_gives_the_same_result() {
 }
 
 #[test]
-fn a_replica_that_applied_a_voided_entry_stops() {
+fn a_replica_that_applied_a_voided_entry_reports_damage() {
     let mut replica = Replica::new();
     let error = replica.writer.apply(log()).unwrap_err();
     assert_eq!(error.code(), "CORRUPTION_VOIDED");
     assert_eq!(error.kind(), ErrorKind::Corruption);
+    assert!(replica.db.health().get().damage.is_some() && replica.db.failure().is_none());
     // This does not count towards a halt: every restart fails the same way.
     for _ in 0..3 {
         replica = replica.reopen();

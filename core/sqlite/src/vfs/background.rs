@@ -40,7 +40,6 @@ pub(super) fn before_sync(file: &File) -> c_int {
 fn code(result: io::Result<()>) -> c_int {
     match result {
         Ok(()) => ffi::SQLITE_OK,
-        Err(e) if e.kind() == io::ErrorKind::StorageFull => ffi::SQLITE_FULL,
         Err(_) => ffi::SQLITE_IOERR_FSYNC,
     }
 }

@@ -9,6 +9,7 @@ use super::connection_locks::ConnectionLock;
 #[cfg(unix)]
 use super::descriptors::Descriptor;
 use super::file::{File, InnerFile, and_then};
+use super::growth::GrowthLimit;
 use super::wal_writes::WalBuffer;
 use super::{background, disk_full, open_files};
 
@@ -18,6 +19,7 @@ pub(super) struct DiskFile {
     descriptor: Option<Descriptor>,
     kind: Kind,
     inner: InnerFile,
+    limit: Option<GrowthLimit>,
 }
 
 enum Kind {
@@ -54,16 +56,17 @@ impl DiskFile {
         name: Option<&CStr>,
         flags: c_int,
     ) -> io::Result<Self> {
+        let limit = GrowthLimit::of(name, flags);
         let kind = match name {
             _ if flags & ffi::SQLITE_OPEN_WAL != 0 => Kind::Wal(WalBuffer::default()),
             Some(name) if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 => {
                 Kind::Database(ConnectionLock::of(name)?)
             }
-            _ => return Ok(DiskFile { descriptor: None, kind: Kind::Other, inner }),
+            _ => return Ok(DiskFile { descriptor: None, kind: Kind::Other, inner, limit }),
         };
         // SAFETY: the file is the default VFS's, and is dropped after the descriptor.
         let descriptor = name.and_then(|name| unsafe { Descriptor::track(&mut inner, name) });
-        Ok(DiskFile { descriptor, kind, inner })
+        Ok(DiskFile { descriptor, kind, inner, limit })
     }
 
     fn flush(&mut self) -> c_int {
@@ -99,7 +102,11 @@ unsafe impl File for DiskFile {
     }
 
     fn write(&mut self, bytes: &[u8], offset: i64) -> c_int {
-        let DiskFile { descriptor, kind, inner } = self;
+        if self.limit.as_mut().is_some_and(|limit| !limit.allows(&mut self.inner, bytes, offset)) {
+            // No frames may stay buffered, because the WAL is truncated next.
+            return and_then(self.flush(), disk_full::refuse);
+        }
+        let DiskFile { descriptor, kind, inner, .. } = self;
         if let Kind::Wal(buffer) = kind {
             return buffer.write(bytes, offset, &mut |bytes, at| {
                 write_checked(inner, descriptor, bytes, at)

@@ -11,6 +11,7 @@ pub(crate) mod disk_full;
 mod file;
 pub(crate) mod file_lock;
 pub(crate) mod file_names;
+mod growth;
 pub(crate) mod memory;
 pub(crate) mod new_files;
 pub(crate) mod open_files;

@@ -90,7 +90,7 @@ pub fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
     open(name.as_ptr().wrapping_add(PADDING.len()).cast())
 }
 
-fn folder() -> Option<PathBuf> {
+pub(super) fn folder() -> Option<PathBuf> {
     let conn = context::with(|c| c.connection.get());
     if conn.is_null() {
         return None;

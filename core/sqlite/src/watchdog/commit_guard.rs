@@ -6,7 +6,7 @@
 //! until the log shows the leader's decision or an entry of a later term.
 //!
 //! A restarted member forgets its hold. If it commits the entry and later applies a decision to
-//! void it, it stops.
+//! void it, it reports damage and is repaired.
 
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
@@ -40,7 +40,8 @@ struct State {
     open: Option<Open>,
     /// Everything up to this entry is committed, or about to be.
     settled: u64,
-    held: Option<Hold>,
+    /// A lagging member may be asked again before it has seen an earlier decision.
+    held: Vec<Hold>,
     /// Entries up to this index may have been applied and acknowledged before a restart.
     answered: u64,
     /// Voided entries that the writer has not seen yet.
@@ -78,8 +79,8 @@ impl State {
     }
 
     fn is_held(&self) -> bool {
-        let (Some(open), Some(held)) = (&self.open, &self.held) else { return false };
-        open.entries.contains(&held.index)
+        let Some(open) = &self.open else { return false };
+        self.held.iter().any(|held| open.entries.contains(&held.index))
     }
 
     fn interrupt(&self) {
@@ -133,10 +134,21 @@ impl ApplyWatchdog {
         }
     }
 
+    /// Records that nothing after `applied` was committed, even if its commit was allowed.
+    pub(crate) fn stopped_at(&self, applied: u64) {
+        let mut state = self.state.lock();
+        (state.open, state.settled) = (None, applied);
+    }
+
     /// Treats entries up to `upto` as possibly applied, since a power cut may have rewound the
     /// database.
     pub fn assume_applied(&self, upto: u64) {
         self.state.lock().answered = upto;
+    }
+
+    /// The index that was passed to [`ApplyWatchdog::assume_applied`].
+    pub fn assumed_applied(&self) -> u64 {
+        self.state.lock().answered
     }
 
     /// Blocks the entry's commit until the log shows the leader's decision. Returns false if the
@@ -144,7 +156,7 @@ impl ApplyWatchdog {
     pub fn hold(&self, hold: Hold) -> bool {
         let mut state = self.state.lock();
         // A request from an earlier attempt may arrive late.
-        if state.held.is_some_and(|held| (held.term, held.after) > (hold.term, hold.after))
+        if state.held.iter().any(|held| (held.term, held.after) > (hold.term, hold.after))
             || hold.index <= state.answered
         {
             return false;
@@ -153,7 +165,7 @@ impl ApplyWatchdog {
         if state.settled >= hold.index || state.observed.is_some_and(passed) || state.closed {
             return false;
         }
-        state.held = Some(hold);
+        state.held.push(hold);
         true
     }
 
@@ -176,16 +188,14 @@ impl ApplyWatchdog {
             let decides = decided.is_some_and(|index| index == 0 || index == held.index);
             at.term > held.term || at.index > held.after && decides
         };
-        if state.held.as_ref().is_some_and(ends) {
-            state.held = None;
-        }
+        state.held.retain(|held| !ends(held));
         self.changed.notify_all();
     }
 
     /// A snapshot up to `upto` replaces the database.
     pub fn replaced(&self, upto: Option<Position>) {
         let mut state = self.state.lock();
-        state.held = None;
+        state.held.clear();
         state.observed = upto.max(state.observed);
         self.changed.notify_all();
     }
@@ -198,6 +208,12 @@ impl ApplyWatchdog {
     /// Interrupts a voided transaction again, since a batch continues with its next statement.
     pub fn repeat_interrupt(&self) {
         self.state.lock().interrupt();
+    }
+
+    /// Whether the node is closing.
+    pub fn is_closed(&self) -> bool {
+        let state = self.state.lock();
+        state.closed || state.abandoned
     }
 
     /// No more entries will arrive.

@@ -1,8 +1,8 @@
 //! [`CrashMarker`]: records in the file `applying` which entries are being applied, so that a
 //! command that crashes the process does not do so at every start.
 //!
-//! The marker costs one `pwrite` per transaction and is never synced: it need only survive the
-//! process. The rules:
+//! The marker costs one `pwrite` per transaction and need only survive the process, so it is synced
+//! only to seal or unseal its [`CommitBound`]. The rules:
 //!
 //! * The first crash makes the whole transaction **suspect**. That proves little, since a busy node
 //!   is always applying something. Suspects are then applied one at a time.
@@ -19,16 +19,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use quorumlite_base::env::threads::ProcessorTime;
-use quorumlite_base::error::Error;
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::descriptors::open_above;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::host::private;
 use quorumlite_base::status::Halted;
 
+use crate::vfs::paths::disk_error;
 use crate::watchdog::marker_file::{
-    FAILED_AT, FILE, HEAD, LENGTH, MarkerContent, MarkerFile, REASON_AT, RUNNING_AT, Record,
-    Suspect, decode, write,
+    BOUND_AT, CommitBound, FAILED_AT, FILE, HEAD, LENGTH, MarkerContent, MarkerFile, REASON_AT,
+    RUNNING_AT, Record, Suspect, decode, write,
 };
 use crate::watchdog::monitor::ApplyMonitor;
 
@@ -70,6 +71,7 @@ pub struct CrashMarker {
     monitor: Arc<ApplyMonitor>,
     record: Record,
     reason: String,
+    bound: CommitBound,
     transactions: u64,
     one_by_one: bool,
 }
@@ -80,11 +82,7 @@ impl CrashMarker {
     pub fn open(dir: &Path, applied: u64) -> CrashMarker {
         if MemoryFolder::is_memory_path(dir) {
             // An in-memory node is never restarted.
-            return CrashMarker::new(
-                ApplyMonitor::new(None, false),
-                Record::default(),
-                String::new(),
-            );
+            return CrashMarker::new(ApplyMonitor::new(None), Record::default(), String::new());
         }
         let path = dir.join(FILE);
         let file = open_above(|| private::create_file().read(true).truncate(false).open(&path));
@@ -101,7 +99,10 @@ impl CrashMarker {
         });
         let boot = boot_id();
         let found = decode(&bytes).unwrap_or_default();
-        let after_reboot = !bytes.is_empty() && found.record.boot != boot;
+        let mut bound = CommitBound::decode(&bytes).unwrap_or_default();
+        if !bound.is_sealed && (boot == 0 || found.record.boot != boot) {
+            bound.upto = u64::MAX;
+        }
         let suspect = found.current_suspect(applied, boot);
         let reason = match (suspect.crashes > found.record.suspect.crashes, found.failed) {
             (true, false) => CRASH_REASON.to_owned(),
@@ -112,7 +113,8 @@ impl CrashMarker {
             tracing::warn!(first, last, crashes, reason, "the previous run stopped during apply");
         }
         let record = Record { first: 0, last: 0, boot, suspect };
-        let mark = CrashMarker::new(ApplyMonitor::new(file.ok(), after_reboot), record, reason);
+        let mut mark = CrashMarker::new(ApplyMonitor::new(file.ok()), record, reason);
+        mark.bound = bound;
         mark.write_all(false);
         mark
     }
@@ -122,6 +124,7 @@ impl CrashMarker {
             monitor: Arc::new(monitor),
             record,
             reason,
+            bound: CommitBound::default(),
             transactions: 0,
             one_by_one: false,
         }
@@ -129,6 +132,36 @@ impl CrashMarker {
 
     pub fn monitor(&self) -> Arc<ApplyMonitor> {
         self.monitor.clone()
+    }
+
+    /// The last entry that may have been applied before a power cut. Call it when the node starts.
+    pub fn possibly_applied(&mut self, last_log_index: u64) -> u64 {
+        if self.bound.upto == u64::MAX {
+            self.bound.upto = last_log_index;
+            self.write_all(false);
+        }
+        self.bound.upto
+    }
+
+    /// Records that this run committed nothing after `applied`, so that the next entry can be voided
+    /// even after a reboot. On an error the node must stop.
+    pub fn seal(&mut self, applied: u64) -> Result<()> {
+        self.store(CommitBound { upto: self.bound.upto.max(applied), is_sealed: true })
+    }
+
+    /// Must succeed before anything is committed.
+    pub(crate) fn unseal(&mut self) -> Result<()> {
+        self.store(CommitBound { is_sealed: false, ..self.bound })
+    }
+
+    fn store(&mut self, bound: CommitBound) -> Result<()> {
+        if let Some(marker) = self.monitor.file.as_ref().filter(|_| bound != self.bound) {
+            let written = marker.write(BOUND_AT as u64, &bound.encode());
+            let synced = written.and_then(|()| marker.file.sync_data());
+            synced.map_err(|e| disk_error("sync", Path::new(FILE), e))?;
+            self.bound = bound;
+        }
+        Ok(())
     }
 
     /// The entry at which applying has halted, if any.
@@ -211,8 +244,10 @@ impl CrashMarker {
         let mut out = [0; LENGTH];
         out[..HEAD].copy_from_slice(&self.record.encode());
         out[FAILED_AT as usize] = u8::from(failed);
+        let bound = self.bound.encode();
+        out[BOUND_AT..][..bound.len()].copy_from_slice(&bound);
         // Leave space for a terminating zero.
-        let space = &mut out[REASON_AT as usize..LENGTH - 1];
+        let space = &mut out[REASON_AT as usize..BOUND_AT - 1];
         let reason = &self.reason.as_bytes()[..self.reason.len().min(space.len())];
         space[..reason.len()].copy_from_slice(reason);
         write(self.monitor.file.as_ref(), 0, &out);
@@ -410,6 +445,25 @@ mod tests {
             in_a_statement(mark);
         });
         assert_eq!(mark.record.suspect, Suspect::default());
+    }
+
+    #[test]
+    fn only_a_sealed_bound_survives_a_reboot() {
+        for (is_sealed, expected) in [(true, 7), (false, 9)] {
+            let dir = tempfile::tempdir().unwrap();
+            let mut mark = crash(dir.path(), 5, |mark| {
+                mark.possibly_applied(0);
+                mark.seal(7).unwrap();
+                if !is_sealed {
+                    mark.unseal().unwrap();
+                }
+                mark.record.boot ^= 1;
+                mark.clear();
+            });
+            assert_eq!(mark.possibly_applied(9), expected);
+            let mut restarted = CrashMarker::open(dir.path(), 5);
+            assert_eq!(restarted.possibly_applied(12), expected);
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The format of the file `applying`.
 
 use std::fs::File;
+use std::io;
 use std::path::Path;
 
 use quorumlite_base::host::folder::{FileId, check_descriptor};
@@ -24,7 +25,35 @@ pub(crate) const FAILED_AT: u64 = 62;
 
 pub(crate) const REASON_AT: u64 = 64;
 
+pub(crate) const BOUND_AT: usize = 496;
+
 pub(crate) const LENGTH: usize = 512;
+
+/// Bounds the entries that were committed to SQLite once, but may have been lost in a power cut.
+/// Their callers may have received results, so they must not be voided.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct CommitBound {
+    pub(crate) upto: u64,
+    /// The bound holds even after a reboot: it is durably unsealed before the next commit.
+    pub(crate) is_sealed: bool,
+}
+
+impl CommitBound {
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let mut out = self.upto.to_le_bytes().to_vec();
+        out.push(self.is_sealed.into());
+        let crc = crc32c::crc32c(&out);
+        out.extend(crc.to_le_bytes());
+        out
+    }
+
+    pub(crate) fn decode(marker: &[u8]) -> Option<CommitBound> {
+        let bytes = marker.get(BOUND_AT..)?;
+        let upto = u64::from_le_bytes(*bytes.first_chunk()?);
+        let bound = CommitBound { upto, is_sealed: *bytes.get(8)? == 1 };
+        bytes.starts_with(&bound.encode()).then_some(bound)
+    }
+}
 
 /// The range of entries that were being applied when the process ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -98,11 +127,15 @@ pub(crate) struct MarkerFile {
     pub(crate) id: FileId,
 }
 
+impl MarkerFile {
+    pub(crate) fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        check_descriptor(&self.file, self.id, Path::new(FILE))?;
+        self.file.write_all_at(bytes, at)
+    }
+}
+
 pub(crate) fn write(file: Option<&MarkerFile>, at: u64, bytes: &[u8]) {
-    let Some(MarkerFile { file, id }) = file else { return };
-    let written =
-        check_descriptor(file, *id, Path::new(FILE)).and_then(|()| file.write_all_at(bytes, at));
-    if let Err(e) = written {
+    if let Some(Err(e)) = file.map(|file| file.write(at, bytes)) {
         tracing::debug!(error = %e, "cannot write the crash marker");
     }
 }

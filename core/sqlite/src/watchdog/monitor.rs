@@ -26,7 +26,6 @@ pub struct ApplyMonitor {
     pub(crate) steps: AtomicU64,
     /// The apply thread's CPU clock.
     pub(crate) time: OnceLock<ProcessorTime>,
-    pub(crate) after_reboot: bool,
 }
 
 /// Measures the CPU time of the running command.
@@ -38,7 +37,7 @@ pub struct CommandTimer {
 }
 
 impl ApplyMonitor {
-    pub(crate) fn new(file: Option<MarkerFile>, after_reboot: bool) -> ApplyMonitor {
+    pub(crate) fn new(file: Option<MarkerFile>) -> ApplyMonitor {
         ApplyMonitor {
             file,
             busy: AtomicU64::new(0),
@@ -46,7 +45,6 @@ impl ApplyMonitor {
             commands: AtomicU64::new(0),
             steps: AtomicU64::new(0),
             time: OnceLock::new(),
-            after_reboot,
         }
     }
 
@@ -58,11 +56,6 @@ impl ApplyMonitor {
     /// Whether a transaction is being applied, even between two commands.
     pub fn is_busy(&self) -> bool {
         self.busy.load(Ordering::Acquire) != 0
-    }
-
-    /// Whether the machine rebooted since the node was last open.
-    pub fn is_after_reboot(&self) -> bool {
-        self.after_reboot
     }
 
     /// The entry whose command has used far more CPU time than its budget implies, or more than

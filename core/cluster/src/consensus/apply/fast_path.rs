@@ -91,6 +91,12 @@ impl Inbox {
         self.returned.pop_front().or_else(|| self.queue.blocking_recv())
     }
 
+    /// As [`Inbox::next`], but returns [`Work::Resume`] after `timeout`.
+    pub(crate) fn next_within(&mut self, timeout: Duration) -> Option<Work> {
+        self.next_until(env::now() + timeout)
+            .or_else(|| (!self.queue.is_closed()).then_some(Work::Resume))
+    }
+
     /// The next item, if it is ready and holds entries.
     pub(crate) fn more_entries(&mut self) -> Option<Vec<ToApply>> {
         match self.returned.pop_front().or_else(|| self.queue.try_recv().ok())? {

@@ -7,7 +7,7 @@ use quorumlite_base::error::Result;
 use quorumlite_sqlite::{ApplyMonitor, Database};
 use tokio::sync::watch;
 
-use super::queue::ApplyQueue;
+use super::queue::{ApplyQueue, ReadyImage, Work};
 use super::replica_hashes::ReplicaHashes;
 use crate::consensus::failure::Failure;
 
@@ -40,6 +40,12 @@ impl ApplyHandle {
     /// Retries the halted entry and applies those after it.
     pub async fn retry_apply(&self) -> Result<()> {
         self.queue.retry().await.map_err(|e| self.failure.get().unwrap_or(e))
+    }
+
+    /// Replaces the database with `image`, whose last entry this node's log must have committed,
+    /// and ends any pause. The node keeps running if the image is refused.
+    pub(crate) async fn install(&self, image: ReadyImage) -> Result<()> {
+        self.queue.request(|reply| Work::TakePages(image, reply)).await
     }
 
     /// Makes the apply thread panic after its queued work.

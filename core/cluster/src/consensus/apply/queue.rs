@@ -23,6 +23,10 @@ pub(crate) enum Work {
     State(oneshot::Sender<Result<Applied>>),
     /// Replaces the database by a verified image.
     Install(ReadyImage, oneshot::Sender<Result<Applied>>),
+    /// As `Install`, outside Raft, so a refused image is not fatal.
+    TakePages(ReadyImage, oneshot::Sender<Result<Applied>>),
+    /// Applies deferred entries if the pause has ended.
+    Resume,
     /// Retries the halted entry and applies those after it.
     Retry(oneshot::Sender<Result<Applied>>),
     #[cfg(any(test, feature = "testing"))]
@@ -69,7 +73,7 @@ impl ApplyQueue {
         }
     }
 
-    async fn request(
+    pub(super) async fn request(
         &self,
         work: impl FnOnce(oneshot::Sender<Result<Applied>>) -> Work,
     ) -> Result<()> {

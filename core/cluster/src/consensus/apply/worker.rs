@@ -1,22 +1,26 @@
 //! [`ApplyLoop`]: the apply thread, which owns SQLite's only writer.
 
-use openraft::storage::ApplyResponder;
+use std::time::Instant;
+
 use quorumlite_base::env;
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::env::{InjectedBug, simulation};
-use quorumlite_base::error::Result;
-use quorumlite_sqlite::{Applied, Database, EntryKind, Position, Writer};
+use quorumlite_base::error::{Error, Result};
+use quorumlite_sqlite::{
+    Applied, CommandResult, Condition, Database, EntryKind, Position, Writer, is_disk_full,
+};
 use tokio::sync::watch;
 
 use super::batch_cache::BatchCache;
 use super::deferred;
-use super::deferred::Deferred;
+use super::deferred::{Caller, Deferred};
 use super::fast_path::Inbox;
-use super::queue::{ApplyFailure, ToApply, Work};
+use super::pause::{POLL_INTERVAL, Pause};
+use super::queue::{ApplyFailure, ReadyImage, ToApply, Work};
 use super::replica_hashes::ReplicaHashes;
 use crate::consensus::codec::Decoded;
 use crate::consensus::integrity::startup_check;
-use crate::consensus::types::{Entry, Payload, TypeConfig};
+use crate::consensus::types::{Entry, Payload};
 use crate::consensus::{codec, types};
 
 /// No further entries join a transaction of this many bytes, which bounds its memory.
@@ -33,11 +37,13 @@ pub(crate) struct ApplyLoop {
     pub(crate) batch_cache: BatchCache,
     pub(crate) transaction_entries: usize,
     pub(crate) deferred: Deferred,
+    pub(crate) pause: Pause,
 }
 
 impl ApplyLoop {
     pub(crate) fn run(mut self) {
-        while let Some(work) = self.inbox.next() {
+        self.writer.measure_space();
+        while let Some(work) = self.next_work() {
             match work {
                 Work::Apply(mut entries) => {
                     // Whatever else is queued joins the same transaction.
@@ -48,6 +54,9 @@ impl ApplyLoop {
                     {
                         bytes += size_of_all(&more);
                         entries.extend(more);
+                    }
+                    for (entry, _) in &entries {
+                        observe(|| Observed::Applying(observed(entry)));
                     }
                     while !entries.is_empty() {
                         let later = entries.split_off(entries.len().min(self.transaction_entries));
@@ -61,54 +70,100 @@ impl ApplyLoop {
                     let _ = reply.send(self.guarded(|writer| Ok(writer.applied())));
                 }
                 Work::Install(image, reply) => {
-                    let log = self.deferred.log().clone();
-                    let result = self.guarded(|writer| {
-                        let applied = writer.install_with_retries(image.path())?;
-                        startup_check::close_gap(&log, &applied)?;
-                        Ok(applied)
-                    });
-                    if let Ok(applied) = &result {
-                        self.publish(applied);
-                    }
+                    let result = self.install_snapshot(image);
+                    let _ = reply.send(self.guarded(|_| result));
+                }
+                Work::TakePages(image, reply) => {
+                    let result = self.install(&image);
                     drop(image);
                     let _ = reply.send(result);
                 }
+                Work::Resume => {}
                 Work::Retry(reply) => {
                     self.writer.retry();
+                    self.pause.retry_now();
                     self.catch_up();
                     let _ = reply.send(self.guarded(|writer| Ok(writer.applied())));
                 }
                 #[cfg(any(test, feature = "testing"))]
                 Work::Panic => panic!("injected by a test"),
             }
+            self.catch_up();
         }
         if self.failure.get().is_none() {
             self.writer.finish();
         }
     }
 
-    /// Applies entries up to a halted one and defers the rest. A void entry may end the halt.
+    fn next_work(&mut self) -> Option<Work> {
+        match self.deferred.is_empty() || self.failure.get().is_some() {
+            true => self.inbox.next(),
+            false => self.inbox.next_within(POLL_INTERVAL),
+        }
+    }
+
+    /// The first entry that the database lacks.
+    fn next_index(&self) -> u64 {
+        self.writer.applied.position.map_or(0, |position| position.index + 1)
+    }
+
+    /// Installs a snapshot for Raft, which cannot continue without it, so this waits for space.
+    fn install_snapshot(&mut self, image: ReadyImage) -> Result<Applied> {
+        loop {
+            match self.install(&image) {
+                Err(e)
+                    if is_disk_full(&e)
+                        && self.is_recoverable()
+                        && !self.database.watchdog().is_closed() =>
+                {
+                    self.database.reclaim_space();
+                    env::block_for(10 * POLL_INTERVAL);
+                }
+                result => return result,
+            }
+        }
+    }
+
+    fn install(&mut self, image: &ReadyImage) -> Result<Applied> {
+        self.guarded(|_| Ok(()))?;
+        let before = self.next_index();
+        let applied = match self.writer.install_with_retries(image.path()) {
+            // The old database is still in use.
+            Err(e) if self.is_recoverable() && self.next_index() == before => return Err(e),
+            installed => self.guarded(|_| installed)?,
+        };
+        let closed = startup_check::close_gap(self.deferred.log(), &applied);
+        self.guarded(|_| closed)?;
+        self.pause.image_index = applied.position.map(|position| position.index);
+        self.database.health().update(|condition| *condition = Condition::default());
+        self.advanced();
+        Ok(applied)
+    }
+
+    /// Applies entries up to a halted one and defers the rest. A void entry may end a halt or pause.
     fn apply_or_defer(&mut self, mut entries: Vec<ToApply>) {
-        for index in self.database.take_void_hints() {
+        let decided = entries.iter().filter_map(|(entry, _)| deferred::voided_by(entry));
+        for index in self.database.take_void_hints().into_iter().chain(decided) {
             self.writer.void(index);
-        }
-        for (entry, _) in &entries {
-            if let Some(index) = deferred::voided_by(entry) {
-                self.writer.void(index);
+            if index == self.next_index() {
+                self.pause.retry_now();
             }
         }
-        if !self.deferred.is_empty() {
-            match self.database.halted() {
-                Some(_) => return self.deferred.add(entries),
-                None => self.catch_up(),
-            }
-        }
-        if let Some(halted) = self.database.halted() {
-            let before = entries.partition_point(|(e, _)| e.log_id.index < halted.index);
-            self.deferred.add(entries.split_off(before));
-        }
-        if !entries.is_empty() {
-            self.apply(entries);
+        let caller = |(entry, responder): ToApply| Caller::of(&entry, responder);
+        let skipped =
+            entries.partition_point(|(e, _)| Some(e.log_id.index) <= self.pause.image_index);
+        entries.drain(..skipped).for_each(|entry| caller(entry).answer(Vec::new()));
+        self.catch_up();
+        let end = match self.deferred.is_empty() {
+            true => self.database.halted().map_or(u64::MAX, |halted| halted.index),
+            false => 0,
+        };
+        let later = entries.split_off(entries.partition_point(|(e, _)| e.log_id.index < end));
+        self.apply(entries);
+        self.deferred.add(later.into_iter().map(caller));
+        if self.database.halted().is_some() {
+            // A halt lasts until an operator acts, so callers should not wait for it.
+            self.deferred.release_before(u64::MAX);
         }
     }
 
@@ -117,6 +172,7 @@ impl ApplyLoop {
         let id = entry.log_id;
         if id.index != self.database.applied_index() + 1
             || self.database.halted().is_some()
+            || self.database.health().get().is_paused()
             || self.failure.get().is_some()
         {
             return;
@@ -132,30 +188,36 @@ impl ApplyLoop {
             });
             committed.is_some()
         });
-        if let (Ok(Some(results)), Some((_, responder))) = (self.guarded(|_| result), committed) {
-            self.applied.send_replace(id.index);
-            if let Some(responder) = responder {
-                responder.send(results);
-            }
+        if result.is_err() && self.is_recoverable() {
+            return self.apply_or_defer(committed.into_iter().collect());
+        }
+        if let (Ok(Some(results)), Some((entry, responder))) = (self.guarded(|_| result), committed)
+        {
+            self.advanced();
+            self.answer(Caller::of(&entry, responder), results);
         }
     }
 
-    /// Applies the deferred entries from the log.
+    /// Applies the deferred entries from the log, as far as a halt or pause allows.
     fn catch_up(&mut self) {
-        while self.database.halted().is_none() && self.failure.get().is_none() {
-            let from = self.writer.applied().index() + 1;
-            match self.guarded_read(from) {
-                Some(entries) if !entries.is_empty() => {
-                    self.apply(entries.into_iter().map(|entry| (entry, None)).collect());
-                }
+        while !self.deferred.is_empty()
+            && self.failure.get().is_none()
+            && !self.pause.is_active(&self.database)
+        {
+            let from = self.next_index();
+            let count = if from <= self.pause.alone_upto { 1 } else { self.transaction_entries };
+            let end = self.database.halted().map_or(u64::MAX, |halted| halted.index);
+            let entries = self.deferred.next(from, end.saturating_sub(from).min(count as u64));
+            match self.guarded(|_| entries) {
+                Ok(entries) if !entries.is_empty() => self.apply(entries),
                 _ => return,
             }
         }
     }
 
-    fn guarded_read(&mut self, from: u64) -> Option<Vec<types::Entry>> {
-        let entries = self.deferred.next(from, self.transaction_entries);
-        self.guarded(|_| entries).ok()
+    /// Whether the writer can be used again after its last error.
+    fn is_recoverable(&self) -> bool {
+        self.failure.get().is_none() && self.database.failure().is_none()
     }
 
     /// Runs `f` unless applying has failed, and records its error as the failure.
@@ -171,10 +233,17 @@ impl ApplyLoop {
         result
     }
 
-    fn publish(&self, applied: &Applied) {
-        if let Some(position) = applied.position {
-            self.applied.send_replace(position.index);
-        }
+    /// Publishes a commit. Space is measured first, so that a caller's next write is checked
+    /// against the effect of its last one.
+    fn advanced(&mut self) {
+        self.pause.end(&self.database);
+        self.writer.measure_space();
+        self.applied.send_replace(self.writer.applied.index());
+    }
+
+    fn answer(&self, caller: Caller, mut results: Vec<CommandResult>) {
+        self.pause.explain(&mut results);
+        caller.answer(results);
     }
 
     fn apply(&mut self, entries: Vec<ToApply>) {
@@ -182,7 +251,7 @@ impl ApplyLoop {
         let mut decoded = Vec::with_capacity(entries.len());
         for (entry, responder) in entries {
             let index = entry.log_id.index;
-            observe(|| Observed::Applying(observed(&entry)));
+            let responder = Caller::of(&entry, responder);
             if InjectedBug::LeakEntries.is_active() {
                 std::mem::forget(entry.clone());
             }
@@ -199,7 +268,9 @@ impl ApplyLoop {
             if check {
                 // Commit first, so that the hash covers exactly this index.
                 self.commit(std::mem::take(&mut decoded), std::mem::take(&mut responders));
-                self.hashes.make(&self.database, index);
+                if self.database.applied_index() == index {
+                    self.hashes.make(&self.database, index);
+                }
             }
         }
         self.commit(decoded, responders);
@@ -220,25 +291,51 @@ impl ApplyLoop {
         self.guarded(|_| decode(entry))
     }
 
-    fn commit(
-        &mut self,
-        entries: Vec<quorumlite_sqlite::Entry>,
-        responders: Vec<Option<ApplyResponder<TypeConfig>>>,
-    ) {
-        let Some(first) = entries.first() else { return };
+    /// Commits `entries` and answers their callers, or defers them during a pause.
+    fn commit(&mut self, entries: Vec<quorumlite_sqlite::Entry>, callers: Vec<Caller>) {
+        // After a failure the callers are dropped, and so learn that the node has stopped.
+        let Some(first) = entries.first().filter(|_| self.failure.get().is_none()) else { return };
+        let is_next = self.deferred.is_empty() || first.position.index == self.next_index();
+        if !is_next || self.pause.is_active(&self.database) {
+            return self.deferred.add(callers);
+        }
         let _span = tracing::info_span!("apply", index = first.position.index).entered();
-        let result = self.guarded(|writer| {
-            let results = writer.apply(entries)?;
-            Ok((results, writer.applied()))
-        });
-        // On failure the responders are dropped: their callers learn that the node has stopped.
-        if let Ok((results, applied)) = result {
-            self.publish(&applied);
-            for (responder, result) in responders.into_iter().zip(results) {
-                if let Some(responder) = responder {
-                    responder.send(result);
+        let begun = env::now();
+        match self.writer.apply(entries) {
+            Ok(results) => {
+                self.advanced();
+                for (caller, results) in callers.into_iter().zip(results) {
+                    self.answer(caller, results);
                 }
             }
+            Err(e) if self.is_recoverable() => self.defer_after(&e, callers, begun),
+            failed => _ = self.guarded(|_| failed),
+        }
+    }
+
+    /// Answers the callers whose entries were committed before `error`, and defers the others.
+    fn defer_after(&mut self, error: &Error, mut callers: Vec<Caller>, begun: Instant) {
+        let (next, took) = (self.next_index(), env::since(begun));
+        let later = callers.split_off(callers.partition_point(|caller| caller.index < next));
+        if !callers.is_empty() {
+            self.advanced();
+        }
+        for caller in callers {
+            let results = self.writer.take_committed(caller.index);
+            self.answer(caller, results);
+        }
+        let Some(last) = later.last().map(|caller| caller.index) else { return };
+        self.deferred.add(later);
+        if !is_disk_full(error) {
+            return self.pause.retry_soon();
+        }
+        if InjectedBug::FullDiskIsResult.is_active() {
+            self.writer.void(next);
+        }
+        if self.pause.ran_out(&self.database, (next, last), took)
+            && self.guarded(|writer| writer.mark.seal(next.saturating_sub(1))).is_ok()
+        {
+            self.database.health().update(|condition| condition.full_at = Some(next));
         }
     }
 }

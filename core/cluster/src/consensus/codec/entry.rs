@@ -268,6 +268,11 @@ pub(crate) fn is_commands(data: &EntryData) -> bool {
     data.0.first().is_some_and(|kind| COMMANDS.contains(kind))
 }
 
+/// Whether applying the entry gives its proposer results.
+pub(crate) fn has_results(data: &EntryData) -> bool {
+    is_commands(data) || data.0.first() == Some(&ENTRY_LOAD)
+}
+
 /// The commands of one log entry.
 pub struct Batch {
     pub timestamp_us: i64,

@@ -9,6 +9,7 @@ use quorumlite_base::error::{Effect, Error, Result};
 use quorumlite_log::Log;
 use quorumlite_sqlite::{Database, Hold, LoadStep};
 
+use super::proposer::skipped;
 use crate::consensus::clock::Clock;
 use crate::consensus::codec;
 use crate::consensus::codec::ProposedBatch;
@@ -143,10 +144,10 @@ impl ControlEntries {
         let response = self.raft.client_write(entry).await.map_err(|e| self.raft.write_error(e))?;
         match response.data.into_iter().next() {
             Some(result) => result.map(|_| response.log_id.index),
-            // The entry was deferred.
+            // The entry is behind a halt, or an image skipped it.
             None => {
                 let halted = self.database.halted();
-                let error = halted.map_or_else(Error::closed, |halted| halted.error());
+                let error = halted.map_or_else(skipped, |halted| halted.error());
                 Err(error.with_effect(Effect::Unknown))
             }
         }

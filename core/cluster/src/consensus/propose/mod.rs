@@ -3,3 +3,4 @@
 pub(super) mod control;
 pub(super) mod pacing;
 pub(super) mod proposer;
+pub(super) mod space;

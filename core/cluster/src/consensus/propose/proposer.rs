@@ -20,6 +20,7 @@ use tokio::sync::{
 use tracing::Instrument;
 
 use super::pacing::{Pacing, Slot, yield_while_growing};
+use super::space::SpaceCheck;
 use crate::consensus::apply::batch_cache::BatchCache;
 use crate::consensus::clock::Clock;
 use crate::consensus::codec;
@@ -74,6 +75,7 @@ pub enum Admission {
 pub struct Proposer {
     queue: mpsc::Sender<Proposal>,
     units: Arc<Semaphore>,
+    pub(crate) space: Arc<SpaceCheck>,
     database: Database,
     failure: Failure,
 }
@@ -92,7 +94,9 @@ impl Proposer {
         failure: Failure,
     ) -> Proposer {
         let (queue, proposals) = mpsc::channel(QUEUE);
+        let space = Arc::<SpaceCheck>::default();
         let task = ProposerTask {
+            space: space.clone(),
             raft,
             proposals,
             waiting: VecDeque::new(),
@@ -107,7 +111,7 @@ impl Proposer {
             seed: SplitMix64(seed),
         };
         tasks.spawn(failure.clone().guard("the proposer", task.run()).in_current_span());
-        Proposer { queue, units: Arc::new(Semaphore::new(QUEUE_UNITS)), database, failure }
+        Proposer { queue, units: Arc::new(Semaphore::new(QUEUE_UNITS)), space, database, failure }
     }
 
     /// How many commands wait to be put into an entry.
@@ -193,6 +197,7 @@ struct ProposerTask {
     /// Proposals that did not fit into the last entry.
     waiting: VecDeque<Proposal>,
     pacing: Pacing,
+    space: Arc<SpaceCheck>,
     log: Log,
     tasks: TaskGroup,
     failure: Failure,
@@ -289,6 +294,11 @@ impl ProposerTask {
                         || bytes.saturating_add(next.queue_permit.bytes) <= MAX_BYTES
                             && commands + next.commands.len() <= MAX_COMMANDS =>
                 {
+                    let size = next.queue_permit.bytes as u64;
+                    if let Err(e) = self.space.admit(&self.database, &next.commands, size) {
+                        let _ = next.reply.send(Err(e));
+                        continue;
+                    }
                     bytes += next.queue_permit.bytes;
                     commands += next.commands.len();
                     batch.push(next);
@@ -330,13 +340,16 @@ impl ProposerTask {
         }
         queue_permits.iter_mut().for_each(|permit| permit.units = None);
         let (flight, log) = (self.pacing.begin(slot), self.log.clone());
+        let space = self.space.clone();
         let answer = async move {
             let outcome = match result.await {
+                Ok(Ok(response)) if response.data.is_empty() => Err(skipped()),
                 Ok(Ok(response)) => Ok(response.data),
                 Ok(Err(e)) => Err(not_written(&e)),
                 // The state machine has stopped without an answer.
                 Err(_) => Err(lost()),
             };
+            space.answered(queue_permits.iter().map(|permit| permit.bytes as u64).sum());
             drop(queue_permits);
             flight.end(replies.len(), log.last_sync());
             match outcome {
@@ -360,6 +373,12 @@ impl ProposerTask {
 /// The error of a command that this node has taken and will not answer.
 fn lost() -> Error {
     Error::closed().with_effect(Effect::Unknown)
+}
+
+/// The error of a committed command whose result this node did not compute.
+pub(super) fn skipped() -> Error {
+    Error::new(ErrorKind::Unavailable, "LEADER_CHANGED", "the leader paused during the write")
+        .with_effect(Effect::Unknown)
 }
 
 fn not_written(e: &ClientWriteError<TypeConfig>) -> Error {

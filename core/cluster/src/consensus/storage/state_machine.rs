@@ -91,9 +91,9 @@ impl StateMachine {
         let (voided, committed) = deferred::look_ahead(log, writer.applied().index())?;
         voided.into_iter().for_each(|index| writer.void(index));
         database.watchdog().replaced(committed);
-        if database.monitor().upgrade().is_some_and(|pace| pace.is_after_reboot()) {
-            database.watchdog().assume_applied(log.state().last.map_or(0, |last| last.index));
-        }
+        deferred::hold_undecided(log, &database, committed)?;
+        let last = log.state().last.map_or(0, |last| last.index);
+        database.watchdog().assume_applied(writer.mark.possibly_applied(last));
         let (work, queue) = mpsc::channel(QUEUE_CHUNKS);
         let index = writer.applied().position.map_or(0, |p| p.index);
         let (applied_tx, applied) = watch::channel(index);
@@ -109,6 +109,7 @@ impl StateMachine {
             batch_cache: batch_cache.clone(),
             transaction_entries,
             deferred: Deferred::new(log.clone()),
+            pause: Default::default(),
         };
         let panicking = failure.clone();
         let run = move || {

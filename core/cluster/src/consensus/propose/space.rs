@@ -1,0 +1,111 @@
+//! [`SpaceCheck`]: keeps writes out of the log while the voters lack room for them.
+//!
+//! It knows a command's size but not its effect. A command that passes and fits nowhere is voided.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::{Command, Database, mentions, no_space, tokens, verb};
+
+use crate::consensus::codec::Proposed;
+
+/// Smaller commands and smaller changes of the free space need no new measurement.
+const SMALL_BYTES: u64 = 64 << 10;
+/// A refusal needs numbers from the other voters that are newer than this.
+const MAX_AGE: Duration = Duration::from_secs(1);
+
+/// Shared by the proposer and the task that asks the other voters for their space.
+#[derive(Default)]
+pub(crate) struct SpaceCheck {
+    /// The bytes of admitted commands that are not yet answered.
+    in_flight: AtomicU64,
+    pub(crate) voters: Mutex<VoterSpace>,
+}
+
+#[derive(Default)]
+pub(crate) struct VoterSpace {
+    /// The writable bytes of each other voter. An unknown one is assumed to equal this node.
+    pub(crate) others: Vec<Option<u64>>,
+    /// When they were last polled for a waiting write, and this node's writable bytes then.
+    pub(crate) polled: Option<(Instant, u64)>,
+    /// The size of the smallest write that waits for a poll.
+    pub(crate) wanted: Option<u64>,
+}
+
+impl VoterSpace {
+    pub(crate) fn majority_has(&self, bytes: u64, own: u64) -> bool {
+        let all = self.others.iter().map(|other| other.unwrap_or(own)).chain([own]);
+        2 * all.filter(|writable| *writable >= bytes).count() > self.others.len() + 1
+    }
+}
+
+impl SpaceCheck {
+    /// Admits `commands`, and counts their `bytes` until [`SpaceCheck::answered`].
+    ///
+    /// # Errors
+    /// `SQLITE_FULL` without an index, which the router does not report as final for a request that
+    /// it has sent before. It is retryable until the numbers are confirmed.
+    pub(super) fn admit(
+        &self,
+        database: &Database,
+        commands: &[Proposed],
+        bytes: u64,
+    ) -> Result<()> {
+        let adds_data = || commands.iter().any(|proposed| may_add_data(&proposed.command));
+        let usage = database.usage();
+        if usage.quota.is_some_and(|quota| usage.used > quota) && adds_data() {
+            return Err(no_space(
+                "the database has reached max_database_bytes. Delete data, or raise the limit",
+            ));
+        }
+        let needed = bytes + self.in_flight.load(Ordering::Relaxed);
+        let fits = |own: u64| own >= needed && self.voters.lock().majority_has(needed, own);
+        // A large DELETE needs room too, in the log.
+        if bytes > SMALL_BYTES || !fits(usage.writable().unwrap_or(u64::MAX)) && adds_data() {
+            let own = database.measure_disk().writable().unwrap_or(u64::MAX);
+            if !fits(own) {
+                return Err(self.refusal(database, bytes, own));
+            }
+        }
+        self.in_flight.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+
+    pub(super) fn answered(&self, bytes: u64) {
+        self.in_flight.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    fn refusal(&self, database: &Database, bytes: u64, own: u64) -> Error {
+        let mut voters = self.voters.lock();
+        // If this node has gained space by a DELETE, so have the others.
+        let is_current = voters.polled.is_some_and(|(at, before)| {
+            env::since(at) < MAX_AGE && own.saturating_sub(before) < SMALL_BYTES
+        });
+        if is_current && !voters.majority_has(bytes, own) {
+            return no_space(
+                "too few voters have room for this write. Delete data, or free space on their disks",
+            );
+        }
+        voters.wanted = Some(voters.wanted.map_or(bytes, |wanted| wanted.min(bytes)));
+        database.space_task().notify_one();
+        Error::new(ErrorKind::Unavailable, "SQLITE_FULL", "the leader is waiting for disk space")
+    }
+}
+
+/// Locks and acknowledgements are pragmas. `CREATE … IF NOT EXISTS` passes, because applications
+/// run it when they start.
+fn may_add_data(command: &Command) -> bool {
+    command.locked.as_ref().is_some_and(|locked| locked.chunk.is_some())
+        || command.statements.iter().any(|statement| {
+            let sql = statement.sql.as_str();
+            match verb(sql).to_ascii_uppercase().as_str() {
+                "INSERT" | "REPLACE" | "UPDATE" => true,
+                "CREATE" => !mentions(sql, "exists"),
+                "ALTER" => !tokens(sql).any(|token| token.eq_ignore_ascii_case("DROP")),
+                _ => false,
+            }
+        })
+}

@@ -1,0 +1,181 @@
+//! Full disks and the size quota: writes fail with `SQLITE_FULL`, and everything else continues.
+//!
+//! Mounting needs privileges. Without them those tests report a skip.
+
+#![cfg(target_os = "linux")]
+
+use std::fs;
+use std::path::Path;
+
+use quorumlite::{BackupOptions, Config, Consistency, Error, Node, params};
+
+use crate::support::small_disk::SmallDisk;
+use crate::support::{equal_content, eventually, free_address, integer, member, query};
+
+const CREATE: &str = "CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, x)";
+
+async fn insert(node: &Node) -> Result<(), Error> {
+    node.execute("INSERT INTO t(x) VALUES (?)", params![vec![1; 100_000]]).await.map(drop)
+}
+
+fn assert_full(error: &Error) {
+    assert_eq!((error.code(), error.sqlite_code()), ("SQLITE_FULL", Some(13)), "{error:?}");
+    assert!(!error.maybe_applied(), "{error:?}");
+}
+
+/// Inserts rows until one is refused, and returns how many were accepted.
+async fn fill(node: &Node) -> i64 {
+    for rows in 0..1000 {
+        if let Err(error) = insert(node).await {
+            assert_full(&error);
+            return rows;
+        }
+    }
+    panic!("100 MB were accepted");
+}
+
+async fn assert_rows(node: &Node, expected: i64) {
+    for level in [
+        Consistency::Strong,
+        Consistency::Linearizable,
+        Consistency::Weak,
+        Consistency::Session,
+        Consistency::None,
+    ] {
+        let rows = query(node, "SELECT count(*) FROM t WHERE length(x) = 100000", level).await;
+        assert_eq!(integer(&rows.unwrap()), expected, "{level:?}");
+    }
+}
+
+/// Deleting data makes room for writes.
+async fn assert_recovers(node: &Node) {
+    node.execute("DELETE FROM t WHERE id > 1", ()).await.unwrap();
+    eventually("writes resume", || async { insert(node).await.ok() }).await;
+    assert_rows(node, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_quota_refuses_growth_but_not_deletion() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path()).max_database_bytes(1_000_000)).await.unwrap();
+    node.execute(CREATE, ()).await.unwrap();
+    assert_eq!(node.status().unwrap().space_warning, None);
+    let rows = fill(&node).await;
+    assert!((9..=16).contains(&rows), "{rows}");
+    assert!(node.status().unwrap().space_warning.unwrap().contains("max_database_bytes"));
+    node.execute(CREATE, ()).await.unwrap();
+    assert_rows(&node, rows).await;
+    assert_recovers(&node).await;
+    assert_eq!(node.status().unwrap().space_warning, None);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_restarts_on_a_disk_that_another_program_filled() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(_disk) = SmallDisk::mount(dir.path().to_owned(), 32) else { return };
+    let data = dir.path().join("node");
+    let node = Node::open(Config::new(&data)).await.unwrap();
+    node.execute(CREATE, ()).await.unwrap();
+    for _ in 0..10 {
+        insert(&node).await.unwrap();
+    }
+    eventually("a ballast", || async { data.join("quorumlite.ballast").metadata().ok() }).await;
+    // The backup also empties the WAL, which would otherwise be spare room.
+    node.backup_to(std::io::sink(), BackupOptions::default()).await.unwrap();
+    node.close().await.unwrap();
+    fs::write(dir.path().join("filler"), vec![1; 32 << 20]).unwrap_err();
+
+    let node = Node::open(Config::new(&data)).await.unwrap();
+    assert_full(&insert(&node).await.unwrap_err());
+    assert!(node.status().unwrap().space_warning.is_some());
+    assert_rows(&node, 10).await;
+    node.backup_to(std::io::sink(), BackupOptions::default()).await.unwrap();
+    assert_recovers(&node).await;
+    node.close().await.unwrap();
+}
+
+/// Opens a cluster whose nodes have disks of these sizes.
+async fn cluster(
+    dir: &Path,
+    megabytes: &[u32],
+) -> Option<(Vec<SmallDisk>, Vec<Config>, Vec<Node>)> {
+    let (mut disks, mut configs, mut nodes) = (Vec::new(), Vec::new(), Vec::new());
+    let first = free_address();
+    for (i, size) in megabytes.iter().enumerate() {
+        let place = dir.join(i.to_string());
+        disks.push(SmallDisk::mount(place.clone(), *size)?);
+        let config = match i {
+            0 => member(&place, "n0", &first, &[]),
+            _ => member(&place, &format!("n{i}"), &free_address(), &[&first]),
+        };
+        nodes.push(Node::open(config.clone()).await.unwrap());
+        configs.push(config);
+    }
+    nodes[0].execute(CREATE, ()).await.unwrap();
+    Some((disks, configs, nodes))
+}
+
+async fn close(nodes: &[Node]) {
+    equal_content(&nodes.iter().collect::<Vec<_>>()).await;
+    for node in nodes {
+        node.close().await.unwrap();
+    }
+}
+
+async fn update_that_fits_nowhere(megabytes: &[u32], rows: i64) {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_disks, configs, mut nodes)) = cluster(dir.path(), megabytes).await else { return };
+    let last = nodes.len() - 1;
+    for _ in 0..rows {
+        insert(&nodes[0]).await.unwrap();
+    }
+    let update = nodes[last].execute("UPDATE t SET x = zeroblob(99999)", ()).await.unwrap_err();
+    assert_full(&update);
+    assert!(update.index().is_some(), "it passed admission, and was voided");
+    let more = fill(&nodes[last]).await;
+    assert!(more > 0);
+    for (node, config) in nodes.iter_mut().zip(configs) {
+        node.close().await.unwrap();
+        *node = Node::open(config).await.unwrap();
+        assert_rows(node, rows + more).await;
+    }
+    nodes[last].backup(dir.path().join("backup"), BackupOptions::default()).await.unwrap();
+    assert_recovers(&nodes[last]).await;
+    close(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_that_does_not_fit_fails_alone() {
+    update_that_fits_nowhere(&[15], 80).await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn updating_32_mb_on_disks_of_60_mb_fails_alone() {
+        update_that_fits_nowhere(&[60], 320).await;
+        update_that_fits_nowhere(&[60; 3], 320).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_leader_that_runs_out_alone_pauses_and_resumes() {
+        let dir = tempfile::tempdir().unwrap();
+        let Some((disks, _, nodes)) = cluster(dir.path(), &[12, 200, 200]).await else { return };
+        let sql = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 150) \
+                   INSERT INTO t(x) SELECT zeroblob(100000) FROM n";
+        assert_eq!(nodes[1].execute(sql, ()).await.unwrap().rows_affected, 150);
+        insert(&nodes[0]).await.unwrap();
+        let paused = nodes[0].status().unwrap();
+        assert_eq!(paused.state, "follower");
+        assert!(paused.space_warning.unwrap().contains("paused"));
+        let stale = query(&nodes[0], "SELECT count(*) FROM t", Consistency::None).await;
+        assert_eq!(integer(&stale.unwrap()), 0);
+
+        disks[0].set("size=200m", 0).unwrap();
+        assert_rows(&nodes[0], 151).await;
+        assert_eq!(nodes[0].status().unwrap().not_serving, None);
+        close(&nodes).await;
+    }
+}
