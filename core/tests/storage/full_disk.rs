@@ -80,6 +80,10 @@ async fn a_node_restarts_on_a_disk_that_another_program_filled() {
     for _ in 0..10 {
         insert(&node).await.unwrap();
     }
+    let sql = "INSERT INTO t(x) SELECT zeroblob(1700000) FROM t";
+    let voided = node.execute(sql, ()).await.unwrap_err();
+    assert_full(&voided);
+    assert!(voided.index().is_some());
     eventually("a ballast", || async { data.join("quorumlite.ballast").metadata().ok() }).await;
     // The backup also empties the WAL, which would otherwise be spare room.
     node.backup_to(std::io::sink(), BackupOptions::default()).await.unwrap();
@@ -123,7 +127,8 @@ async fn close(nodes: &[Node]) {
     }
 }
 
-async fn update_that_fits_nowhere(megabytes: &[u32], rows: i64) {
+async fn update_that_fits_nowhere(megabytes: &[u32]) {
+    let rows = 320;
     let dir = tempfile::tempdir().unwrap();
     let Some((_disks, configs, mut nodes)) = cluster(dir.path(), megabytes).await else { return };
     let last = nodes.len() - 1;
@@ -145,18 +150,13 @@ async fn update_that_fits_nowhere(megabytes: &[u32], rows: i64) {
     close(&nodes).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_update_that_does_not_fit_fails_alone() {
-    update_that_fits_nowhere(&[15], 80).await;
-}
-
 mod slow {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn updating_32_mb_on_disks_of_60_mb_fails_alone() {
-        update_that_fits_nowhere(&[60], 320).await;
-        update_that_fits_nowhere(&[60; 3], 320).await;
+        update_that_fits_nowhere(&[60]).await;
+        update_that_fits_nowhere(&[60; 3]).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]

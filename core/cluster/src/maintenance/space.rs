@@ -73,7 +73,8 @@ impl ApplyRecovery {
             let mut voters = shared.lock();
             voters.others = others.iter().map(writable).collect();
             voters.polled = wanted.map(|_| (env::now(), own)).or(voters.polled);
-            wanted.is_some_and(|bytes| own < bytes && voters.majority_has(bytes, own))
+            voters.is_shortage_final()
+                && wanted.is_some_and(|bytes| own < bytes && voters.majority_has(bytes, own))
         };
         let successor = others.into_iter().max_by_key(writable).filter(|_| transfers);
         if let Some(to) = successor

@@ -121,6 +121,12 @@ impl Database {
         *usage
     }
 
+    /// Measures only the disk, and counts the ballast as free.
+    pub fn disk_with_ballast(&self) -> Option<Space> {
+        let disk = Space::at(&self.shared.files.folder)?;
+        Some(Space { free: disk.free + ballast::len(self.directory()), ..disk })
+    }
+
     /// Sets [`Usage::quota`].
     pub fn set_quota(&self, quota: Option<u64>) {
         self.shared.space.usage.lock().quota = quota;

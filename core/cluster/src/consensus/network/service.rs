@@ -20,6 +20,7 @@ use super::timestamps::FollowerClock;
 use crate::consensus::handle::RaftHandle;
 use crate::consensus::integrity::history::History;
 use crate::consensus::member::DirectoryId;
+use crate::consensus::propose::space::check_append;
 use crate::consensus::read::freshness::Freshness;
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::receive::SnapshotReceiver;
@@ -186,6 +187,7 @@ impl RaftService {
     /// The part up to the first await hands the entries to Raft, so appends keep their order.
     pub async fn append(&self, body: Bytes) -> Result<Bytes> {
         self.check_admitted()?;
+        check_append(&self.database, body.len()).await?;
         let request: proto::AppendRequest = codec::decode(body, "an append")?;
         check_recipient(&request.directory, self.raft.directory_id)?;
         self.check_entries_supported(&request)?;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk::Space;
 use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::{Command, Database, mentions, no_space, tokens, verb};
 
@@ -14,6 +15,8 @@ use crate::consensus::codec::Proposed;
 
 /// Smaller commands and smaller changes of the free space need no new measurement.
 const SMALL_BYTES: u64 = 64 << 10;
+/// A shortage becomes final after this time, in which the nodes purge their logs.
+const PURGE_TIME: Duration = Duration::from_secs(1);
 /// A refusal needs numbers from the other voters that are newer than this.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
@@ -33,9 +36,22 @@ pub(crate) struct VoterSpace {
     pub(crate) polled: Option<(Instant, u64)>,
     /// The size of the smallest write that waits for a poll.
     pub(crate) wanted: Option<u64>,
+    /// Since when writes of about this size have not fit.
+    shortage: Option<(Instant, u64)>,
 }
 
 impl VoterSpace {
+    fn fits(&mut self, bytes: u64, own: u64) -> bool {
+        let fits = |bytes: u64| own >= bytes && self.majority_has(bytes, own);
+        let (result, shortage) = (fits(bytes), self.shortage.filter(|(_, size)| !fits(*size)));
+        self.shortage = shortage;
+        result
+    }
+
+    pub(crate) fn is_shortage_final(&self) -> bool {
+        self.shortage.is_some_and(|(since, _)| env::since(since) >= PURGE_TIME)
+    }
+
     pub(crate) fn majority_has(&self, bytes: u64, own: u64) -> bool {
         let all = self.others.iter().map(|other| other.unwrap_or(own)).chain([own]);
         2 * all.filter(|writable| *writable >= bytes).count() > self.others.len() + 1
@@ -62,7 +78,7 @@ impl SpaceCheck {
             ));
         }
         let needed = bytes + self.in_flight.load(Ordering::Relaxed);
-        let fits = |own: u64| own >= needed && self.voters.lock().majority_has(needed, own);
+        let fits = |own: u64| self.voters.lock().fits(needed, own);
         // A large DELETE needs room too, in the log.
         if bytes > SMALL_BYTES || !fits(usage.writable().unwrap_or(u64::MAX)) && adds_data() {
             let own = database.measure_disk().writable().unwrap_or(u64::MAX);
@@ -80,11 +96,14 @@ impl SpaceCheck {
 
     fn refusal(&self, database: &Database, bytes: u64, own: u64) -> Error {
         let mut voters = self.voters.lock();
+        if voters.shortage.is_none_or(|(_, size)| bytes < size / 2) {
+            voters.shortage = Some((env::now(), bytes));
+        }
         // If this node has gained space by a DELETE, so have the others.
         let is_current = voters.polled.is_some_and(|(at, before)| {
             env::since(at) < MAX_AGE && own.saturating_sub(before) < SMALL_BYTES
         });
-        if is_current && !voters.majority_has(bytes, own) {
+        if is_current && voters.is_shortage_final() && !voters.majority_has(bytes, own) {
             return no_space(
                 "too few voters have room for this write. Delete data, or free space on their disks",
             );
@@ -93,6 +112,20 @@ impl SpaceCheck {
         database.space_task().notify_one();
         Error::new(ErrorKind::Unavailable, "SQLITE_FULL", "the leader is waiting for disk space")
     }
+}
+
+/// Refuses an append of `bytes` that could fill a follower's disk: its log would then wait for
+/// space, with the purge that frees some queued behind it. Succeeds without yielding.
+pub(crate) async fn check_append(database: &Database, bytes: usize) -> Result<()> {
+    const ALWAYS_ACCEPTED: usize = 4 << 10;
+    let is_short = |disk: Space| disk.free < bytes as u64 + disk.reserve() / 2;
+    if bytes <= ALWAYS_ACCEPTED || !database.disk_with_ballast().is_some_and(is_short) {
+        return Ok(());
+    }
+    database.space_task().notify_one();
+    // The leader resends at once.
+    env::sleep(PURGE_TIME / 2).await;
+    Err(no_space("this member has no room for more log entries"))
 }
 
 /// Locks and acknowledgements are pragmas. `CREATE … IF NOT EXISTS` passes, because applications
