@@ -9,6 +9,7 @@ use quorumlite_sqlite::Applied;
 
 use crate::consensus::integrity::repair::LogSummary;
 use crate::consensus::integrity::{history, repair, startup_check};
+use crate::directory::REJOIN_MARKER;
 use crate::{DataDirectory, StoredIdentity};
 
 /// The severity of a [`Finding`].
@@ -103,7 +104,8 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     }
     let applied = database.applied.clone().unwrap_or_default();
     report.applied_index = applied.index();
-    let used = identity.as_ref().is_some_and(|identity| identity.cluster_id.is_some());
+    // An interrupted rejoin may have no log yet.
+    let used = !path.join(REJOIN_MARKER).exists() && identity.as_ref().is_some_and(|identity| identity.cluster_id.is_some());
     let directory_id = identity.as_ref().and_then(|identity| identity.directory_id);
     match Log::open_read_only(&path.join("log"), directory_id) {
         Ok(_) if used && !Log::exists(&path.join("log"))? => report.error(&directory.lost_log()),

@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use crate::archive::Restored;
 use crate::bootstrap::boot::boot;
 use crate::bootstrap::context::Bootstrap;
+use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::restore;
 use crate::config::Config;
 use crate::consensus::{Consensus, Options};
@@ -133,16 +134,18 @@ impl ClusterCore {
             pretended_clock_us: config.pretended_clock_us,
             pretended_engine: config.pretended_engine,
         };
-        let consensus = Consensus::start(
+        let (rejoin, node_id) = (Rejoin::new(directory.path(), &identity, config), identity.node_id());
+        let start = || Consensus::start(
             directory.path(),
-            &identity.node_id(),
+            &node_id,
             identity.directory_id(),
-            options,
+            options.clone(),
             client.clone(),
             identity.addresses(),
             events.clone(),
-        )
-        .await;
+        );
+        let consensus = rejoin.start(start, &client, deadline, abandoned.as_mut()).await;
+        let entering = rejoin.options(config);
         // Store the directory ID only after the log and the database carry it.
         let consensus = match consensus {
             Ok(consensus) => match identity.complete(consensus.directory_id()) {
@@ -251,11 +254,12 @@ impl ClusterCore {
             crate::maintenance::space::start(&core.recovery, config.max_database_bytes)
         });
         let entered = tokio::select! {
-            entered = core.bootstrap.enter_cluster(config, deadline) => entered,
+            entered = core.bootstrap.enter_cluster(&entering, deadline) => entered,
             () = abandoned => Err(Error::closed()),
         };
         match entered {
             Ok(()) => {
+                rejoin.finish(&core.consensus).await;
                 core.replica.identity.set_address(core.replica.address.clone());
                 core.upgrade.publish_feature_version();
                 engine_switch.start(&core.client_tasks, &core.stop_clients, deadline).await;

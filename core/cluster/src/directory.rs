@@ -21,6 +21,9 @@ use crate::lock_file::{LOCK_FILE, LockFile};
 /// The subfolder for the temporary files of loads and backups.
 pub(crate) const STAGING_DIR: &str = "quorumlite.load";
 
+/// Exists while the node replaces its damaged files.
+pub(crate) const REJOIN_MARKER: &str = "quorumlite.rejoining";
+
 const IDENTITY_FILE: &str = "node";
 const FORMAT: &str = "quorumlite 1";
 
@@ -225,16 +228,25 @@ impl DataDirectory {
         if identity.booting {
             text.push_str("booting\n");
         }
+        self.save_file(IDENTITY_FILE, &text, true)
+    }
+
+    /// Replaces the file `name` atomically.
+    pub(crate) fn save_file(&self, name: &str, text: &str, durably: bool) -> Result<()> {
+        let new = format!("{name}.new");
         let write = || match self {
             DataDirectory::Disk(Locked { folder, .. }) => {
-                let mut file = folder.create_file("node.new")?;
+                let mut file = folder.create_file(&new)?;
                 file.write_all(text.as_bytes())?;
+                if !durably {
+                    return folder.rename(&new, name);
+                }
                 file.sync_all()?;
-                folder.rename("node.new", IDENTITY_FILE)?;
+                folder.rename(&new, name)?;
                 folder.sync()
             }
             DataDirectory::Memory(folder) => {
-                folder.create(&folder.path().join(IDENTITY_FILE)).write_at(text.as_bytes(), 0)
+                folder.create(&folder.path().join(name)).write_at(text.as_bytes(), 0)
             }
         };
         write().map_err(|e| directory_error(self.path(), e))

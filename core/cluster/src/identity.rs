@@ -15,7 +15,7 @@ use quorumlite_transport::{Build, ClusterId, Local, Peer, Traffic};
 
 use crate::config::Config;
 use crate::consensus::{Addresses, DirectoryId};
-use crate::directory::{DataDirectory, STAGING_DIR, StoredIdentity, hex};
+use crate::directory::{DataDirectory, REJOIN_MARKER, STAGING_DIR, StoredIdentity, hex};
 use crate::random::{random_id, random_node_id};
 
 /// Peers retry constantly, so a refusal that has not recurred for this long is obsolete.
@@ -151,6 +151,16 @@ impl Identity {
             return Ok(());
         }
         self.change(|stored| stored.directory_id = Some(directory_id))
+    }
+
+    /// Makes this an empty directory of the same node, which can only join its cluster.
+    pub(crate) fn replace_directory_id(&self, id: DirectoryId) -> Result<()> {
+        self.change(|stored| (stored.directory_id, stored.is_bootstrap_node) = (Some(id), false))
+    }
+
+    /// As [`DataDirectory::save_file`], while this process owns the directory.
+    pub(crate) fn save_file(&self, name: &str, text: &str, durably: bool) -> Result<()> {
+        self.directory.read().as_ref().ok_or_else(Error::closed)?.save_file(name, text, durably)
     }
 
     /// Changes the identity, on disk first.
@@ -318,6 +328,7 @@ pub(crate) fn load_identity(
     instance: Vec<u8>,
 ) -> Result<Identity> {
     let has_log = Log::exists(&directory.path().join("log"))?;
+    let is_rejoining = directory.path().join(REJOIN_MARKER).exists();
     let stored = match (directory.identity()?, &config.node_id) {
         (None, _) if has_log || Database::exists(directory.path()) => {
             return Err(directory.lost_identity());
@@ -332,7 +343,7 @@ pub(crate) fn load_identity(
             ));
         }
         // The cluster's id is written after the log's first segment.
-        (Some(stored), _) if stored.cluster_id.is_some() && !has_log => {
+        (Some(stored), _) if stored.cluster_id.is_some() && !has_log && !is_rejoining => {
             return Err(directory.lost_log());
         }
         (Some(stored), Some(wanted)) if stored.node_id != *wanted => {

@@ -12,6 +12,8 @@
 //! - Each frame records its segment's synced length. An invalid frame that a later frame shows to
 //!   be synced is corruption. Any other invalid frame is a torn write, which recovery zeroes before
 //!   anything is appended.
+//! - A vote is followed by such a frame before it is answered, and any other batch soon after the
+//!   writer goes idle. Only damage in the last batch before a crash can pass for a torn write.
 //! - After a write or a sync has failed nothing more is written.
 //!
 //! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
@@ -325,13 +327,21 @@ impl Log {
         self.0.shared.core.lock().index.index_to_keep(bytes)
     }
 
-    /// The last index in segments that were removed or replaced externally. A restart reports corruption
-    /// unless the log is purged that far. Ignores the active segment, whose loss fails the log.
+    /// The last index in segments that were removed or replaced externally, or found damaged. A
+    /// restart reports corruption unless the log is purged that far. Losing the active segment fails
+    /// the log instead.
     pub fn last_lost(&self) -> Option<u64> {
         let mut segments: Vec<_> = self.0.shared.core.lock().segments.values().cloned().collect();
         segments.pop();
-        let lost = segments.iter().rev().find(|segment| !segment.is_in_place())?;
-        self.0.shared.core.lock().index.last_up_to(lost.header.sequence)
+        let lost = segments.iter().rev().find(|segment| !segment.is_in_place());
+        let core = self.0.shared.core.lock();
+        core.index.last_up_to(lost.map(|lost| lost.header.sequence).max(core.damaged)?)
+    }
+
+    /// As [`Log::last_lost`], only for segments in which a read found damage. Never blocks.
+    pub fn last_damaged(&self) -> Option<u64> {
+        let core = self.0.shared.core.lock();
+        core.index.last_up_to(core.damaged?)
     }
 
     /// Sets whether operations wait while the disk has no room for a segment. By default, and
@@ -444,8 +454,8 @@ fn corruption(file: &str, offset: u64, what: &str) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_LOG",
         format!(
-            "the log file {file} is damaged at byte {offset}: {what}. Restore this node: stop it, \
-             remove its directory, and let it join the cluster again"
+            "the log file {file} is damaged at byte {offset}: {what}. A member of a sound cluster \
+             rejoins by itself when it is opened"
         ),
     )
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::Error;
 
 use crate::format::{HEADER_LEN, Header, HeaderError, Kind};
@@ -184,6 +185,7 @@ impl Scan {
             ));
         }
         if !all_synced
+            && !InjectedBug::TruncateDamagedLog.is_active()
             && let Some(proof) = format::proof_of_sync(binding, bytes, offset + 8, offset)
         {
             let what = format!("the frame at byte {proof} was written after this one was synced");

@@ -68,6 +68,8 @@ pub(super) struct Batch {
     pub last: bool,
     /// The writer may append a close frame after this batch.
     pub closes: bool,
+    /// See [`Core::damaged`].
+    pub damaged: Option<u64>,
 }
 
 /// The callers' view of the log, which includes unwritten changes.
@@ -81,6 +83,8 @@ pub(super) struct Core {
     /// Whether recovery found a clean close.
     pub was_closed: bool,
     pub segments: BTreeMap<u64, Arc<Segment>>,
+    /// The newest segment in which a read found damage.
+    pub damaged: Option<u64>,
     pub error: Option<Error>,
     queue: Vec<Operation>,
     committed_since: Option<Instant>,
@@ -181,6 +185,7 @@ impl Shared {
             committed: state.committed.clone(),
             was_closed: recovered.closed_cleanly,
             segments: recovered.segments.clone(),
+            damaged: None,
             error: None,
             queue: Vec::new(),
             committed_since: None,
@@ -312,14 +317,25 @@ impl Shared {
         }
         let mut all = Vec::with_capacity(chunks.iter().map(|(_, locations)| locations.len()).sum());
         for (segment, locations) in chunks {
-            all.append(&mut segment.read_records(&locations)?);
+            let read = segment.read_records(&locations);
+            if let Err(error) = &read
+                && error.kind() == io::ErrorKind::InvalidData
+            {
+                let mut core = self.core.lock();
+                if core.damaged < Some(segment.header.sequence) {
+                    core.damaged = Some(segment.header.sequence);
+                    tracing::error!(%error, "the log must be purged past a damaged segment");
+                }
+            }
+            all.append(&mut read?);
         }
         all.append(&mut records);
         Ok(all)
     }
 
-    /// Waits until there is something to write, or the log is to be closed.
-    pub(super) fn wait_for_work(&self) {
+    /// Waits until there is something to write, or the log is to be closed. If the writer
+    /// `needs_seal`, it waits only briefly.
+    pub(super) fn wait_for_work(&self, needs_seal: bool) {
         let mut core = self.core.lock();
         // A committed position usually follows a write. A timed wait picks it up without a wake-up.
         let mut expected = Some(env::now() + COMMITTED_DELAY);
@@ -335,6 +351,7 @@ impl Shared {
                 Some(due) => {
                     self.wake.wait_until(&mut core, due);
                 }
+                None if needs_seal && core.error.is_none() => break,
                 None => {
                     core.asleep = true;
                     self.wake.wait(&mut core);
@@ -353,6 +370,7 @@ impl Shared {
             committed,
             last: core.closing,
             closes: core.closing && core.error.is_none(),
+            damaged: core.damaged,
         }
     }
 

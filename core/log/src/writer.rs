@@ -57,7 +57,8 @@ impl SharedWriter {
     /// Runs until the log is closed or fails.
     pub(super) fn run(&self, shared: &Shared) {
         loop {
-            shared.wait_for_work();
+            let needs_seal = self.0.lock().as_ref().is_some_and(|writer| writer.needs_seal);
+            shared.wait_for_work(needs_seal);
             if !self.write_queued() {
                 return;
             }
@@ -87,6 +88,8 @@ pub(super) struct Writer {
     buffer: Vec<u8>,
     /// Whether the last frame is a close frame.
     closed_cleanly: bool,
+    /// No later frame shows that the last batch was synced.
+    needs_seal: bool,
     /// The current metadata, which starts each new segment.
     state: HardState,
     /// For each segment the index of the last record written to it: no live one in it has a higher
@@ -120,6 +123,7 @@ impl Writer {
             seen: Default::default(),
             buffer: Vec::new(),
             closed_cleanly: recovered.closed_cleanly,
+            needs_seal: false,
             state: recovered.state,
             last_indexes: recovered.last_indexes,
             placed: Vec::new(),
@@ -151,6 +155,11 @@ impl Writer {
             works.push(operation.work);
         }
         let committed_only = works.is_empty() && !batch.last;
+        let needs_seal = std::mem::replace(&mut self.needs_seal, !committed_only);
+        // A purge cannot delete the active segment.
+        if batch.damaged == Some(self.active.header.sequence) {
+            self.start_segment(0)?;
+        }
         for work in works {
             self.encode(work)?;
             self.complete += 1;
@@ -158,6 +167,8 @@ impl Writer {
         if let Some(committed) = batch.committed {
             self.put(Kind::Committed, &[&committed])?;
             self.state.committed = Some(committed);
+        } else if committed_only && needs_seal {
+            self.seal()?;
         }
         if committed_only {
             return self.write_buffer();
@@ -184,6 +195,9 @@ impl Writer {
             Work::Vote(vote) => {
                 self.put(Kind::Vote, &[&vote])?;
                 self.state.vote = Some(vote);
+                // A damaged vote must never pass for a torn write, or the node could vote twice.
+                self.flush(false)?;
+                self.seal()?;
             }
             Work::Owner(owner) => {
                 self.put(Kind::Owner, &[&owner])?;
@@ -198,6 +212,13 @@ impl Writer {
             Work::Nothing => {}
         }
         Ok(())
+    }
+
+    /// Records the synced length in a frame that changes nothing, by repeating the owner. Every
+    /// node's log has one.
+    fn seal(&mut self) -> io::Result<()> {
+        let Some(owner) = self.state.owner else { return Ok(()) };
+        self.put(Kind::Owner, &[&owner]).map(drop)
     }
 
     fn put_record(&mut self, record: &Record, ticket: u64) -> io::Result<()> {
@@ -378,6 +399,10 @@ impl Writer {
         let (offset, expected) = &self.seen;
         match self.active.file.read_at(&mut found, *offset) {
             Ok(()) if found == *expected => {}
+            // That is damage, and not another log.
+            Ok(()) if found.iter().zip(expected).map(|(a, b)| (a ^ b).count_ones()).sum::<u32>() == 1 => {
+                self.shared.core.lock().damaged = Some(self.active.header.sequence);
+            }
             Err(e) if e.kind() != io::ErrorKind::UnexpectedEof => return Err(e),
             _ => return Err(io::Error::other(replaced(Path::new(&self.active.path)))),
         }

@@ -5,5 +5,6 @@ pub(super) mod context;
 pub(super) mod initial_peers;
 pub(super) mod join;
 pub(super) mod probe;
+pub(super) mod rejoin;
 pub(super) mod restore;
 pub(super) mod startup;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::stream::{BoxStream, unfold};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
@@ -128,6 +129,20 @@ impl RaftMembership {
     /// All members except this node.
     pub(crate) fn others(&self) -> impl Iterator<Item = MemberEntry> {
         self.members().into_iter().filter(|m| m.node_id != self.raft.node_id.as_str())
+    }
+
+    /// The addresses of the other members: now, and after each possible change until Raft stops.
+    pub(crate) fn watch_other_addresses(&self) -> BoxStream<'static, Vec<String>> {
+        let state = (self.raft.server_metrics(), self.raft.node_id.clone(), true);
+        Box::pin(unfold(state, |(mut metrics, me, is_first)| async move {
+            if !is_first {
+                metrics.changed().await.ok()?;
+            }
+            let mut others = members(metrics.borrow_and_update().membership_config.membership());
+            others.retain(|m| m.node_id != me.as_str());
+            let addresses: Vec<String> = others.into_iter().map(|m| m.info.address).collect();
+            Some((addresses, (metrics, me, false)))
+        }))
     }
 
     /// The IDs of the voters, in ascending order.

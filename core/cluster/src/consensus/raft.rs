@@ -46,6 +46,7 @@ use super::types::NodeId;
 use super::{leadership, membership};
 
 /// The part of a node's configuration that consensus uses.
+#[derive(Clone)]
 pub(crate) struct Options {
     pub max_log_bytes: u64,
     pub feature_versions: FeatureVersions,

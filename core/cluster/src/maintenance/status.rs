@@ -124,7 +124,7 @@ impl Reporter {
             // Quarantine.
             damage: self.consensus.database().health().get().damage,
             // The file format.
-            page_checksums: false,
+            page_checksums: self.consensus.database().has_checksums(),
         }
     }
 

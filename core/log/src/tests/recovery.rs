@@ -27,7 +27,7 @@ fn error_of(disk: &Disk) -> quorumlite_base::error::Error {
 fn assert_damaged(disk: &Disk, what: &str) {
     let error = error_of(disk);
     assert_eq!((error.kind(), error.code()), (ErrorKind::Corruption, "CORRUPTION_LOG"), "{what}");
-    assert!(error.message().contains("byte") && error.message().contains("remove its directory"));
+    assert!(error.message().contains("byte") && error.message().contains("rejoins"));
 }
 
 /// Two synced records, then one batch of three; and where the batch begins and ends.

@@ -117,6 +117,8 @@ impl Writer {
         };
         let outcome = match outcome {
             Err(e) if is_corruption(&e) => {
+                // A virtual table may report a checksum mismatch with this code.
+                self.shared.health.check_sound()?;
                 let repairs = match running.repairs {
                     None => Some(Repairs::default()),
                     Some(repairs) => repairs.with(running.position.get()),

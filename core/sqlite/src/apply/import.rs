@@ -32,7 +32,7 @@ use crate::sql::{identifier, quote, tokens};
 use crate::state::meta::{Applied, Position};
 use crate::storage::content_hash::rowid_name;
 use crate::storage::copy::{
-    INSTRUCTIONS, check_free_space, on_copy, set_journal_mode, vacuum_into, with_copy,
+    INSTRUCTIONS, check_free_space, on_copy, set_journal_mode, vacuum_replica_into, with_copy,
 };
 use crate::storage::database::Database;
 use crate::storage::image::{open_immutable, open_immutable_for, open_to_read};
@@ -178,7 +178,7 @@ fn rewrite(
         .map_err(&refused)?;
     // This applies to the copy. A load deletes it, and `adopt` syncs it when it is complete.
     internal::batch(conn, "PRAGMA synchronous = OFF").map_err(&refused)?;
-    vacuum_into(conn, main).map_err(&refused)?;
+    vacuum_replica_into(conn, main).map_err(&refused)?;
     check_rowids(conn, &open_immutable(main)?, file)
 }
 
@@ -220,7 +220,8 @@ fn tables_with_rowids(conn: &Connection) -> Result<Vec<(String, &'static str)>> 
     Ok(named)
 }
 
-/// Opens `file` for copying into `main`.
+/// Opens `file` for copying into `main`. Its checksums are not verified, since other programs do not
+/// update them.
 fn open(file: &Path, main: &Path) -> Result<Connection> {
     let path = std::path::absolute(file).map_err(|e| disk_error("find", file, e))?;
     let opened = open_to_read(&path, OpenFlags::empty(), main).and_then(|conn| {

@@ -161,6 +161,7 @@ impl Writer {
         let (conn, applied, dedup) = open::open_writer(&shared.files, self.dedup.limits())?;
         *checkpointer = Checkpointer::open(&shared.files.main)?;
         shared.files.sync_dir()?;
+        shared.watch_checksums();
         shared.names.renew(&shared.files.main, &shared.files.wal)?;
         self.uses_changes = schema::uses_changes(&conn)?;
         self.virtual_tables = schema::has_virtual_tables(&conn)?;

@@ -23,6 +23,7 @@ use crate::state::settings::Switches;
 use crate::storage::checkpointer::Checkpointer;
 use crate::storage::database::{Database, Shared};
 use crate::storage::integrity::IntegrityCache;
+use crate::storage::verify::track_wal;
 use crate::vfs::disk;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::file_names::FileNames;
@@ -57,6 +58,7 @@ impl Database {
         let names = Arc::new(FileNames::of(&files.main, &files.wal)?);
         let mark = CrashMarker::open(dir, applied.index());
         let shared = Arc::new(Shared::new(files, names, checkpointer, &applied, &mark, &lock));
+        shared.watch_checksums();
         shared.readers.require_files(shared.names.clone());
         shared.publish_feeds(states(&conn)?);
         let mut writer = Writer {
@@ -86,7 +88,11 @@ impl Database {
         };
         writer.publish_halted();
         writer.publish_settings()?;
-        Ok((Database { shared }, writer))
+        let database = Database { shared };
+        if is_on_disk && !database.has_checksums() {
+            tracing::info!("this database has no page checksums: VACUUM adds them");
+        }
+        Ok((database, writer))
     }
 }
 
@@ -96,6 +102,7 @@ pub(crate) fn open_writer(
     limits: Limits,
 ) -> Result<(Connection, Applied, DedupTable)> {
     let conn = connection::open_writer(&files.main)?;
+    track_wal(&conn, files)?;
     if !Applied::exists(&conn)? {
         internal::run(&conn, "BEGIN IMMEDIATE")?;
         Applied::create(&conn)?;

@@ -1,6 +1,6 @@
 //! Opens and configures each kind of connection.
 
-use std::ffi::CStr;
+use std::ffi::{CStr, c_int};
 use std::path::Path;
 use std::ptr;
 use std::time::Duration;
@@ -20,6 +20,7 @@ use crate::runtime::internal::sqlite_io_error;
 use crate::runtime::limits::LIMITS;
 use crate::runtime::{budget, error, internal};
 use crate::vfs::memory::vfs::vfs_of;
+use crate::vfs::page_trailer::RESERVE;
 use crate::vfs::paths::absolute;
 
 /// The capacity of each connection's statement cache.
@@ -74,6 +75,8 @@ pub(crate) fn open_writer(path: &Path) -> quorumlite_base::error::Result<Connect
     // must be durable before old frames are overwritten.
     #[cfg(target_vendor = "apple")]
     conn.execute_batch("PRAGMA fullfsync = ON").map_err(error::internal)?;
+    // This gives a new database page checksums, and does not change an existing one.
+    reserve_bytes(&conn, RESERVE.into())?;
     let mode = enable_wal(&conn).map_err(error::internal)?;
     if !mode.eq_ignore_ascii_case("wal") {
         return Err(Error::new(
@@ -174,6 +177,21 @@ pub(crate) fn open_compiler(path: &Path) -> quorumlite_base::error::Result<Conne
     count::install(&conn)?;
     authorizer::install(&conn, Role::Writer)?;
     Ok(conn)
+}
+
+/// Requests reserved bytes in each page, unless `bytes` is negative, and returns the earlier number.
+fn reserve_bytes(conn: &Connection, mut bytes: c_int) -> Result<c_int> {
+    let operation = ffi::SQLITE_FCNTL_RESERVE_BYTES;
+    // SAFETY: the handle is open and exclusive to this thread, and the operation takes an `int*`.
+    error::check(unsafe {
+        ffi::sqlite3_file_control(conn.handle(), c"main".as_ptr(), operation, (&raw mut bytes).cast())
+    })?;
+    Ok(bytes)
+}
+
+/// Whether the database that a reader has open reserves bytes for page checksums.
+pub(crate) fn has_trailers(reader: &Connection) -> Result<bool> {
+    Ok(reserve_bytes(reader, -1)? == c_int::from(RESERVE))
 }
 
 /// Requests WAL mode and returns the resulting journal mode.

@@ -71,6 +71,10 @@ statement_context! {
     /// The statement runs on a session's own connection and may change its temporary schema.
     on_session_connection: Cell<bool> = Cell::new(false),
     lossy_text: Cell<bool> = Cell::new(false),
+    /// An empty database that is opened now will reserve bytes for page checksums.
+    stamps_new_files: Cell<bool> = Cell::new(false),
+    /// The VFS does not verify what is read from a main file.
+    raw_reads: Cell<bool> = Cell::new(false),
 
     // Limits.
     /// The caller's limit on the size of a read's result, in bytes.

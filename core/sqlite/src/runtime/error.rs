@@ -63,7 +63,17 @@ pub(crate) fn check(code: i32) -> Result<(), Error> {
     }
 }
 
+/// The error for a page that fails its checksum.
+pub(crate) fn checksum_mismatch(what: &str) -> Error {
+    let message = format!("{what}: a page of this node's database fails its checksum");
+    Error::new(ErrorKind::Corruption, "SQLITE_IOERR_DATA", message)
+        .with_sqlite_code(ffi::SQLITE_IOERR_DATA)
+}
+
 fn from_code(code: i32, message: String) -> Failure {
+    if code == ffi::SQLITE_IOERR_DATA {
+        return Failure::Node(checksum_mismatch(&message));
+    }
     if let Some(error) = limits::quota_error(code) {
         return Failure::Statement(error);
     }

@@ -101,6 +101,9 @@ pub(crate) fn transaction_lost() -> Error {
 }
 
 pub(crate) fn sqlite_io_error(what: &str, rc: c_int) -> Error {
+    if rc == ffi::SQLITE_IOERR_DATA {
+        return error::checksum_mismatch(what);
+    }
     let advice = match rc & 0xff {
         ffi::SQLITE_FULL => ": the disk is full: free space on the disk of the data directory",
         _ => "",

@@ -6,11 +6,12 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::OpenFlags;
 
 use crate::exec::connection::prepare_to_check;
-use crate::runtime::error;
+use crate::runtime::{error, internal};
 use crate::state::dedup::{DedupTable, Limits};
 use crate::state::meta;
 use crate::state::meta::{Applied, Owner};
 use crate::storage::integrity;
+use crate::storage::verify::{check_recovery, verify_step};
 use crate::vfs::disk;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::paths::{Files, absolute};
@@ -33,21 +34,38 @@ pub struct CheckedDatabase {
 /// The data is not changed, but SQLite may run crash recovery.
 pub fn check_database(dir: &Path) -> CheckedDatabase {
     let mut checked = CheckedDatabase::default();
-    if let Err(problem) = check(&Files::in_directory(dir).main, &mut checked) {
-        checked.problems.push(problem);
+    if let Err(problem) = check(&Files::in_directory(dir), &mut checked) {
+        let is_mismatch = problem.code() == "SQLITE_IOERR_DATA";
+        checked.problems.push(if is_mismatch { damaged(problem.message().into()) } else { problem });
     }
     checked
 }
 
-fn check(main: &Path, checked: &mut CheckedDatabase) -> Result<()> {
+fn check(files: &Files, checked: &mut CheckedDatabase) -> Result<()> {
+    let main = &files.main;
     if !main.exists() {
         return Ok(());
     }
     let _lock = FileLock::take(main)?;
+    // Opening would create a WAL, and so hide this from the next start.
+    if files.has_lost_wal() {
+        return Err(damaged("another program has removed its write-ahead log".into()));
+    }
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let conn = rusqlite::Connection::open_with_flags_and_vfs(absolute(main)?, flags, disk::name()?)
         .map_err(error::internal)?;
     prepare_to_check(&conn)?;
+    // After a crash during its creation, the file may not be in WAL mode yet.
+    let mode: String =
+        internal::with(&conn, "PRAGMA journal_mode", |s| s.query_row([], |row| row.get(0)))?;
+    if mode == "wal"
+        && let Some(checksums) = check_recovery(&conn, files)?
+    {
+        let mut step = 0;
+        while verify_step(&conn, &checksums, step)? {
+            step += 1;
+        }
+    }
     let problems = integrity::problems(&conn).map_err(|e| e.context(main.display()))?;
     checked.problems.extend(problems.into_iter().take(MAX_PROBLEMS).map(damaged));
     if Applied::exists(&conn)? {
@@ -63,8 +81,8 @@ fn damaged(line: String) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_DATABASE",
         format!(
-            "the database file is damaged: {line}. Restore this node: remove its directory and let \
-             it join the cluster again"
+            "the database file is damaged: {line}. Open the node, which takes sound pages from \
+             its cluster; without a sound majority, restore a backup"
         ),
     )
 }

@@ -19,10 +19,9 @@ use quorumlite_base::host::files::File;
 use quorumlite_base::host::write_back::WriteBack;
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::config::DbConfig;
-use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags};
 
-use crate::exec::connection::prepare_to_check;
+use crate::exec::connection::{has_trailers, prepare_to_check};
 use crate::read::admission::ReadKind;
 use crate::runtime::internal::{INTERNAL_PREFIX, node_error};
 use crate::runtime::limits::MIN_FREE_BYTES;
@@ -33,6 +32,7 @@ use crate::storage::image::Image;
 use crate::storage::placeholders::with_placeholders;
 use crate::storage::{image, integrity};
 use crate::vfs::memory::vfs::vfs_of;
+use crate::vfs::page_trailer::{self, RESERVE};
 use crate::vfs::paths::{Files, beside};
 use crate::vfs::temporary::TemporaryFiles;
 
@@ -67,6 +67,11 @@ impl Database {
     pub fn copy_replica_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
         self.copy_with_retries(copy, cancel, &|_, _| {})?;
         on_copy(copy, cancel, prepare_to_check, |conn| Ok(Applied::load(conn)?.index()))
+    }
+
+    /// The path of the database file in `dir`, a node's directory.
+    pub fn path_in(dir: &Path) -> PathBuf {
+        Files::in_directory(dir).main
     }
 
     /// Prepares `dir` and returns the path of its database file.
@@ -117,6 +122,11 @@ impl Database {
         }
         if image.applied().index() < wanted {
             self.copy_wal(&image, &beside(copy, "-wal"), cancel)?;
+            // SQLite silently drops a damaged frame and all that follow it.
+            if on_copy(copy, cancel, prepare_to_check, Applied::load)?.index() < wanted {
+                self.verify_pages(cancel)?;
+                return Err(damaged("its write-ahead log ends early"));
+            }
         }
         Ok(())
     }
@@ -136,9 +146,10 @@ impl Database {
         let permit = permit.ok_or_else(image::busy)?;
         let snapshot = self.readers().snapshot(false, deadline, cancel, permit)?;
         snapshot.protect();
-        let mut to = open(copy, cancel)?;
-        set_journal_mode(&to, "off")?;
-        let mut copy_from = |from: &Connection| {
+        let copy_from = |from: &Connection| {
+            let _trailers = page_trailer::expect_in_new_files(has_trailers(from)?);
+            let mut to = open(copy, cancel)?;
+            set_journal_mode(&to, "off")?;
             let page: u32 =
                 internal::with(from, "PRAGMA page_size", |s| s.query_row([], |row| row.get(0)))?;
             let bytes = |pages: c_int| u64::from(pages.unsigned_abs()) * u64::from(page);
@@ -201,13 +212,22 @@ pub fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()> {
     files::len(copy)
         .and_then(|bytes| check_free_space(&file, bytes))
         .map_err(|e| backup_failed("write", to, e))?;
-    on_copy(copy, cancel, prepare_to_check, |conn| vacuum_into(conn, to))
+    on_copy(copy, cancel, prepare_to_check, |conn| vacuum_into(conn, to, 0))
 }
 
-/// Vacuums the database of `conn` into the empty file `to`.
-pub(crate) fn vacuum_into(conn: &Connection, to: &Path) -> Result<()> {
-    // Not always UTF-8.
-    let name = ValueRef::Text(to.as_os_str().as_encoded_bytes());
+/// Vacuums the database of `conn` into the empty or missing file `to`, with the same rowids and with
+/// page checksums. The result is not in WAL mode.
+pub(crate) fn vacuum_replica_into(conn: &Connection, to: &Path) -> Result<()> {
+    // The new file inherits this, so that its free pages are written and get checksums too.
+    internal::batch(conn, "PRAGMA secure_delete = ON")?;
+    let _trailers = page_trailer::expect_in_new_files(true);
+    vacuum_into(conn, to, RESERVE)
+}
+
+fn vacuum_into(conn: &Connection, to: &Path, reserve: u8) -> Result<()> {
+    // The source of an import is open through SQLite's own VFS.
+    let vfs = vfs_of(to)?.to_string_lossy();
+    let name = image::file_uri(to, &format!("vfs={vfs}&reserve={reserve}"))?;
     // A failed attempt is rolled back, which leaves the file empty.
     with_placeholders(conn, || internal::with(conn, "VACUUM INTO ?1", |s| s.execute([&name])))
         .map(drop)
@@ -295,8 +315,8 @@ fn open(copy: &Path, cancel: &Cancel) -> Result<Connection> {
         Connection::open_with_flags_and_vfs(copy, flags, vfs_of(copy)?).map_err(error::internal)?;
     let cancel = cancel.clone();
     conn.progress_handler(INSTRUCTIONS, Some(move || cancel.ended())).map_err(error::internal)?;
-    // The caller syncs the finished copy.
-    internal::batch(&conn, "PRAGMA synchronous = OFF")?;
+    // The caller syncs the finished copy. Free pages must be written to get checksums.
+    internal::batch(&conn, "PRAGMA synchronous = OFF; PRAGMA secure_delete = ON")?;
     Ok(conn)
 }
 
@@ -329,7 +349,7 @@ fn damaged(problem: &str) -> Error {
         "CORRUPTION_DATABASE",
         format!(
             "the copy of the database is damaged: {problem}. If this recurs, this node's database \
-             is damaged: back up another node, remove this node's directory and let it join again"
+             is damaged: back up another node"
         ),
     )
 }

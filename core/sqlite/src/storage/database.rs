@@ -28,6 +28,7 @@ use crate::storage::digests::Digests;
 use crate::storage::health::Health;
 use crate::storage::image_file::ImageFile;
 use crate::storage::space::SharedSpace;
+use crate::vfs::checksums::Checksums;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::file_names::FileNames;
 use crate::vfs::paths::Files;
@@ -52,6 +53,8 @@ pub struct Database {
 pub(crate) struct Shared {
     pub files: Files,
     pub names: Arc<FileNames>,
+    /// Those of the open files; dangling in memory.
+    pub checksums: Mutex<Weak<Checksums>>,
     pub readers: Readers,
     pub health: Health,
     applied_index: Arc<AtomicU64>,
@@ -376,6 +379,7 @@ impl Shared {
             health: Health::default(),
             files,
             names,
+            checksums: Mutex::default(),
             applied_index,
             committing_index: AtomicU64::new(0),
             feature_version: Arc::new(
@@ -430,6 +434,10 @@ impl Shared {
     /// As [`Shared::fail`], but reports replaced files as the cause if there are any.
     pub(crate) fn fail_in_files(&self, error: Error) -> Error {
         let replaced = self.names.check().err().filter(|e| e.code() == "STORAGE_REPLACED");
+        // The VFS has quarantined the replica instead.
+        if replaced.is_none() && error.code() == "SQLITE_IOERR_DATA" && self.health.get().is_paused() {
+            return error;
+        }
         self.fail(replaced.unwrap_or(error))
     }
 

@@ -26,8 +26,9 @@ use crate::state::meta;
 use crate::state::meta::{Applied, Owner};
 use crate::storage::checkpointer::Mode;
 use crate::storage::database::Database;
-use crate::storage::image_file::{HEADER, ImageFile, check_header, read_pages};
+use crate::storage::image_file::{HEADER, ImageFile, check_header, read_pages, verify_trailers};
 use crate::storage::integrity;
+use crate::vfs::page_trailer::PAGE;
 use crate::vfs::paths::disk_error;
 use crate::vfs::{memory, paths};
 
@@ -184,8 +185,21 @@ impl Image {
     /// The `len` bytes from `offset` on, fewer at the end of the image.
     ///
     /// # Errors
-    /// Those of [`Image::check_wal_limit`], or the disk failed.
+    /// Those of [`Image::check_wal_limit`]; `Corruption` (`SQLITE_IOERR_DATA`) if a page fails its
+    /// checksum, which quarantines the replica; or the disk failed.
     pub fn read(&self, offset: u64, len: usize) -> Result<Vec<u8>> {
+        let Some(checksums) = &self.0.checksums else { return self.read_unverified(offset, len) };
+        let before = (offset % PAGE as u64) as usize;
+        let (start, end) = (offset - before as u64, len.saturating_add(before));
+        let mut bytes = self.read_unverified(start, end.div_ceil(PAGE).saturating_mul(PAGE))?;
+        verify_trailers(checksums, start, &bytes, |_| false)?;
+        bytes.truncate(end);
+        bytes.drain(..before.min(bytes.len()));
+        Ok(bytes)
+    }
+
+    /// As [`Image::read`], but returns damaged pages too.
+    pub fn read_unverified(&self, offset: u64, len: usize) -> Result<Vec<u8>> {
         self.check_wal_limit()?;
         let left = self.0.len.saturating_sub(offset);
         let len = usize::try_from(left).map_or(len, |left| left.min(len));
@@ -297,6 +311,14 @@ pub(crate) fn open_immutable(path: &Path) -> Result<Connection> {
 
 /// As [`open_immutable`], on a connection that can also write the file `copy`.
 pub(crate) fn open_immutable_for(path: &Path, copy: &Path) -> Result<Connection> {
+    let uri = file_uri(path, "immutable=1")?;
+    let conn = open_to_read(Path::new(&uri), OpenFlags::SQLITE_OPEN_URI, copy)?;
+    prepare_to_check(&conn)?;
+    Ok(conn)
+}
+
+/// The name of `path` with query parameters (<https://www.sqlite.org/uri.html>).
+pub(crate) fn file_uri(path: &Path, parameters: &str) -> Result<String> {
     let path = std::path::absolute(path).map_err(|e| disk_error("find", path, e))?;
     // After `//`, a drive letter would be parsed as a host.
     let mut uri = String::from(if cfg!(windows) { "file:" } else { "file://" });
@@ -309,10 +331,7 @@ pub(crate) fn open_immutable_for(path: &Path, copy: &Path) -> Result<Connection>
             }
         }
     }
-    uri.push_str("?immutable=1");
-    let conn = open_to_read(Path::new(&uri), OpenFlags::SQLITE_OPEN_URI, copy)?;
-    prepare_to_check(&conn)?;
-    Ok(conn)
+    Ok(format!("{uri}?{parameters}"))
 }
 
 /// Opens a file read-only with standard locking, on a connection that can also write `copy`.

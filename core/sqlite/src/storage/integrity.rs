@@ -13,6 +13,7 @@ use rusqlite::Connection;
 use crate::exec::connection;
 use crate::runtime::internal;
 use crate::storage::placeholders::with_placeholders;
+use crate::vfs::connection_locks::checksums_of;
 
 /// The problems of the database; empty if its pages are intact.
 ///
@@ -56,7 +57,11 @@ impl IntegrityCache {
         }
         // This connection would also check full-text indexes, which may be stale on every node.
         let path = conn.path().unwrap_or_default();
-        let is_intact = problems(&connection::open_checker(Path::new(path))?)?.is_empty();
+        let problem = problems(&connection::open_checker(Path::new(path))?)?.into_iter().next();
+        let is_intact = problem.is_none();
+        if let Some((problem, checksums)) = problem.zip(checksums_of(Path::new(path))) {
+            checksums.report(problem);
+        }
         self.0 = is_intact.then(|| (sql.to_owned(), env::now()));
         Ok(is_intact)
     }

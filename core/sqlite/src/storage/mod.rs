@@ -17,3 +17,4 @@ pub(crate) mod image_file;
 pub(crate) mod integrity;
 pub(crate) mod placeholders;
 pub(crate) mod space;
+pub(crate) mod verify;

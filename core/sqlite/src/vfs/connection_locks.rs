@@ -6,6 +6,7 @@
 
 use std::ffi::{CStr, c_int};
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use quorumlite_base::host::folder::FileId;
@@ -13,6 +14,7 @@ use quorumlite_base::host::fork::ForkGuard;
 use quorumlite_base::sync::Mutex;
 use rusqlite::ffi;
 
+use crate::vfs::checksums::Checksums;
 use crate::vfs::file::{File, InnerFile, and_then};
 use crate::vfs::new_files;
 
@@ -23,7 +25,7 @@ const PENDING: c_int = ffi::SQLITE_LOCK_PENDING;
 const EXCLUSIVE: c_int = ffi::SQLITE_LOCK_EXCLUSIVE;
 
 /// The locks of one file.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct FileLocks {
     /// How many connections hold SHARED or more.
     shared: usize,
@@ -31,6 +33,8 @@ pub(crate) struct FileLocks {
     highest: c_int,
     /// The base VFS has locked the file for this process, and so keeps the WAL index in memory.
     claimed: bool,
+    /// Kept here because it lives exactly as long: while the file has a connection.
+    checksums: Arc<Checksums>,
 }
 
 /// The locks of the files that are open.
@@ -38,8 +42,15 @@ type Files = Vec<(FileId, Weak<Mutex<FileLocks>>)>;
 
 static FILES: Mutex<Files> = Mutex::new(Vec::new());
 
+/// The checksums of the database at `path`, if it is on disk and open through our VFS.
+pub(crate) fn checksums_of(path: &Path) -> Option<Arc<Checksums>> {
+    let id = FileId::of_target(path).ok()?;
+    let _no_fork = ForkGuard::new();
+    let file = FILES.lock().iter().filter(|(other, _)| *other == id).find_map(|(_, f)| f.upgrade())?;
+    Some(file.lock().checksums.clone())
+}
+
 /// One connection's lock on its file.
-#[derive(Debug)]
 pub(crate) struct ConnectionLock {
     file: Arc<Mutex<FileLocks>>,
     level: c_int,
@@ -79,6 +90,10 @@ impl ConnectionLock {
     /// As [`ConnectionLock::of`], given the file's lock table.
     pub(crate) fn on(file: Arc<Mutex<FileLocks>>) -> ConnectionLock {
         ConnectionLock { file, level: NONE }
+    }
+
+    pub(super) fn checksums(&self) -> Arc<Checksums> {
+        self.file.lock().checksums.clone()
     }
 
     /// Whether any connection has more than SHARED.

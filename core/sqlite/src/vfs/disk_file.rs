@@ -1,15 +1,19 @@
-//! [`DiskFile`]: a file of SQLite's default VFS, with our locking, buffering and error tracking.
+//! [`DiskFile`]: a file of SQLite's default VFS, with our locking, buffering, checksums and error
+//! tracking.
 
-use std::ffi::{CStr, c_int, c_void};
+use std::ffi::{CStr, CString, c_int, c_void};
 use std::io;
+use std::sync::Arc;
 
 use rusqlite::ffi;
 
+use super::checksums::Checksums;
 use super::connection_locks::ConnectionLock;
 #[cfg(unix)]
 use super::descriptors::Descriptor;
 use super::file::{File, InnerFile, and_then};
 use super::growth::GrowthLimit;
+use super::wal_frames::{FrameTracker, WalFrames};
 use super::wal_writes::WalBuffer;
 use super::{background, disk_full, open_files};
 
@@ -18,6 +22,9 @@ use super::{background, disk_full, open_files};
 pub(super) struct DiskFile {
     descriptor: Option<Descriptor>,
     kind: Kind,
+    /// `None` for journals and temporary files.
+    checksums: Option<Arc<Checksums>>,
+    frames: FrameTracker,
     inner: InnerFile,
     limit: Option<GrowthLimit>,
 }
@@ -62,11 +69,57 @@ impl DiskFile {
             Some(name) if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 => {
                 Kind::Database(ConnectionLock::of(name)?)
             }
-            _ => return Ok(DiskFile { descriptor: None, kind: Kind::Other, inner, limit }),
+            _ => Kind::Other,
         };
+        let checksums = match (&kind, name) {
+            (Kind::Database(lock), _) if !lock.checksums().detect(&mut inner) => {
+                return Err(io::Error::last_os_error());
+            }
+            (Kind::Database(lock), _) => Some(lock.checksums()),
+            (Kind::Wal(_), Some(name)) => {
+                let main = name.to_bytes().strip_suffix(b"-wal").unwrap_or_default();
+                Some(ConnectionLock::of(&CString::new(main)?)?.checksums())
+            }
+            _ => None,
+        };
+        let name = name.filter(|_| !matches!(kind, Kind::Other));
         // SAFETY: the file is the default VFS's, and is dropped after the descriptor.
         let descriptor = name.and_then(|name| unsafe { Descriptor::track(&mut inner, name) });
-        Ok(DiskFile { descriptor, kind, inner, limit })
+        Ok(DiskFile { descriptor, kind, checksums, frames: FrameTracker::default(), inner, limit })
+    }
+
+    fn read_verified(&mut self, buffer: &mut [u8], offset: i64) -> c_int {
+        let Some(checksums) = &self.checksums else { return self.inner.read(buffer, offset) };
+        let is_wal = matches!(self.kind, Kind::Wal(_));
+        // A read outside a snapshot, such as a connection's first, may overlap a write.
+        for _ in 0..3 {
+            let code = self.inner.read(buffer, offset);
+            if !matches!(code, ffi::SQLITE_OK | ffi::SQLITE_IOERR_SHORT_READ)
+                || !is_wal && checksums.accepts(buffer)
+            {
+                return code;
+            }
+            if is_wal && let Some(is_first) = self.frames.read(&checksums.wal, buffer, offset) {
+                if is_first {
+                    checksums.see_first_page(buffer);
+                }
+                return code;
+            }
+        }
+        if !self.descriptor.as_ref().is_none_or(Descriptor::is_ours) {
+            return ffi::SQLITE_IOERR_READ;
+        }
+        checksums.mismatch(if is_wal { "WAL" } else { "database" }, offset.cast_unsigned())
+    }
+
+    /// The shared checksums, if this file is a WAL.
+    fn wal(&self) -> Option<&WalFrames> {
+        self.checksums.as_ref().filter(|_| matches!(self.kind, Kind::Wal(_))).map(|c| &c.wal)
+    }
+
+    /// Call this before the file is written or truncated at `offset`.
+    fn before_change(&self, offset: i64) -> c_int {
+        self.wal().filter(|_| offset == 0).map_or(ffi::SQLITE_OK, WalFrames::restart)
     }
 
     fn flush(&mut self) -> c_int {
@@ -98,7 +151,7 @@ unsafe impl File for DiskFile {
     }
 
     fn read(&mut self, buffer: &mut [u8], offset: i64) -> c_int {
-        and_then(self.flush(), || self.inner.read(buffer, offset))
+        and_then(self.flush(), || self.read_verified(buffer, offset))
     }
 
     fn write(&mut self, bytes: &[u8], offset: i64) -> c_int {
@@ -106,12 +159,22 @@ unsafe impl File for DiskFile {
             // No frames may stay buffered, because the WAL is truncated next.
             return and_then(self.flush(), disk_full::refuse);
         }
-        let DiskFile { descriptor, kind, inner, .. } = self;
+        let prepared = self.before_change(offset);
+        if prepared != ffi::SQLITE_OK {
+            return prepared;
+        }
+        let DiskFile { descriptor, kind, checksums, frames, inner, .. } = self;
         if let Kind::Wal(buffer) = kind {
-            return buffer.write(bytes, offset, &mut |bytes, at| {
+            let code = buffer.write(bytes, offset, &mut |bytes, at| {
                 write_checked(inner, descriptor, bytes, at)
             });
+            if let (ffi::SQLITE_OK, Some(checksums)) = (code, checksums.as_ref()) {
+                frames.wrote(&checksums.wal, bytes, offset);
+            }
+            return code;
         }
+        let stamped = checksums.as_ref().and_then(|checksums| checksums.stamp(bytes, offset));
+        let bytes = stamped.as_ref().map_or(bytes, |page| &page[..]);
         let code = disk_full::write(inner, bytes, offset);
         match descriptor {
             Some(database) => {
@@ -122,7 +185,8 @@ unsafe impl File for DiskFile {
     }
 
     fn truncate(&mut self, size: i64) -> c_int {
-        and_then(self.flush(), || self.inner.truncate(size))
+        let code = and_then(self.flush(), || self.before_change(size));
+        and_then(code, || self.inner.truncate(size))
     }
 
     fn sync(&mut self, flags: c_int) -> c_int {
@@ -130,7 +194,12 @@ unsafe impl File for DiskFile {
         if let (Kind::Wal(_), Some(wal)) = (&self.kind, &self.descriptor) {
             code = and_then(code, || background::before_sync(wal.file()));
         }
-        match (and_then(code, || self.inner.sync(flags)), &self.kind, &self.descriptor) {
+        let committed = self.wal().map(WalFrames::committed);
+        code = and_then(code, || self.inner.sync(flags));
+        if let (ffi::SQLITE_OK, Some(wal), Some(committed)) = (code, self.wal(), committed) {
+            wal.synced(committed);
+        }
+        match (code, &self.kind, &self.descriptor) {
             // SQLite discards the WAL after this sync, so the pages must be in the right file.
             (ffi::SQLITE_OK, Kind::Database(_), Some(database)) if !database.is_ours() => {
                 ffi::SQLITE_IOERR_FSYNC
@@ -162,6 +231,11 @@ unsafe impl File for DiskFile {
         };
         *reserved = lock.is_reserved().into();
         ffi::SQLITE_OK
+    }
+
+    /// SQLite would otherwise read parts of overflow pages, which cannot be verified.
+    fn device_characteristics(&mut self) -> c_int {
+        self.inner.device_characteristics() & !ffi::SQLITE_IOCAP_SUBPAGE_READ
     }
 
     fn shm_map(

@@ -2,6 +2,7 @@
 //! the read-only [`overlay`].
 
 pub(crate) mod background;
+pub(crate) mod checksums;
 pub(crate) mod connection_locks;
 #[cfg(unix)]
 pub(crate) mod descriptors;
@@ -16,8 +17,11 @@ pub(crate) mod memory;
 pub(crate) mod new_files;
 pub(crate) mod open_files;
 pub(crate) mod overlay;
+pub(crate) mod page_trailer;
 pub(crate) mod paths;
 pub(crate) mod scratch;
+pub(crate) mod synced_frames;
 pub(crate) mod temporary;
+pub(crate) mod wal_frames;
 pub(crate) mod wal_index;
 pub(crate) mod wal_writes;

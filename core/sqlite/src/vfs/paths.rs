@@ -26,6 +26,8 @@ pub(crate) struct Files {
     pub main: PathBuf,
     pub wal: PathBuf,
     pub(crate) shm: PathBuf,
+    /// The record of how much of the WAL is durable.
+    pub(crate) synced: PathBuf,
     /// The file in which an image is assembled or received.
     pub incoming: PathBuf,
 }
@@ -61,9 +63,15 @@ impl Files {
             main: folder.join(FILE),
             wal: folder.join(format!("{FILE}-wal")),
             shm: folder.join(format!("{FILE}-shm")),
+            synced: folder.join(format!("{FILE}-synced")),
             incoming: folder.join(INCOMING),
             folder,
         }
+    }
+
+    /// Whether another program has deleted the WAL. A node never does while the record exists.
+    pub(crate) fn has_lost_wal(&self) -> bool {
+        self.main.exists() && self.synced.exists() && !self.wal.exists()
     }
 
     /// Removes a WAL index file left by an older version or another program. Ours is in memory.
@@ -79,6 +87,8 @@ impl Files {
     ///
     /// The old WAL is durably removed first, so that a crash never pairs it with the new file.
     pub(crate) fn replace_main(&self, image: &Path) -> Result<()> {
+        remove(&self.synced)?;
+        self.sync_dir()?;
         remove(&self.wal)?;
         remove(&self.shm)?;
         self.sync_dir()?;

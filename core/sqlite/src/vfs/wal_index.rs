@@ -59,6 +59,11 @@ impl WalState {
         Ok(WalState { header, checkpoint })
     }
 
+    /// The committed frames that are not checkpointed, counted from 0.
+    pub(crate) fn pending_frames(&self) -> std::ops::Range<u32> {
+        self.checkpoint[0]..self.header[LAST_FRAME]
+    }
+
     /// Whether there was no commit between the two states.
     pub(crate) fn is_same(&self, other: &WalState) -> bool {
         self.header == other.header

@@ -41,6 +41,11 @@ impl History {
         History { log, database, dir, checksum: Mutex::default(), leader: Mutex::default() }
     }
 
+    /// Whether the entry after `prev` must be purged because of damage in the log.
+    pub(crate) fn is_damaged_after(&self, prev: Option<&LogId>) -> bool {
+        self.log.last_damaged() > prev.map(|id| id.index)
+    }
+
     /// A checksum of the commands at `id`; none if there are none, or they are not in the log.
     pub(crate) fn checksum(&self, id: &LogId) -> Option<u32> {
         let mut last = self.checksum.lock();

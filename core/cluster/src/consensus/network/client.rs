@@ -258,6 +258,11 @@ where
             return Err(too_far_behind());
         }
         let prev = rpc.prev_log_id;
+        // Raft purges unreadable entries only after the stream that needs them has ended.
+        let is_stalled = rpc.entries.is_empty() && self.network.lane == Lane::Data;
+        if is_stalled && self.network.history.is_damaged_after(prev.as_ref()) {
+            return Err(too_far_behind());
+        }
         let last = rpc.entries.last().map(|e| e.log_id).or(prev);
         // Followers may learn of the commit before the local log does.
         if let Some(id) = &rpc.leader_commit {

@@ -52,6 +52,13 @@ impl LogStore {
             .inspect_err(|e| self.log.set_failed(e))
     }
 
+    /// Stops the node if Raft needs a damaged entry. It rejoins when it is opened again.
+    fn fail_if_damaged(&self, error: &io::Error) {
+        if is_damage(error) {
+            self.log.set_failed(error);
+        }
+    }
+
     /// Reads uncached entries on the blocking pool, so that heartbeats are not delayed.
     async fn read_async(
         &self,
@@ -64,6 +71,10 @@ impl LogStore {
         let store = self.clone();
         blocking::run(move || store.read(range, max_bytes)).await.map_err(io::Error::other)?
     }
+}
+
+fn is_damage(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::InvalidData
 }
 
 fn invalid(e: quorumlite_base::error::Error) -> io::Error {
@@ -121,7 +132,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.read_async(to_range(range), usize::MAX).await
+        self.read_async(to_range(range), usize::MAX).await.inspect_err(|e| self.fail_if_damaged(e))
     }
 
     async fn limited_get_log_entries(
@@ -129,7 +140,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.read_async(start..end, MAX_REPLICATION_BYTES).await
+        match self.read_async(start..end, MAX_REPLICATION_BYTES).await {
+            // Raft then sends a heartbeat, and a snapshot once the damaged segment is purged.
+            Err(e) if is_damage(&e) && start <= self.database.applied_index() => Ok(Vec::new()),
+            read => read.inspect_err(|e| self.fail_if_damaged(e)),
+        }
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -179,7 +194,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         observe(|| Observed::Committed { index: upto.index, term: upto.term });
         let mut newly_committed = self.database.watchdog().commit(upto);
         while !newly_committed.is_empty() {
-            let entries = self.read(newly_committed.clone(), MAX_REPLICATION_BYTES)?;
+            let entries = self.read(newly_committed.clone(), MAX_REPLICATION_BYTES);
+            let entries = entries.inspect_err(|e| self.fail_if_damaged(e))?;
             let Some(last) = entries.last() else { break };
             newly_committed.start = last.log_id.index + 1;
             for entry in &entries {

@@ -9,8 +9,10 @@ use rusqlite::ffi;
 
 use super::index::{Index, IndexUser};
 use super::quota::TempQuota;
+use crate::runtime::context;
 use crate::vfs::connection_locks::{ConnectionLock, FileLocks};
 use crate::vfs::file::{File, InnerFile, unsigned};
+use crate::vfs::page_trailer;
 
 /// What the connections to one file share.
 #[derive(Default)]
@@ -27,6 +29,8 @@ pub(super) struct OpenFile {
     user: Option<IndexUser>,
     /// Set for temporary files.
     quota: Option<TempQuota>,
+    /// Set for a main file: whether its pages get checksums. Only a copy on disk verifies them.
+    has_trailers: Option<bool>,
 }
 
 impl OpenFile {
@@ -34,7 +38,17 @@ impl OpenFile {
     pub(super) fn new(file: Arc<MemoryFile>, quota: Option<TempQuota>) -> Option<OpenFile> {
         let Shared { locks, index } = file.shared()?;
         let (lock, index) = (ConnectionLock::on(locks.clone()), index.clone());
-        Some(OpenFile { file, lock, index, user: None, quota })
+        Some(OpenFile { file, lock, index, user: None, quota, has_trailers: None })
+    }
+
+    /// Marks this as the main file of a database.
+    pub(super) fn into_main(self) -> OpenFile {
+        let mut header = [0; 32];
+        let has_trailers = match self.file.read_at(&mut header, 0) {
+            0 => context::with(|c| c.stamps_new_files.get()),
+            _ => page_trailer::is_reserved(&header),
+        };
+        OpenFile { has_trailers: Some(has_trailers), ..self }
     }
 
     fn user(&mut self) -> &mut IndexUser {
@@ -60,6 +74,11 @@ unsafe impl File for OpenFile {
         {
             return code;
         }
+        if offset == 0 && self.has_trailers.is_some() {
+            self.has_trailers = Some(page_trailer::is_reserved(bytes));
+        }
+        let stamped = self.has_trailers.filter(|has| *has).and_then(|_| page_trailer::stamped(bytes));
+        let bytes = stamped.as_ref().map_or(bytes, |page| &page[..]);
         self.file.write_at(bytes, offset).map_or(ffi::SQLITE_IOERR_NOMEM, |()| ffi::SQLITE_OK)
     }
 
@@ -93,7 +112,7 @@ unsafe impl File for OpenFile {
 
     /// The same as for a disk, so that SQLite behaves the same.
     fn device_characteristics(&mut self) -> c_int {
-        ffi::SQLITE_IOCAP_POWERSAFE_OVERWRITE | ffi::SQLITE_IOCAP_SUBPAGE_READ
+        ffi::SQLITE_IOCAP_POWERSAFE_OVERWRITE
     }
 
     fn shm_map(

@@ -110,6 +110,7 @@ fn open_named(path: &Path, flags: c_int) -> Option<OpenFile> {
     let folder = MemoryFolder::containing(path)?;
     let creates = flags & ffi::SQLITE_OPEN_CREATE != 0;
     OpenFile::new(if creates { folder.make(path) } else { folder.open(path).ok()? }, None)
+        .map(|file| if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 { file.into_main() } else { file })
 }
 
 unsafe extern "C" fn delete(_: *mut ffi::sqlite3_vfs, name: *const c_char, sync: c_int) -> c_int {

@@ -1,0 +1,265 @@
+//! Replaces a member whose log, vote or database is too damaged to open.
+//!
+//! The node takes a new directory ID and joins like an empty one, so it cannot vote before its
+//! former membership is removed. Nothing changes until a leader has confirmed a quorum without this
+//! node. That quorum holds every committed entry.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use quorumlite_base::env::{self, blocking};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::files;
+use quorumlite_base::role::Role;
+use quorumlite_sqlite::Database;
+use quorumlite_transport::{Client, Lane, Local, machines, resolve_service};
+
+use crate::config::Config;
+use crate::consensus::{Consensus, DirectoryId, MemberEntry, codec};
+use crate::directory::{REJOIN_MARKER, directory_error, hex, unhex};
+use crate::identity::Identity;
+use crate::proto::{self, Method};
+use crate::random::random_id;
+
+/// The other members' addresses, one per line. It is only a hint, and so is not synced.
+const MEMBERS_FILE: &str = "quorumlite.members";
+/// Holds [`PARTS`] until the node has joined.
+const DAMAGED_DIR: &str = "damaged";
+const PARTS: [&str; 4] = ["state", "log", "applying", "incoming"];
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The content of the marker file, which exists from the decision until the node has joined.
+struct Marker {
+    new_id: DirectoryId,
+    role: Role,
+    addresses: Vec<String>,
+}
+
+/// The steps of opening a directory that concern a rejoin.
+#[derive(Clone)]
+pub(crate) struct Rejoin {
+    dir: PathBuf,
+    identity: Arc<Identity>,
+    /// Where to look for the leader.
+    addresses: Vec<String>,
+    listens: bool,
+}
+
+impl Rejoin {
+    pub(crate) fn new(dir: &Path, identity: &Arc<Identity>, config: &Config) -> Rejoin {
+        let addresses = [&config.join[..], &config.peers, &lines(&dir.join(MEMBERS_FILE))].concat();
+        let listens = config.listen.is_some();
+        Rejoin { dir: dir.to_owned(), identity: identity.clone(), addresses, listens }
+    }
+
+    /// Calls `start`. If that finds damage, calls it again on an empty directory once that is safe.
+    ///
+    /// # Errors
+    /// Those of `start`; `Closed` if `abandoned` completes while waiting for a leader; disk errors.
+    pub(crate) async fn start<F: Future<Output = Result<Consensus>>>(
+        &self,
+        start: impl Fn() -> F,
+        client: &Client,
+        deadline: Instant,
+        abandoned: impl Future<Output = ()>,
+    ) -> Result<Consensus> {
+        self.blocking(Rejoin::prepare).await?;
+        let damage = match start().await {
+            Err(e) if is_damage(&e) => e,
+            started => return started,
+        };
+        let decision = tokio::select! {
+            decision = self.wait_until_safe(client, deadline) => decision,
+            () = abandoned => return Err(Error::closed()),
+        };
+        let (role, addresses) = decision.map_err(|advice| damage.clone().with_advice(advice))?;
+        tracing::error!(error = %damage, "this node discards its damaged files and joins again");
+        let text = format!("{}\n{}\n{}", hex(&random_id()?), role.as_str(), addresses.join("\n"));
+        self.identity.save_file(REJOIN_MARKER, &text, true)?;
+        self.blocking(Rejoin::prepare).await?;
+        start().await
+    }
+
+    /// The options with which the node enters its cluster.
+    pub(crate) fn options(&self, config: &Config) -> Config {
+        let mut config = config.clone();
+        if let Some(marker) = self.marker() {
+            config.join.extend(marker.addresses);
+            (config.role, config.keeps_role, config.takeover) = (marker.role, false, None);
+        }
+        config
+    }
+
+    /// Call this once the node is a member. Deletes any damaged files, and keeps the members'
+    /// addresses on disk from now on.
+    pub(crate) async fn finish(self, consensus: &Consensus) {
+        if self.marker().is_some()
+            && let Err(error) = self.blocking(Rejoin::clean_up).await
+        {
+            tracing::warn!(%error, "the damaged files stay until the next start");
+        }
+        let mut saved = lines(&self.dir.join(MEMBERS_FILE));
+        let mut changes = consensus.membership.watch_other_addresses();
+        env::spawn(async move {
+            while let Some(addresses) = changes.next().await {
+                if addresses == saved {
+                    continue;
+                }
+                let text = addresses.join("\n");
+                let save = move |this: &Rejoin| this.identity.save_file(MEMBERS_FILE, &text, false);
+                match self.blocking(save).await {
+                    Ok(()) => saved = addresses,
+                    Err(error) => tracing::debug!(%error, "cannot save the members' addresses"),
+                }
+            }
+        });
+    }
+
+    /// Returns this node's role and the members' addresses, or else advice.
+    async fn wait_until_safe(
+        &self,
+        client: &Client,
+        deadline: Instant,
+    ) -> Result<(Role, Vec<String>), &'static str> {
+        if !self.listens || self.addresses.is_empty() || self.identity.cluster_id().is_none() {
+            return Err("open it with listen and join if it has a cluster, or restore a backup");
+        }
+        let wait = async {
+            loop {
+                let mut asked = Vec::new();
+                for address in &self.addresses {
+                    asked.push(ask_leader(client, address));
+                }
+                let listed = join_all(asked).await.into_iter().flatten().next();
+                if let Some(members) = listed {
+                    let Some(role) = self.role_in(&members) else {
+                        return Err("it is no longer a member: remove its directory and join again");
+                    };
+                    if has_sound_majority(client, &members).await {
+                        let addresses = members.into_iter().map(|m| m.info.address);
+                        return Ok((role, addresses.collect::<Vec<_>>()));
+                    }
+                }
+                env::sleep(RETRY_INTERVAL).await;
+            }
+        };
+        env::timeout_at(deadline, wait).await.unwrap_or(Err(
+            "nothing was changed, because no sound majority answered without this node. Start the \
+             other members and open it again, or use recover_lost_quorum on a sound one",
+        ))
+    }
+
+    fn role_in(&self, members: &[MemberEntry]) -> Option<Role> {
+        let (name, directory) = (self.identity.node_id(), self.identity.directory_id());
+        let is_same = |m: &&MemberEntry| m.info.directory.is_none_or(|id| Some(id) == directory);
+        let listed = members.iter().find(|m| m.node_id == name).filter(is_same);
+        // An interrupted rejoin has not added the new directory yet.
+        listed.map(|m| m.info.wanted).or_else(|| Some(self.marker()?.role))
+    }
+
+    fn marker(&self) -> Option<Marker> {
+        let mut lines = lines(&self.dir.join(REJOIN_MARKER)).into_iter();
+        let (new_id, role) = (unhex(&lines.next()?)?, lines.next()?.parse().ok()?);
+        Some(Marker { new_id, role, addresses: lines.collect() })
+    }
+
+    /// Makes the files ready to open. Every step can be repeated after a crash.
+    fn prepare(&self) -> Result<()> {
+        match self.marker() {
+            Some(marker) if self.identity.directory_id() != Some(marker.new_id) => {
+                self.move_files().map_err(|e| directory_error(&self.dir, e))?;
+                self.identity.replace_directory_id(marker.new_id)
+            }
+            None if self.addresses.is_empty() => Database::accept_external_checkpoint(&self.dir),
+            _ => Ok(()),
+        }
+    }
+
+    fn move_files(&self) -> io::Result<()> {
+        let (damaged, incoming) = (self.dir.join(DAMAGED_DIR), self.dir.join("incoming"));
+        files::create_dir_all(&damaged)?;
+        files::sync_dir(&self.dir)?;
+        for part in PARTS.into_iter().filter(|part| self.dir.join(part).exists()) {
+            remove(&damaged.join(part))?;
+            files::rename(&self.dir.join(part), &damaged.join(part))?;
+        }
+        files::create_dir_all(&incoming)?;
+        // Without this link, all pages are transferred.
+        _ = fs::hard_link(Database::path_in(&damaged), incoming.join("seed"));
+        files::sync_dir(&damaged)?;
+        files::sync_dir(&self.dir)
+    }
+
+    fn clean_up(&self) -> Result<()> {
+        let damaged = self.dir.join(DAMAGED_DIR);
+        let removed = PARTS.iter().try_for_each(|part| remove(&damaged.join(part)));
+        // The application may keep files of its own there.
+        _ = fs::remove_dir(&damaged);
+        removed
+            .and_then(|()| remove(&self.dir.join("incoming").join("seed")))
+            .and_then(|()| remove(&self.dir.join(REJOIN_MARKER)))
+            .and_then(|()| files::sync_dir(&self.dir))
+            .map_err(|e| directory_error(&self.dir, e))
+    }
+
+    async fn blocking(&self, step: impl FnOnce(&Rejoin) -> Result<()> + Send + 'static) -> Result<()> {
+        let this = self.clone();
+        blocking::run(move || step(&this)).await.map_err(|e| Error::closed().with_source(e))?
+    }
+}
+
+/// Mismatched parts, a diverged history and newer formats need an operator instead.
+fn is_damage(error: &Error) -> bool {
+    matches!(error.code(), "CORRUPTION_LOG" | "CORRUPTION_DATABASE")
+        || error.kind() == ErrorKind::Corruption && error.code().starts_with("SQLITE_")
+}
+
+/// The members, if the leader is behind `address`. It first confirms a quorum, and this node answers
+/// no request yet.
+async fn ask_leader(client: &Client, address: &str) -> Option<Vec<MemberEntry>> {
+    let request = proto::BarrierRequest { timeout_ms: CALL_TIMEOUT.as_millis() as u64 };
+    for node in resolve_service(address.to_owned()).await {
+        for machine in machines(&node).await {
+            if let Some(listed) = call(client, &machine, None, Method::ListMembers, &request).await {
+                return codec::members_from_proto(listed).ok();
+            }
+        }
+    }
+    None
+}
+
+async fn has_sound_majority(client: &Client, members: &[MemberEntry]) -> bool {
+    let (request, mut pings) = (proto::PingRequest::default(), Vec::new());
+    for m in members.iter().filter(|m| m.role == Role::Voter) {
+        pings.push(call(client, &m.info.address, Some(&m.node_id), Method::Ping, &request));
+    }
+    let pongs: Vec<Option<proto::PingResponse>> = join_all(pings).await;
+    pongs.iter().flatten().filter(|pong| !pong.damaged).count() > pongs.len() / 2
+}
+
+async fn call<M: prost::Message + Default>(
+    client: &Client,
+    address: &str,
+    node_id: Option<&str>,
+    method: Method,
+    request: &impl prost::Message,
+) -> Option<M> {
+    let body = codec::encode(request);
+    let answer = client.call(address, node_id, Lane::Control, method as u32, body, CALL_TIMEOUT);
+    codec::decode(answer.await.ok()?, "an answer").ok()
+}
+
+/// The lines of a file; none if it is missing or unreadable.
+fn lines(path: &Path) -> Vec<String> {
+    fs::read_to_string(path).unwrap_or_default().lines().map(str::to_owned).collect()
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    if path.is_file() { files::remove_file(path) } else { files::remove_dir_all(path) }
+}
