@@ -4,6 +4,7 @@
 
 Each interpreter has one build installed. Short rounds alternate between the two, so that a change
 in the machine's speed affects both. Prints the median ratio of new to old time, with its quartiles.
+A workload fails if it is more than 10 % slower.
 """
 
 import random
@@ -16,6 +17,8 @@ from contextlib import ExitStack
 from statistics import quantiles
 
 ROWS = 20_000
+# 40 MB, twenty times the page cache of a read connection.
+LARGE_ROWS = 200_000
 PAIRS = 10
 SELECT = "SELECT v FROM t WHERE id = ?"
 UPDATE = "UPDATE t SET v = ? WHERE id = ?"
@@ -28,6 +31,11 @@ def ids(count):
 def read(node, count=10_000, **options):
     for i in ids(count):
         node.query(SELECT, (i,), **options)
+
+
+def read_uncached(node):
+    for i in random.choices(range(LARGE_ROWS), k=10_000):
+        node.query("SELECT v FROM large WHERE id = ?", (i,))
 
 
 def write(node, count=100):
@@ -52,6 +60,7 @@ def transact(node):
 
 WORKLOADS = {
     "single: point reads": read,
+    "single: uncached point reads": read_uncached,
     "single: scan": lambda node: list(node.query("SELECT * FROM t")),
     "single: writes": write,
     "single: writes, 16 threads": write_concurrently,
@@ -78,6 +87,9 @@ def serve():
             node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v BLOB)")
             insert = "INSERT INTO t VALUES (?, randomblob(200))"
             node.execute_batch([(insert, (i,)) for i in range(ROWS)])
+        nodes["single"].execute("CREATE TABLE large(id INTEGER PRIMARY KEY, v BLOB)")
+        for first in range(0, LARGE_ROWS, ROWS):
+            nodes["single"].execute("INSERT INTO large SELECT id + ?, v FROM t", (first,))
         for line in sys.stdin:
             started = time.perf_counter()
             WORKLOADS[line.strip()](nodes[line.split(":")[0]])
@@ -108,7 +120,8 @@ def compare(old_python, new_python, launches=8):
             ratios[name].append(ratio)
     for name, measured in ratios.items():
         low, median, high = quantiles(measured)
-        print(f"{name:30}{median:6.3f}  ({low:.2f} to {high:.2f})")
+        verdict = "pass" if median <= 1.1 else "FAIL"
+        print(f"{name:30}{median:6.3f}  ({low:.2f} to {high:.2f})  {verdict}")
 
 
 if __name__ == "__main__":

@@ -52,7 +52,7 @@ def test_a_second_library_finds_the_file_locked_and_does_no_damage(
             )
             look(file, LOOKS[0])
         names = sorted(p.name for p in file.parent.iterdir())
-        assert names == ["quorumlite.replica", "quorumlite.replica-wal"]
+        assert names == [FILE.name + ending for ending in ("", "-synced", "-wal")]
         before = node.content_hash().hash
     with quorumlite.open(tmp_path / "n") as node:
         assert node.query("SELECT count(*) FROM t")[0][0] == 60_000

@@ -105,7 +105,8 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     let applied = database.applied.clone().unwrap_or_default();
     report.applied_index = applied.index();
     // An interrupted rejoin may have no log yet.
-    let used = !path.join(REJOIN_MARKER).exists() && identity.as_ref().is_some_and(|identity| identity.cluster_id.is_some());
+    let used = !path.join(REJOIN_MARKER).exists()
+        && identity.as_ref().is_some_and(|identity| identity.cluster_id.is_some());
     let directory_id = identity.as_ref().and_then(|identity| identity.directory_id);
     match Log::open_read_only(&path.join("log"), directory_id) {
         Ok(_) if used && !Log::exists(&path.join("log"))? => report.error(&directory.lost_log()),

@@ -134,16 +134,19 @@ impl ClusterCore {
             pretended_clock_us: config.pretended_clock_us,
             pretended_engine: config.pretended_engine,
         };
-        let (rejoin, node_id) = (Rejoin::new(directory.path(), &identity, config), identity.node_id());
-        let start = || Consensus::start(
-            directory.path(),
-            &node_id,
-            identity.directory_id(),
-            options.clone(),
-            client.clone(),
-            identity.addresses(),
-            events.clone(),
-        );
+        let (rejoin, node_id) =
+            (Rejoin::new(directory.path(), &identity, config), identity.node_id());
+        let start = || {
+            Consensus::start(
+                directory.path(),
+                &node_id,
+                identity.directory_id(),
+                options.clone(),
+                client.clone(),
+                identity.addresses(),
+                events.clone(),
+            )
+        };
         let consensus = rejoin.start(start, &client, deadline, abandoned.as_mut()).await;
         let entering = rejoin.options(config);
         // Store the directory ID only after the log and the database carry it.

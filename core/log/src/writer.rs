@@ -400,7 +400,10 @@ impl Writer {
         match self.active.file.read_at(&mut found, *offset) {
             Ok(()) if found == *expected => {}
             // That is damage, and not another log.
-            Ok(()) if found.iter().zip(expected).map(|(a, b)| (a ^ b).count_ones()).sum::<u32>() == 1 => {
+            Ok(())
+                if found.iter().zip(expected).map(|(a, b)| (a ^ b).count_ones()).sum::<u32>()
+                    == 1 =>
+            {
                 self.shared.core.lock().damaged = Some(self.active.header.sequence);
             }
             Err(e) if e.kind() != io::ErrorKind::UnexpectedEof => return Err(e),

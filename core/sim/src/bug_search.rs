@@ -72,6 +72,9 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         NeverPurge | LeakEntries => injects(Fault::Purge),
         BusyKillsStateMachine => can_fail_over && injects(Fault::Snapshot),
         BootstrapWithoutPeers => loses_disk && plan.initial_peers > 1,
+        SkipPageChecksum | TruncateDamagedLog | NeverRepair => {
+            plan.member_fault == Some(MemberFault::BitFlip)
+        }
         EmptyNodeVotes => loses_disk,
         RejoinedNodeCampaigns => loses_disk && plan.initial_peers == 1,
         LatePrepare => can_fail_over && plan.faults_during_bootstrap && injects(Fault::Duplicates),

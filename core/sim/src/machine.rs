@@ -33,6 +33,8 @@ pub struct Machine {
     pub may_be_removed: bool,
     /// It has the disk of a replaced member, so the cluster should reject its node.
     pub has_replaced_disk: bool,
+    /// Its files were damaged, so its node may be quarantined or rejoin.
+    pub has_flipped_bits: bool,
     pub clock_ahead_ms: i64,
     pub disk_stalls_until: Duration,
     pub next_command_takes: Option<Duration>,
@@ -69,6 +71,7 @@ impl Machine {
             has_new_build: !plan.is_upgraded,
             may_be_removed: false,
             has_replaced_disk: false,
+            has_flipped_bits: false,
             clock_ahead_ms: 0,
             disk_stalls_until: Duration::ZERO,
             next_command_takes: None,

@@ -225,9 +225,16 @@ pub enum MemberFault {
     EmptyDisk,
     /// A member restarts with an older copy of its disk.
     OldDisk,
+    /// Bits flip in the database, WAL or log of one member.
+    BitFlip,
 }
 
 impl MemberFault {
-    pub const ALL: &[MemberFault] =
-        &[MemberFault::Removal, MemberFault::Roles, MemberFault::EmptyDisk, MemberFault::OldDisk];
+    pub const ALL: &[MemberFault] = &[
+        MemberFault::Removal,
+        MemberFault::Roles,
+        MemberFault::EmptyDisk,
+        MemberFault::OldDisk,
+        MemberFault::BitFlip,
+    ];
 }

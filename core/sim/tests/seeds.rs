@@ -29,6 +29,7 @@ mod slow {
             "changes-of-members",
             "empty-disks",
             "old-disks",
+            "bit-flips",
             "lock-checks",
             "interrupted-holders",
             "removed-leaders",

@@ -2,6 +2,7 @@
 
 mod backup;
 mod backup_streams;
+mod bit_flips;
 mod boot;
 mod check_and_recover;
 mod crash_recovery;

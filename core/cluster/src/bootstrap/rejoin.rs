@@ -139,7 +139,9 @@ impl Rejoin {
                 let listed = join_all(asked).await.into_iter().flatten().next();
                 if let Some(members) = listed {
                     let Some(role) = self.role_in(&members) else {
-                        return Err("it is no longer a member: remove its directory and join again");
+                        return Err(
+                            "it is no longer a member: remove its directory and join again",
+                        );
                     };
                     if has_sound_majority(client, &members).await {
                         let addresses = members.into_iter().map(|m| m.info.address);
@@ -208,7 +210,10 @@ impl Rejoin {
             .map_err(|e| directory_error(&self.dir, e))
     }
 
-    async fn blocking(&self, step: impl FnOnce(&Rejoin) -> Result<()> + Send + 'static) -> Result<()> {
+    async fn blocking(
+        &self,
+        step: impl FnOnce(&Rejoin) -> Result<()> + Send + 'static,
+    ) -> Result<()> {
         let this = self.clone();
         blocking::run(move || step(&this)).await.map_err(|e| Error::closed().with_source(e))?
     }
@@ -226,7 +231,8 @@ async fn ask_leader(client: &Client, address: &str) -> Option<Vec<MemberEntry>> 
     let request = proto::BarrierRequest { timeout_ms: CALL_TIMEOUT.as_millis() as u64 };
     for node in resolve_service(address.to_owned()).await {
         for machine in machines(&node).await {
-            if let Some(listed) = call(client, &machine, None, Method::ListMembers, &request).await {
+            if let Some(listed) = call(client, &machine, None, Method::ListMembers, &request).await
+            {
                 return codec::members_from_proto(listed).ok();
             }
         }

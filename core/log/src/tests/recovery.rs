@@ -122,6 +122,31 @@ fn damage_anywhere_in_a_closed_log_is_refused() {
 }
 
 #[test]
+fn damage_in_the_last_vote_or_an_idle_batch_is_refused_after_a_crash() {
+    for is_vote in [true, false] {
+        let disk = Disk::default();
+        let options = LogOptions { owner: Some([1; 16]), ..SMALL };
+        let log = Log::open_on(disk.storage(), options).unwrap();
+        if is_vote {
+            save_vote(&log, "payload");
+            disk.die();
+            drop(log);
+            disk.power_cut(&mut Random(1));
+        } else {
+            append(&log, records(1, 1..=1));
+            while !log.0.shared.core.lock().asleep {
+                std::thread::yield_now();
+            }
+            kill(&disk, log);
+        }
+        let mut damaged = disk.contents(FIRST);
+        let at = damaged.windows(7).position(|bytes| bytes == b"payload").unwrap();
+        damaged[at] ^= 1;
+        assert_damaged(&disk.with_contents(FIRST, &damaged), "the last batch");
+    }
+}
+
+#[test]
 fn damage_in_an_older_segment_is_refused() {
     let disk = Disk::default();
     let log = open(&disk);
@@ -255,6 +280,10 @@ fn read_detects_a_corrupt_record() {
     let error = log.read(1..2, usize::MAX).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     assert_eq!(log.read(2..4, usize::MAX).unwrap(), records(1, 2..=3));
+    // A purge deletes the segment, although it was the active one.
+    purge(&log, at(1, log.last_lost().unwrap()));
+    drop(log);
+    assert_eq!(Log::open(dir.path(), SMALL).unwrap().state().last, Some(at(1, 3)));
 }
 
 #[test]

@@ -227,6 +227,14 @@ impl Disk {
         }
     }
 
+    /// Syncs the last file whose name ends with `suffix`, and returns its bytes to be damaged.
+    pub fn edit(&mut self, suffix: &str) -> Option<&mut Vec<u8>> {
+        let found = self.current.iter().rfind(|(path, _)| path.to_string_lossy().ends_with(suffix));
+        let Entry::File(id) = *found?.1 else { return None };
+        self.perform(&Op::Sync(id));
+        Some(&mut self.file(id).durable)
+    }
+
     fn file(&mut self, id: FileId) -> &mut File {
         self.files.entry(id).or_default()
     }

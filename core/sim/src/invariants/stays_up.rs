@@ -13,6 +13,10 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
     use ErrorKind::{Busy, Closed, Conflict, Corruption, Timeout, Unavailable};
     let has_disk_failed = world().machine(machine).has_disk_failed();
     let is_allowed = match (error.kind(), error.code()) {
+        // The read may have been forwarded to the damaged node.
+        (Corruption, "SQLITE_IOERR_DATA" | "CORRUPTION_DATABASE" | "CORRUPTION_LOG") => {
+            world().all().any(|machine| world().machine(machine).has_flipped_bits)
+        }
         (Corruption, _) | (_, "EXPIRED_IDENTITY") => false,
         (_, "FORBIDDEN_REMOVED") => world().machine(machine).may_be_removed,
         // While it was removed, the others could raise their feature version. Upgrade it, as the error advises.

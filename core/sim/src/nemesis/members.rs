@@ -29,6 +29,7 @@ impl MemberFault {
             MemberFault::Roles => change_role(),
             MemberFault::EmptyDisk => empty_disk(),
             MemberFault::OldDisk => old_disk(),
+            MemberFault::BitFlip => super::bit_flips::flip(),
         }
     }
 }

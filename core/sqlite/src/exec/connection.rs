@@ -184,7 +184,12 @@ fn reserve_bytes(conn: &Connection, mut bytes: c_int) -> Result<c_int> {
     let operation = ffi::SQLITE_FCNTL_RESERVE_BYTES;
     // SAFETY: the handle is open and exclusive to this thread, and the operation takes an `int*`.
     error::check(unsafe {
-        ffi::sqlite3_file_control(conn.handle(), c"main".as_ptr(), operation, (&raw mut bytes).cast())
+        ffi::sqlite3_file_control(
+            conn.handle(),
+            c"main".as_ptr(),
+            operation,
+            (&raw mut bytes).cast(),
+        )
     })?;
     Ok(bytes)
 }

@@ -36,7 +36,11 @@ pub fn check_database(dir: &Path) -> CheckedDatabase {
     let mut checked = CheckedDatabase::default();
     if let Err(problem) = check(&Files::in_directory(dir), &mut checked) {
         let is_mismatch = problem.code() == "SQLITE_IOERR_DATA";
-        checked.problems.push(if is_mismatch { damaged(problem.message().into()) } else { problem });
+        checked.problems.push(if is_mismatch {
+            damaged(problem.message().into())
+        } else {
+            problem
+        });
     }
     checked
 }

@@ -435,7 +435,10 @@ impl Shared {
     pub(crate) fn fail_in_files(&self, error: Error) -> Error {
         let replaced = self.names.check().err().filter(|e| e.code() == "STORAGE_REPLACED");
         // The VFS has quarantined the replica instead.
-        if replaced.is_none() && error.code() == "SQLITE_IOERR_DATA" && self.health.get().is_paused() {
+        if replaced.is_none()
+            && error.code() == "SQLITE_IOERR_DATA"
+            && self.health.get().is_paused()
+        {
             return error;
         }
         self.fail(replaced.unwrap_or(error))

@@ -141,7 +141,12 @@ fn read_main(conn: &Connection, offset: u64, bytes: &mut [u8]) -> Result<()> {
 }
 
 /// Reads the main file (`SQLITE_FCNTL_FILE_POINTER`) or the WAL (`SQLITE_FCNTL_JOURNAL_POINTER`).
-pub(crate) fn read_file(conn: &Connection, pointer: c_int, offset: u64, bytes: &mut [u8]) -> Result<()> {
+pub(crate) fn read_file(
+    conn: &Connection,
+    pointer: c_int,
+    offset: u64,
+    bytes: &mut [u8],
+) -> Result<()> {
     let (Ok(offset), Ok(len)) = (i64::try_from(offset), c_int::try_from(bytes.len())) else {
         return Err(node_error("SQLITE_MISUSE", "reading beyond what SQLite can address"));
     };

@@ -57,7 +57,10 @@ impl IntegrityCache {
         }
         // This connection would also check full-text indexes, which may be stale on every node.
         let path = conn.path().unwrap_or_default();
-        let problem = problems(&connection::open_checker(Path::new(path))?)?.into_iter().next();
+        let problem = match problems(&connection::open_checker(Path::new(path))?) {
+            Err(e) if e.kind() == ErrorKind::Corruption => Some(e.message().to_owned()),
+            problems => problems?.into_iter().next(),
+        };
         let is_intact = problem.is_none();
         if let Some((problem, checksums)) = problem.zip(checksums_of(Path::new(path))) {
             checksums.report(problem);

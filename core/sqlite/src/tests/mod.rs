@@ -26,6 +26,7 @@ mod state_ahead;
 mod state_alter;
 mod state_apply;
 mod state_byte_level;
+mod state_checksums;
 mod state_connection_caches;
 mod state_copy;
 mod state_digests;

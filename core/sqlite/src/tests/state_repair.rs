@@ -86,7 +86,7 @@ fn index_repairs_per_command_are_limited() {
 /// The index is corrupt on every node, but only this node cannot read the whole table to rebuild
 /// it. That is a local failure: the other nodes apply the command.
 #[test]
-fn a_local_failure_during_reindex_stops_the_node() {
+fn a_local_failure_during_reindex_quarantines_the_node() {
     let mut r = Replica::new();
     corrupt_index(&mut r, "b", "");
     for id in 10..60 {
@@ -106,12 +106,15 @@ fn a_local_failure_during_reindex_stops_the_node() {
     let page = at - at % 4096;
     bytes[page..page + 8].fill(0xff);
     std::fs::write(&path, bytes).unwrap();
+    // Give the malformed page a valid checksum, so that only SQLite notices it.
+    crate::Database::accept_external_checkpoint(dir.path()).unwrap();
 
     let mut r = Replica::open(dir, Default::default());
     let index = r.writer.applied().index() + 1;
     let delete = command(u128::from(index) << 64, 1, 0, &["DELETE FROM b WHERE id = 2"]);
     let stopped = r.writer.apply(vec![entry(index, vec![delete])]).unwrap_err();
     assert_eq!((stopped.kind(), stopped.code()), (ErrorKind::Corruption, "SQLITE_CORRUPT"));
+    assert!(r.db.health().get().damage.is_some());
 }
 
 /// SQLite 3.55 leaves a stale entry in an expression index, follows it to a row that is being

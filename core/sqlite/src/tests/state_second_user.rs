@@ -38,5 +38,6 @@ fn a_second_connection_finds_the_file_locked() {
     let in_use = crate::Database::open(dir.path()).err().unwrap();
     assert_eq!(in_use.code(), "CONFIG_DATABASE_IN_USE");
     drop(other);
-    crate::Database::open(dir.path()).unwrap();
+    crate::Database::accept_external_checkpoint(dir.path()).unwrap();
+    assert_eq!(Replica::open(dir, Default::default()).count("t"), 4);
 }

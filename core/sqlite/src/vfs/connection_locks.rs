@@ -46,7 +46,8 @@ static FILES: Mutex<Files> = Mutex::new(Vec::new());
 pub(crate) fn checksums_of(path: &Path) -> Option<Arc<Checksums>> {
     let id = FileId::of_target(path).ok()?;
     let _no_fork = ForkGuard::new();
-    let file = FILES.lock().iter().filter(|(other, _)| *other == id).find_map(|(_, f)| f.upgrade())?;
+    let file =
+        FILES.lock().iter().filter(|(other, _)| *other == id).find_map(|(_, f)| f.upgrade())?;
     Some(file.lock().checksums.clone())
 }
 

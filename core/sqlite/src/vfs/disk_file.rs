@@ -124,7 +124,13 @@ impl DiskFile {
 
     fn flush(&mut self) -> c_int {
         let Kind::Wal(buffer) = &mut self.kind else { return ffi::SQLITE_OK };
-        buffer.flush(&mut |bytes, at| write_checked(&mut self.inner, &self.descriptor, bytes, at))
+        let code = buffer
+            .flush(&mut |bytes, at| write_checked(&mut self.inner, &self.descriptor, bytes, at));
+        if code != ffi::SQLITE_OK {
+            // The uncommitted frames are lost, which is not damage.
+            self.frames = FrameTracker::default();
+        }
+        code
     }
 }
 
@@ -165,9 +171,8 @@ unsafe impl File for DiskFile {
         }
         let DiskFile { descriptor, kind, checksums, frames, inner, .. } = self;
         if let Kind::Wal(buffer) = kind {
-            let code = buffer.write(bytes, offset, &mut |bytes, at| {
-                write_checked(inner, descriptor, bytes, at)
-            });
+            let code = buffer
+                .write(bytes, offset, &mut |bytes, at| write_checked(inner, descriptor, bytes, at));
             if let (ffi::SQLITE_OK, Some(checksums)) = (code, checksums.as_ref()) {
                 frames.wrote(&checksums.wal, bytes, offset);
             }

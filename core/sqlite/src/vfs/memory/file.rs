@@ -77,7 +77,8 @@ unsafe impl File for OpenFile {
         if offset == 0 && self.has_trailers.is_some() {
             self.has_trailers = Some(page_trailer::is_reserved(bytes));
         }
-        let stamped = self.has_trailers.filter(|has| *has).and_then(|_| page_trailer::stamped(bytes));
+        let stamped =
+            self.has_trailers.filter(|has| *has).and_then(|_| page_trailer::stamped(bytes));
         let bytes = stamped.as_ref().map_or(bytes, |page| &page[..]);
         self.file.write_at(bytes, offset).map_or(ffi::SQLITE_IOERR_NOMEM, |()| ffi::SQLITE_OK)
     }

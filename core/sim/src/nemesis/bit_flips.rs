@@ -1,0 +1,81 @@
+//! Flips bits in the files of one member, which must give no wrong answer and recover by itself.
+
+use quorumlite::{Consistency, Node, params};
+
+use super::members::{TIMEOUT, admin_call, is_healthy};
+use super::processes::keep_down;
+use super::{FAULTS, victim};
+use crate::identity::name;
+use crate::invariants::invariants;
+use crate::probes::liveness;
+use crate::rng;
+use crate::trace::{note, require};
+use crate::workloads::Client;
+use crate::world::world;
+
+/// No other fault runs meanwhile, since a flip in the log's last batch loses acknowledged entries.
+/// Damage that no read finds at once does meet other faults.
+pub fn flip() {
+    let _exclusive = FAULTS.write();
+    liveness::check();
+    if !world().wait_until(TIMEOUT, is_healthy) {
+        return;
+    }
+    let earlier = world().all().find(|machine| world().machine(*machine).has_flipped_bits);
+    let machine = earlier.unwrap_or_else(victim);
+    let file = rng::pick(&[".replica", ".replica", "-wal", ".log"]);
+    if file == ".replica" {
+        // A small database is otherwise entirely in its WAL.
+        admin_call(machine, "store a known value", |node| async move {
+            node.execute("REPLACE INTO ballast VALUES (9, ?)", params!["~".repeat(12_000)]).await?;
+            node.execute("VACUUM", ()).await.map(drop)
+        });
+        liveness::check();
+    }
+    let (before, mut must_rejoin) = (identity(machine), false);
+    keep_down(&[machine], false, || {
+        liveness::check_on(&world().all().filter(|other| *other != machine).collect::<Vec<_>>());
+        note!("FAULT a bit flips in the {file} file of {}", name(machine));
+        world().count("bit-flips");
+        invariants().forget(machine);
+        let mut this = world().machine(machine);
+        this.has_flipped_bits = true;
+        let Some(bytes) = this.disk.0.edit(file).filter(|bytes| !bytes.is_empty()) else { return };
+        let aimed = match file {
+            ".log" => first_sealed_frame(bytes),
+            _ => bytes.chunks(1024).position(|part| part == [b'~'; 1024]).map(|part| part * 1024),
+        };
+        must_rejoin = file == ".log" && aimed.is_some();
+        let at = aimed.filter(|_| must_rejoin || !rng::one_in(3));
+        let at = at.unwrap_or_else(|| rng::below(bytes.len()));
+        bytes[at] ^= 1 << rng::below(8);
+    });
+    liveness::retry_until(machine, liveness::BOUND, read_known_value);
+    liveness::check();
+    let has_rejoined = identity(machine) != before;
+    require!(has_rejoined || !must_rejoin, "{} votes with a damaged log", name(machine));
+}
+
+async fn read_known_value(machine: usize, node: Node) -> Option<()> {
+    let sql = "SELECT count(*) FROM ballast WHERE slot = 9 AND replace(bytes, '~', '') <> ''";
+    let changed = Client::new(machine, node).numbers(sql, Consistency::Linearizable).await?;
+    require!(changed == [0], "{} answers with a damaged value", name(machine));
+    Some(())
+}
+
+/// The file that holds the directory ID.
+fn identity(machine: usize) -> Option<Vec<u8>> {
+    let path = world().machine(machine).running.as_ref()?.dir.join("node");
+    std::fs::read(path).ok()
+}
+
+/// The first appended frame of a log segment, if a later one shows that it was synced.
+fn first_sealed_frame(segment: &[u8]) -> Option<usize> {
+    let word = |at: usize| Some(u32::from_le_bytes(*segment.get(at..)?.first_chunk()?) as usize);
+    let first = word(56)?;
+    let mut frame = first;
+    while word(frame + 16)? <= first {
+        frame += 24 + word(frame + 8)?.next_multiple_of(8);
+    }
+    Some(first)
+}
