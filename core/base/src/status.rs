@@ -49,11 +49,11 @@ pub struct Status {
     pub waiting_reads: u64,
     /// The address at which other nodes reach this one, or `None` for a standalone node.
     pub address: Option<String>,
-    /// The latest log index at which this replica was verified to equal the others, or 0 if it
+    /// The latest log index at which this replica was verified to equal a majority, or 0 if it
     /// never was. See `Config::check_interval`.
     pub checked_index: u64,
-    /// The first difference found between replicas, with the log index and the hashes. To repair
-    /// the node that differs from the majority, remove its directory and join again.
+    /// A difference between replicas that no majority of the voters settles, with the log index and
+    /// what to do. A replica that differs from a majority repairs itself instead.
     pub divergence: Option<String>,
     /// Why this node last rejected a connection, such as a wrong secret, another cluster or missing
     /// TLS.

@@ -66,7 +66,7 @@ pub struct Config {
     pub consistency: Consistency,
     pub(crate) max_database_bytes: Option<u64>,
     pub(crate) max_log_bytes: u64,
-    pub(crate) check_interval: Option<Duration>,
+    pub(crate) check_interval: Duration,
     pub(crate) webhooks: WebhookOptions,
     #[doc(hidden)]
     pub http: HttpOptions,
@@ -209,11 +209,11 @@ impl Config {
         self
     }
 
-    /// How often this node, while it leads, compares the content hashes of all replicas: from one
-    /// second to one day. By default it never does. Each hash reads the whole database.
-    /// [`Status::divergence`](quorumlite_base::status::Status::divergence) reports any difference.
+    /// How often this node, while it leads, starts a scrub: from one second to one day, which is the
+    /// default. Every replica then verifies its pages and compares its content with the others, in
+    /// the background. One that differs from the majority repairs itself.
     pub fn check_interval(mut self, interval: Duration) -> Self {
-        self.check_interval = Some(interval);
+        self.check_interval = interval;
         self
     }
 
@@ -433,7 +433,7 @@ impl Config {
             consistency: Consistency::Session,
             max_database_bytes: None,
             max_log_bytes: 32 * 1024 * 1024,
-            check_interval: None,
+            check_interval: Duration::from_secs(24 * 3600),
             webhooks: WebhookOptions::default(),
             http: HttpOptions {
                 allow_anonymous: false,
@@ -685,9 +685,7 @@ impl Config {
                 ),
             ));
         }
-        if self
-            .check_interval
-            .is_some_and(|i| i < Duration::from_secs(1) || i.as_secs_f64() > MAX_TIMEOUT_SECONDS)
+        if !(1.0..=MAX_TIMEOUT_SECONDS).contains(&self.check_interval.as_secs_f64())
         {
             return Err(Error::config(
                 "CONFIG_LIMIT",

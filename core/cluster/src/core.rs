@@ -256,6 +256,8 @@ impl ClusterCore {
         tracing::info_span!("cluster", node = core.replica.node_id()).in_scope(|| {
             crate::maintenance::space::start(&core.recovery, config.max_database_bytes)
         });
+        // Catching up may need pages from another member.
+        replica_check::start(&check, config.check_interval, &core.client_tasks, &core.stop_clients);
         let entered = tokio::select! {
             entered = core.bootstrap.enter_cluster(&entering, deadline) => entered,
             () = abandoned => Err(Error::closed()),
@@ -271,7 +273,6 @@ impl ClusterCore {
                 }
                 tracing::info_span!("cluster", node = core.replica.node_id()).in_scope(|| {
                     core.bootstrap.publish_address_later(config);
-                    replica_check::start(&check, config.check_interval);
                     if core.replica.server.is_some() {
                         observer::start_polling(&core.observer);
                         removal::start(&core.membership);

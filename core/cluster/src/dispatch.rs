@@ -65,7 +65,7 @@ impl Handler for Dispatcher {
     }
 
     fn cancels_on_disconnect(&self, method: u32) -> bool {
-        method == Method::Query as u32 || method == Method::RenewLease as u32
+        method == Method::Query as u32 || method == Method::RenewLease as u32 || method == Method::RequestPages as u32
     }
 }
 
@@ -187,9 +187,10 @@ impl Services {
             Method::Ping => self.peers.handle_ping(body),
             Method::ReplicaHash => {
                 let request: proto::HashRequest = codec::decode(body, "a hash request")?;
-                let hash = self.consensus.apply.hashes().get(request.index).unwrap_or_default();
-                Ok(codec::encode(&proto::HashResponse { hash }))
+                let hashes = self.consensus.apply.hashes();
+                Ok(codec::encode(&hashes.response(self.consensus.database(), request.index)))
             }
+            Method::RequestPages => self.consensus.donate_pages(body).await,
             Method::ResetClock => {
                 let request: proto::BarrierRequest = codec::decode(body, "a reset of the clock")?;
                 member_response(

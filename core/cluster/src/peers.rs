@@ -29,6 +29,8 @@ const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, Clone)]
 pub(crate) struct PeerHealth {
     pub applied_index: u64,
+    /// The result digest at that index; 0 if there is none or the member is quarantined.
+    pub digest: u64,
     /// Includes connection setup, if that was needed.
     pub round_trip: Duration,
     /// How many bytes a write may add there, if known.
@@ -52,6 +54,8 @@ pub struct Peers {
     /// The last known URL of each member's HTTP server, including this node's.
     http_urls: Mutex<BTreeMap<String, Option<String>>>,
     pub(crate) wake: Arc<Notify>,
+    /// Notified after each poll.
+    pub(crate) polled: Notify,
 }
 
 impl Peers {
@@ -64,6 +68,7 @@ impl Peers {
             health: Mutex::default(),
             http_urls: Mutex::new(BTreeMap::from([(replica.node_id().to_owned(), http_url)])),
             wake: Arc::default(),
+            polled: Notify::new(),
         })
     }
 
@@ -82,6 +87,7 @@ impl Peers {
         });
         let answers = futures_util::future::join_all(asked).await;
         *self.health.lock() = answers.into_iter().collect();
+        self.polled.notify_one();
     }
 
     async fn poll_member(&self, member: &MemberEntry) -> Option<PeerHealth> {
@@ -93,7 +99,7 @@ impl Peers {
         let version = Some(pong.version).filter(|version| !version.is_empty());
         Some(PeerHealth {
             applied_index: pong.applied_index,
-            round_trip,
+            digest: if pong.damaged { 0 } else { pong.digest }, round_trip,
             writable_bytes: pong.writable_bytes,
             clock_offset_us,
             version,
@@ -155,6 +161,7 @@ impl Peers {
             codec::decode(answer.map_err(CallError::into_error)?, "the answer to a ping")?;
         self.note_engine(pong.engine);
         self.replica.record_membership(&pong);
+        self.consensus.leadership.note_quarantine(node_id, pong.damaged);
         // A starting node also pings its own ID, to find another process that uses it.
         if node_id != self.replica.node_id() {
             let url = Some(pong.http_url.clone()).filter(|url| !url.is_empty());
@@ -187,6 +194,7 @@ impl Peers {
             clock_us,
             membership: membership.map(|(term, index)| proto::LogId { term, index }),
             listed,
+            damaged: self.consensus.database().health().check_sound().is_err(),
             newest_feature_version: self.replica.identity.build().newest_feature_version,
             version: VERSION.to_owned(),
             writable_bytes: self.consensus.database().measure_disk().writable(),

@@ -77,6 +77,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     };
     directory.save_identity(&begun)?;
     repair::become_only_member(&log, &applied, me, info)?;
+    database.health().lift_unless_repairable();
     log.close().map_err(|e| log.error().unwrap_or_else(|| Error::closed().with_source(e)))?;
     history::remove_divergence_marker(path)?;
     directory.save_identity(&StoredIdentity { recovering: false, ..begun })?;

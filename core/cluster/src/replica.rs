@@ -173,7 +173,7 @@ impl Replica {
     }
 
     /// Like [`Replica::wait_applied`], during startup. Also succeeds on a halted node, which can
-    /// still serve reads.
+    /// still serve reads, and on a quarantined one.
     pub(crate) async fn wait_caught_up(&self, index: u64, deadline: Instant) -> Result<()> {
         let mut health = self.consensus.database().health().watch();
         tokio::select! {
@@ -196,7 +196,17 @@ impl Replica {
             return Ok(());
         }
         let before = self.consensus.database().applied_index();
-        match self.reach_index(index, deadline).await {
+        let mut condition = self.consensus.database().health().watch();
+        let quarantined = async { condition.wait_for(|c| c.damage.is_some()).await.is_ok() };
+        let reached = tokio::select! {
+            biased;
+            reached = self.reach_index(index, deadline) => reached,
+            true = quarantined => {
+                self.delay_reads_until(index);
+                return Ok(());
+            }
+        };
+        match reached {
             Err(e) if e.kind() == ErrorKind::Timeout => self.open_while_replaying(before, index, e),
             result => result,
         }
@@ -216,9 +226,13 @@ impl Replica {
             return Err(error);
         }
         tracing::error!(after = before, "opened while a long transaction is being applied");
+        self.delay_reads_until(index);
+        Ok(())
+    }
+
+    fn delay_reads_until(&self, index: u64) {
         self.replay_target.store(index, Ordering::Release);
         self.session_index.fetch_max(index, Ordering::AcqRel);
-        Ok(())
     }
 
     /// Whether this node is still replaying the entries that it had when it opened.
@@ -258,10 +272,11 @@ impl Replica {
 
     pub(crate) async fn reach_index(&self, index: u64, deadline: Instant) -> Result<()> {
         let mut applied = self.consensus.apply.applied();
+        let damaged = || self.consensus.database().health().check_sound().err();
         match env::timeout_at(deadline, applied.wait_for(|i| *i >= index)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(self.stopped().unwrap_or_else(Error::closed)),
-            Err(_) => Err(self.stopped().or_else(|| self.removed()).unwrap_or_else(|| {
+            Err(_) => Err(self.stopped().or_else(|| self.removed()).or_else(damaged).unwrap_or_else(|| {
                 Error::new(
                     ErrorKind::Timeout,
                     "TIMEOUT",

@@ -39,7 +39,7 @@ impl Node {
 
     /// Retries, on this node only, the command at which it has halted. Use it after fixing an
     /// external cause such as lack of memory. If the process dies again, the node reopens halted.
-    /// Does nothing on a node that has not halted.
+    /// It also lifts a quarantine that no member can repair, so that data can be saved.
     ///
     /// # Errors
     /// The error that stops the node, if it stops again; `Timeout`.

@@ -108,6 +108,11 @@ pub enum Observed {
         /// The last index removed.
         upto: u64,
     },
+    /// The node quarantines its replica.
+    Quarantined {
+        /// The evidence of damage.
+        evidence: String,
+    },
     /// The node starts installing a snapshot.
     Installing {
         /// The log index of the snapshot.

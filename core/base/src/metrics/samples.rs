@@ -17,6 +17,8 @@ pub struct Totals<'a> {
     pub received_bytes: u64,
     pub snapshots_sent: u64,
     pub snapshots_installed: u64,
+    pub repairs: u64,
+    pub scrub_failures: u64,
     pub log_syncs: Buckets,
 }
 
@@ -56,6 +58,9 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     );
     add("quorumlite_leader", "1 on the leader.", flag(status.state == "leader"));
     add("quorumlite_diverged", "1 if replicas have diverged.", flag(status.divergence.is_some()));
+    add("quorumlite_damaged", "1 if this replica is quarantined.", flag(status.damage.is_some()));
+    add("quorumlite_repairs_total", "Repairs of this replica.", Value::Counter(totals.repairs));
+    add("quorumlite_scrub_failures_total", "Content hashes and page checks that did not finish.", Value::Counter(totals.scrub_failures));
     add("quorumlite_term", "The Raft term.", gauge(status.term));
     add(
         "quorumlite_commit_index",

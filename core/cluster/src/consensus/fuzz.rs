@@ -191,6 +191,7 @@ fn image() -> (Vec<u8>, proto::SnapshotBegin) {
         page_size: image_page_size,
         feature_version: 0,
         directory: Vec::new(),
+        requested: false,
     };
     (bytes, begin)
 }

@@ -12,7 +12,8 @@ use openraft::{Instant as _, ServerState};
 use quorumlite_base::env;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_sqlite::Database;
+use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::{Database, Health};
 use quorumlite_transport::{Client, Lane};
 use tokio::sync::watch;
 
@@ -32,6 +33,9 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(500);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// A voter that has been unresponsive for this long is not a transfer target.
 const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
+/// A paused node campaigns only after this long without a leader. It may have the longest log, or
+/// all voters may be paused.
+const PAUSED_ELECTION_DELAY: Duration = Duration::from_secs(2);
 
 /// Tracks the current leader, starts elections and transfers leadership.
 pub struct Leadership {
@@ -40,6 +44,8 @@ pub struct Leadership {
     pub(super) addresses: Addresses,
     pub(super) database: Database,
     pub(super) service: Arc<RaftService>,
+    /// The members that were quarantined when they were last pinged.
+    pub(super) quarantined: Mutex<Vec<NodeId>>,
 }
 
 impl Leadership {
@@ -115,7 +121,15 @@ impl Leadership {
     /// Transfers leadership, if this node has it, to spare the others an election timeout. Returns
     /// when another node leads or all attempts have failed.
     pub(crate) async fn step_down(&self) {
-        step_down(&self.raft, &self.client).await;
+        let quarantined = self.quarantined.lock().clone();
+        step_down_avoiding(&self.raft, &self.client, quarantined).await;
+    }
+
+    /// Records whether a member is quarantined, so that transfers avoid it.
+    pub(crate) fn note_quarantine(&self, node_id: &str, is_quarantined: bool) {
+        let mut quarantined = self.quarantined.lock();
+        quarantined.retain(|id| id.as_str() != node_id);
+        quarantined.extend(is_quarantined.then(|| NodeId::from(node_id)));
     }
 
     /// Ends the lease of `leader`, whose process has exited, so that this node grants votes at
@@ -136,6 +150,7 @@ impl Leadership {
     /// Starts an election with a pre-vote. Returns false if a leader was elected after `ended`.
     pub(crate) async fn campaign(&self, ended: &Vote) -> bool {
         match self.vote().await {
+            _ if self.database.health().get().is_paused() => false,
             Some(vote)
                 if (vote == *ended || !vote.committed) && !self.is_replaying_predecessor() =>
             {
@@ -183,6 +198,10 @@ impl Leadership {
         if id == self.raft.node_id {
             // Raft would wait for itself to take over, and take no writes meanwhile.
             return Ok(());
+        }
+        if self.quarantined.lock().contains(&id) {
+            let message = format!("{to:?} cannot lead until its damaged replica is repaired");
+            return Err(Error::config("CONFIG_TRANSFER", message));
         }
         let end = self.raft.metrics().borrow_watched().last_log_index;
         let stored = |m: &Metrics| {
@@ -280,9 +299,12 @@ pub(crate) struct Follower {
 
 /// See [`Leadership::step_down`].
 pub(super) async fn step_down(raft: &Raft, client: &Client) {
+    step_down_avoiding(raft, client, Vec::new()).await;
+}
+
+async fn step_down_avoiding(raft: &Raft, client: &Client, mut asked: Vec<NodeId>) {
     let until = env::now() + STEP_DOWN_TIMEOUT;
     let mut server = raft.server_metrics();
-    let mut asked = Vec::new();
     while env::now() < until
         && let Some(next) = successor(raft, client, &asked)
     {
@@ -319,13 +341,13 @@ fn is_predecessor(listed: &MemberInfo, directory: DirectoryId) -> bool {
 }
 
 /// Tells `fast_path` whether this node is alone, and enables elections only while the membership
-/// refers to this `directory`.
+/// refers to this `directory`. See also [`PAUSED_ELECTION_DELAY`].
 ///
 /// Raft identifies members by name. A node that replaced a member replays old memberships, in which
 /// its name may be the only voter, and would elect itself. Elections start disabled, so there is no
 /// race with this task.
-pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, fast_path: FastPath) {
-    let mut metrics = raft.server_metrics();
+pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, fast_path: FastPath, health: Health, contact: watch::Receiver<Option<Instant>>) {
+    let (mut metrics, mut condition, started) = (raft.server_metrics(), health.watch(), env::now());
     loop {
         let (alone, is_this_node) = {
             let now = metrics.borrow_and_update();
@@ -339,9 +361,14 @@ pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, fast_p
             )
         };
         fast_path.set_single_node(alone);
-        raft.runtime_config().elect(is_this_node);
-        if metrics.changed().await.is_err() {
-            return;
+        let is_paused = condition.borrow_and_update().is_paused();
+        let is_leaderless = env::since(contact.borrow().unwrap_or(started)) >= PAUSED_ELECTION_DELAY;
+        raft.runtime_config().elect(is_this_node && (!is_paused || is_leaderless));
+        tokio::select! {
+            biased;
+            changed = metrics.changed() => if changed.is_err() { return },
+            _ = condition.changed() => {}
+            () = env::sleep(CONTACT_TIMEOUT), if is_paused => {}
         }
     }
 }

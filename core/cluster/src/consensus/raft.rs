@@ -193,7 +193,6 @@ impl Consensus {
         };
         let compaction = span.in_scope(|| Compaction::start(task));
         env::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_metrics()));
-        env::spawn(leadership::follow_membership(raft.clone(), directory_id, fast_path));
         let change_lock = Arc::<tokio::sync::Mutex<()>>::default();
         env::spawn(membership::complete_changes(raft.clone(), change_lock.clone()));
         let raft = RaftHandle { inner: raft, node_id, directory_id, failure: failure.clone() };
@@ -206,6 +205,7 @@ impl Consensus {
             transfers.clone(),
             feature_versions,
         ));
+        env::spawn(leadership::follow_membership(raft.inner.clone(), directory_id, fast_path, database.health().clone(), service.contacts()));
         let timer = TickTimer {
             raft: raft.inner.clone(),
             freshness: freshness.clone(),
@@ -222,6 +222,7 @@ impl Consensus {
                 addresses: addresses.clone(),
                 database: database.clone(),
                 service: service.clone(),
+                quarantined: Mutex::default(),
             },
             membership: RaftMembership {
                 raft: raft.clone(),

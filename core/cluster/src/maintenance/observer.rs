@@ -1,6 +1,6 @@
 //! [`Observer`]: produces `Node::events` by comparing successive states of the node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,6 +36,8 @@ pub(crate) struct Observed {
     stopped: Option<String>,
     halted: Option<Halted>,
     divergence: Option<String>,
+    damage: Option<String>,
+    space_warning: Option<String>,
 }
 
 impl Observed {
@@ -79,6 +81,17 @@ impl Observed {
             let message = format!("replicas have different content: {found}");
             events.push(Event::new(EventKind::Diverged, message));
         }
+        let alarms = [
+            (&self.damage, &now.damage, "this replica is no longer quarantined"),
+            (&self.space_warning, &now.space_warning, "this node has enough space again"),
+        ];
+        for alarm in alarms {
+            match alarm {
+                (None, Some(cause), _) => events.push(Event::new(EventKind::Alarm, cause.as_str())),
+                (Some(_), None, text) => events.push(Event::new(EventKind::AlarmCleared, text)),
+                _ => {}
+            }
+        }
         if let (None, Some(reason)) = (&self.stopped, &now.stopped) {
             events.push(Event::new(EventKind::Stopped, reason.as_str()));
         }
@@ -114,13 +127,13 @@ impl Observed {
 /// Emits an event for each change in the state of the node or its cluster.
 pub struct Observer {
     consensus: Arc<Consensus>,
-    peers: Arc<Peers>,
+    pub(super) peers: Arc<Peers>,
     replica: Arc<Replica>,
     events: Events,
     counters: Arc<Counters>,
     observed: Mutex<Observed>,
-    /// The first difference found between replicas. It is never cleared.
-    pub(super) divergence: Mutex<Option<String>>,
+    /// The differences between replicas that no majority settles, by the kind of value compared.
+    pub(super) divergence: Mutex<BTreeMap<&'static str, String>>,
 }
 
 impl Observer {
@@ -156,18 +169,26 @@ impl Observer {
         *before = now;
     }
 
+    /// See `Status::divergence`.
+    pub(super) fn divergence(&self) -> Option<String> {
+        self.divergence.lock().values().next().cloned()
+    }
+
     fn capture(&self) -> Observed {
         let answers = self.peers.health();
         let silent = answers.into_iter().filter(|(_, answer)| answer.is_none());
         let failure = self.consensus.failure().filter(|e| e.kind() != ErrorKind::Closed);
         let members = self.consensus.membership.members().into_iter();
+        let damage = self.consensus.database().health().check_sound().err();
         Observed {
             leader: self.consensus.leadership.leader_in_term(),
             members: members.map(|m| (m.node_id, m.info.address, m.role)).collect(),
             unreachable: silent.map(|(id, _)| id).collect(),
             stopped: failure.map(|e| e.message().to_owned()),
             halted: self.consensus.database().halted(),
-            divergence: self.divergence.lock().clone(),
+            divergence: self.divergence(),
+            damage: damage.map(|e| e.message().to_owned()),
+            space_warning: SPACE,
         }
     }
 
@@ -184,14 +205,20 @@ impl Observer {
 pub(crate) fn start(observer: &Arc<Observer>) {
     let weak = Arc::downgrade(observer);
     let mut watch = observer.consensus.leadership.watch_leader();
+    let health = observer.consensus.database().health().clone();
     let task = async move {
+        let mut condition = health.watch();
         while let Some(observer) = weak.upgrade() {
             observer.observe();
             if observer.replica.stopped().is_some() {
                 return;
             }
             drop(observer);
-            watch.changed(env::now() + MAX_WAIT).await;
+            tokio::select! {
+                biased;
+                _ = watch.changed(env::now() + MAX_WAIT) => {}
+                _ = condition.changed() => {}
+            }
         }
     };
     env::spawn(task.in_current_span());
@@ -286,6 +313,10 @@ mod tests {
             kinds(&now.diff(&Observed { halted: None, ..now.clone() })),
             [("resumed", None)]
         );
+        let low = Observed { space_warning: Some("90 %".into()), ..before.clone() };
+        assert_eq!(kinds(&before.diff(&low)), [("alarm", None)]);
+        assert_eq!(low.diff(&Observed { space_warning: Some("91 %".into()), ..low.clone() }), []);
+        assert_eq!(kinds(&low.diff(&before)), [("alarm_cleared", None)]);
         let leaderless = Observed { leader: None, ..before.clone() };
         assert_eq!(kinds(&before.diff(&leaderless)), [("leader_changed", None)]);
     }

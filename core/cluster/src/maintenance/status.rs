@@ -99,7 +99,7 @@ impl Reporter {
             waiting_reads,
             address: self.replica.address().map(str::to_owned),
             checked_index: self.replica_check.checked_index.load(Ordering::Acquire),
-            divergence: self.observer.divergence.lock().clone(),
+            divergence: self.observer.divergence(),
             last_refusal: self.last_refusal(),
             clock_warning: self.consensus.clock_warning(),
             backup_index,
@@ -122,7 +122,7 @@ impl Reporter {
             // Disk space.
             space_warning: database.space_warning(),
             // Quarantine.
-            damage: self.consensus.database().health().get().damage,
+            damage: self.replica_check.damage(),
             // The file format.
             page_checksums: self.consensus.database().has_checksums(),
         }
@@ -188,6 +188,7 @@ impl Reporter {
             .replica
             .stopped()
             .or_else(|| self.replica.removed())
+            .or_else(|| self.consensus.database().health().check_sound().err())
             .or_else(|| self.replica.check_not_claimed().err())
             .or_else(|| self.consensus.database().halted().map(|halted| halted.error()));
         if let Some(reason) = reason {
@@ -221,6 +222,8 @@ impl Reporter {
             received_bytes: traffic.received(),
             snapshots_sent: transfers.sent(),
             snapshots_installed: transfers.installed(),
+            repairs: self.consensus.database().health().repairs(),
+            scrub_failures: self.replica_check.scrub_failures.load(Ordering::Relaxed),
             log_syncs: self.consensus.log_syncs(),
         }
     }

@@ -149,6 +149,7 @@ impl ApplyRecovery {
         if self.consensus.database().awaits_digest() {
             self.consensus.database().allow_unchecked(self.consensus.commit_index());
         }
+        self.consensus.database().health().lift_unless_repairable();
         let Some(halted) = self.consensus.database().halted() else { return Ok(()) };
         env::timeout_at(deadline, self.consensus.apply.retry_apply()).await.unwrap_or_else(
             |_| {

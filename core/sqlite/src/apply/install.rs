@@ -21,12 +21,31 @@ use crate::storage::checkpointer::Checkpointer;
 use crate::storage::image;
 use crate::storage::image::verify_image;
 use crate::vfs::file_lock::FileLock;
-use crate::vfs::paths::disk_error;
+use crate::vfs::paths::{Files, disk_error};
 
 /// The maximum number of swap attempts while reads block the swap.
 const ATTEMPTS: u32 = 30;
 /// How long to wait for reads before interrupting them.
 const GATE_WAIT: Duration = Duration::from_secs(1);
+/// A verified image that must replace a damaged database, even after a crash.
+const REPAIRED_FILE: &str = "repaired.image";
+
+impl Files {
+    /// As [`Files::replace_main`], for a database that could not be checkpointed. Removing its WAL
+    /// loses applied entries, so the replacement is first made durable.
+    fn replace_damaged(&self, image: &Path) -> Result<()> {
+        let repaired = self.folder.join(REPAIRED_FILE);
+        files::rename(image, &repaired).map_err(|e| disk_error("rename", image, e))?;
+        self.sync_dir()?;
+        self.replace_main(&repaired)
+    }
+
+    /// Completes [`Files::replace_damaged`] after a crash. The database must be closed.
+    pub(crate) fn complete_repair(&self) -> Result<()> {
+        let repaired = self.folder.join(REPAIRED_FILE);
+        if files::exists(&repaired) { self.replace_main(&repaired) } else { Ok(()) }
+    }
+}
 
 impl Writer {
     /// Verifies `image_file` and renames it over the database. New reads wait and long ones are
@@ -115,14 +134,17 @@ impl Writer {
         if let Some(image) = shared.image().filter(|_| is_written) {
             image.end();
         }
-        if !shared.truncate(&checkpointer, &gate)? {
+        let emptied = shared.health.check_sound().and_then(|()| shared.truncate(&checkpointer, &gate));
+        // The checkpoint itself may have found the damage.
+        let is_damaged = shared.health.check_sound().is_err();
+        if !is_damaged && !emptied? {
             return Err(Error::new(
                 ErrorKind::Busy,
                 "BUSY_CHECKPOINT",
                 "a checkpoint before the installation of a snapshot did not complete: try again",
             ));
         }
-        // The main file now holds the whole old database. Close all connections to it.
+        // Close all connections to the old database.
         shared.readers.close_idle();
         let _no_compiler = shared.preflight.close();
         checkpointer.close();
@@ -133,7 +155,13 @@ impl Writer {
             shared.image().inspect(|image| image.close());
             self.keep_lock(lock.clone());
         }
-        let replaced = shared.files.replace_main(image_file);
+        let replaced = if is_damaged {
+            shared.files.replace_damaged(image_file).map_err(|e| shared.fail(e))?;
+            shared.health.count_repair();
+            Ok(())
+        } else {
+            shared.files.replace_main(image_file)
+        };
         if replaced.is_ok() {
             self.keep_lock(lock.clone());
         } else if must_close_first && image_file.exists() {
@@ -172,7 +200,9 @@ impl Writer {
         self.switches = Switches::default();
         self.capture.reconnected();
         self.publish_settings()?;
-        *shared.written.lock() = WriteHistory::after(self.applied.index());
+        // A repair may change the content without changing the index.
+        let is_repair = shared.health.check_sound().is_err();
+        *shared.written.lock() = WriteHistory::after(self.applied.index() + u64::from(is_repair));
         shared.publish_applied(&self.applied);
         self.publish_halted();
         Ok(())

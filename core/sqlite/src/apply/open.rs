@@ -42,6 +42,7 @@ impl Database {
 
     pub(crate) fn open_with(dir: &Path, limits: Limits) -> Result<(Database, Writer)> {
         let files = Files::prepare(dir)?;
+        files.complete_repair()?;
         let lock = Arc::new(FileLock::take(&files.main)?);
         files.remove_wal_index()?;
         let (conn, applied, dedup) = open_writer(&files, limits)?;
@@ -88,6 +89,8 @@ impl Database {
         };
         writer.publish_halted();
         writer.publish_settings()?;
+        shared.health.persist_in(&shared.files.folder);
+        shared.readers.require_sound(shared.health.clone());
         let database = Database { shared };
         if is_on_disk && !database.has_checksums() {
             tracing::info!("this database has no page checksums: VACUUM adds them");

@@ -63,6 +63,7 @@ impl Readers {
         cancel: &Cancel,
     ) -> quorumlite_base::error::Result<PooledConnection<'_>> {
         let shared = &*self.0;
+        shared.check_sound()?;
         let cancel = Cancel::child([cancel, &shared.closing]);
         let mut pool = shared.pool.lock();
         let may_pass =
@@ -103,6 +104,7 @@ impl Readers {
         cancel: &Cancel,
     ) -> Option<PooledConnection<'_>> {
         let shared = &*self.0;
+        shared.check_sound().ok()?;
         let switches = Switches(shared.switches.load(Ordering::Acquire));
         let mut pool = shared.pool.lock();
         if !pool.admit(cancel).ok()? || ActiveRead::is_active() {

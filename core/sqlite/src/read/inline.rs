@@ -54,6 +54,7 @@ impl Readers {
         let _bounds = (StandardFloats::new(), Budget::begin(STEPS, true));
         let applied = self.0.applied.load(Ordering::Acquire);
         let rows = execute::read(&pooled.reader.conn, statement);
+        self.0.check_sound().ok()?;
         if rows.is_err() || env::now() > until {
             known.store(0, Ordering::Relaxed);
         }

@@ -25,6 +25,7 @@ use crate::runtime::active_read::ActiveRead;
 use crate::runtime::error;
 use crate::runtime::limits::PROGRESS_INSTRUCTIONS;
 use crate::state::settings::Switches;
+use crate::storage::health::Health;
 use crate::vfs::file_names::FileNames;
 
 /// A transaction younger than this is likely to end while a gate waits.
@@ -64,6 +65,7 @@ pub(crate) struct Shared {
     pub(crate) opening: Mutex<()>,
     /// The identity of the files that new connections must open.
     pub(crate) names: OnceLock<Arc<FileNames>>,
+    pub(crate) health: OnceLock<Health>,
     pub(crate) inline_cache: InlineCache,
     /// The connections that may have a large page cache.
     pub(crate) large_caches: PermitQueue,
@@ -116,6 +118,12 @@ pub(crate) struct Shortage {
 }
 
 impl Shared {
+    /// Fails during a quarantine. Reads check this when they start, and again before they return rows,
+    /// because a virtual table may hide the error of a damaged page.
+    pub(crate) fn check_sound(&self) -> quorumlite_base::error::Result<()> {
+        self.health.get().map_or(Ok(()), Health::check_sound)
+    }
+
     /// Checks that a new connection opened the expected files.
     pub(crate) fn check_names(&self) -> quorumlite_base::error::Result<()> {
         self.names.get().map_or(Ok(()), |names| names.check())

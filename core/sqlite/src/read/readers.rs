@@ -28,6 +28,7 @@ use crate::runtime::callbacks::Callbacks;
 use crate::runtime::context::{CallbackScope, ChangeCounters, Purpose};
 use crate::runtime::error::Failure;
 use crate::state::settings::Switches;
+use crate::storage::health::Health;
 use crate::vfs::file_names::FileNames;
 
 /// Concurrent reads (and streams) per core. Having several lets fast reads overtake slow ones.
@@ -64,6 +65,7 @@ impl Readers {
             max_idle: permits,
             opening: Mutex::default(),
             names: OnceLock::new(),
+            health: OnceLock::new(),
             inline_cache: InlineCache::new(),
             large_caches: PermitQueue::new(LARGE_CACHES),
             admission: Admission::new(permits),
@@ -75,6 +77,12 @@ impl Readers {
     pub(crate) fn require_files(&self, names: Arc<FileNames>) {
         // Only set once.
         let _ = self.0.names.set(names);
+    }
+
+    /// Refuses reads while `health` reports damage.
+    pub(crate) fn require_sound(&self, health: Health) {
+        // Only set once.
+        let _ = self.0.health.set(health);
     }
 
     /// Records that the writer committed new planner statistics.
@@ -157,6 +165,7 @@ impl Readers {
             let applied = self.0.applied.load(Ordering::Acquire);
             match read(&pooled.reader.conn) {
                 Ok(rows) => {
+                    self.0.check_sound()?;
                     pooled.check_in();
                     drop(permit);
                     return Ok((rows, applied));
@@ -238,6 +247,7 @@ impl Readers {
     ) -> Result<T> {
         let pooled = self.checkout(deadline, cancel)?;
         let result = work(&pooled.reader.conn);
+        self.0.check_sound()?;
         let reason = pooled.interrupt_reason();
         if result.is_ok() && pooled.reader.conn.is_autocommit() {
             pooled.check_in();

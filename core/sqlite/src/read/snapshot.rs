@@ -474,6 +474,7 @@ impl SnapshotInner {
             if cancel.is(&self.cancel) { cancel } else { &Cancel::child([cancel, &self.cancel]) };
         let running = ActiveRead::begin(deadline, cancel);
         let result = work(reader);
+        let result = self.readers.0.check_sound().map_err(Failure::Node).and(result);
         drop(running);
         if self.shared_readers.lock().count == 0 {
             *self.used.lock() = Some(env::now());

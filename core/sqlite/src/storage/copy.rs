@@ -94,7 +94,7 @@ impl Database {
                 }
             }
         }
-        Ok(())
+        self.health().check_sound()
     }
 
     fn copy_pages(&self, copy: &Path, cancel: &Cancel, progress: &dyn Fn(u64, u64)) -> Result<()> {

@@ -341,18 +341,6 @@ impl Database {
         self.cancellable_content_hash(&Cancel::new())
     }
 
-    /// As [`Database::cancellable_content_hash`], without retries. Calls `begun` once the snapshot is
-    /// taken.
-    ///
-    /// # Errors
-    /// Read errors; `SQLITE_INTERRUPT` if a checkpoint interrupted it.
-    pub fn content_hash_from(&self, begun: impl FnOnce()) -> Result<(String, u64)> {
-        let (deadline, cancel) = (env::now() + HASH_TIME, Cancel::new());
-        self.shared
-            .readers
-            .with_connection(deadline, &cancel, |conn| content_hash::content_hash_from(conn, begun))
-    }
-
     /// Closes everything except the writer, which closes when dropped. Cancels running reads, and
     /// waits for them and for any checkpoint. Later calls fail with `Closed`.
     pub fn close(&self) {

@@ -57,6 +57,15 @@ impl Database {
         self.image_with_wal_limit(MAX_WAL_BYTES)
     }
 
+    /// The main file of a quarantined replica, without a checkpoint. Its pages are inconsistent and
+    /// may change. `None` if the replica is sound.
+    pub fn damaged_image(&self) -> Option<Result<Image>> {
+        self.health().check_sound().err()?;
+        let checkpointer = self.shared.checkpointer.lock();
+        let open = |()| ImageFile::open(&self.shared.files, self.applied(), u64::MAX);
+        Some(checkpointer.check_open().and_then(open).map(|file| Image(Arc::new(file))))
+    }
+
     /// As [`Database::image`], but evicts even protected reads.
     fn urgent_image(&self) -> Result<Image> {
         self.try_image(MAX_WAL_BYTES, Eviction::Always)?.map_or_else(|| self.image(), Ok)
@@ -104,6 +113,7 @@ impl Database {
     fn try_image(&self, bytes: u64, eviction: Eviction) -> Result<Option<Image>> {
         let shared = &self.shared;
         shared.check()?;
+        shared.health.check_sound()?;
         let checkpointer = shared.checkpointer.lock();
         checkpointer.check_open()?;
         if let Some(image) = shared.image() {

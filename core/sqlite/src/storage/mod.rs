@@ -18,3 +18,4 @@ pub(crate) mod integrity;
 pub(crate) mod placeholders;
 pub(crate) mod space;
 pub(crate) mod verify;
+mod scrub;

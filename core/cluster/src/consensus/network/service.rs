@@ -33,7 +33,7 @@ use crate::proto::Method;
 /// Raft's server side.
 pub struct RaftService {
     raft: RaftHandle,
-    incoming: SnapshotReceiver,
+    pub(in crate::consensus) incoming: SnapshotReceiver,
     database: Database,
     /// False while this node is empty and the leader has not admitted it. It may be a member whose
     /// disk was lost: its vote could then elect a leader without the entries that it had
@@ -284,6 +284,9 @@ impl RaftService {
     async fn transfer(&self, body: Bytes) -> Result<Bytes> {
         self.check_admitted()?;
         let request: proto::TransferRequest = codec::decode(body, "a leadership transfer")?;
+        if request.to == self.raft.node_id.as_str() {
+            self.database.health().check_sound()?;
+        }
         let rpc = TransferLeaderRequest::new(
             codec::vote_from_proto(request.from_leader)?,
             NodeId::from(request.to),
@@ -302,10 +305,14 @@ impl RaftService {
         if begin.feature_version != 0 {
             self.feature_versions.check(begin.feature_version)?;
         }
-        if let Some(last) = begin.last_log_id.as_ref().map(codec::log_id_from_proto) {
+        if !begin.requested && let Some(last) = begin.last_log_id.as_ref().map(codec::log_id_from_proto) {
             let leader = codec::vote_from_proto(begin.vote.clone())?;
             if let Err(what) = self.history.check_snapshot(&last, &leader) {
                 return Err(self.stop(leader, what).await);
+            }
+            // Without a sound majority, the damaged replica may be the best copy of some data.
+            if !self.database.health().is_repairable() {
+                self.database.health().check_sound()?;
             }
         }
         let bytes = begin.length;
@@ -325,8 +332,13 @@ impl RaftService {
 
     async fn snapshot_end(&self, body: Bytes) -> Result<Bytes> {
         let arrived = self.incoming.end(body).await?;
+        if let Some(id) = arrived.requested {
+            self.incoming.deliver(id, arrived.snapshot)?;
+            return self.snapshot_response(self.vote());
+        }
         let response =
             self.raft.install_full_snapshot(arrived.vote, arrived.snapshot).await.map_err(fatal)?;
+        self.incoming.remove_seed();
         self.transfers.install(&self.raft.node_id);
         self.snapshot_response(response.vote)
     }

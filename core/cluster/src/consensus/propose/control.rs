@@ -38,11 +38,11 @@ impl ControlEntries {
         }
     }
 
-    /// Makes every replica hash its content at the same index. Leader only.
-    pub(crate) async fn check_replicas(&self) -> Result<()> {
+    /// Makes every replica hash its content at the returned index. Leader only.
+    pub(crate) async fn check_replicas(&self) -> Result<u64> {
         let batch = ProposedBatch { timestamp_us: 0, commands: Vec::new(), check_replicas: true };
         match self.raft.client_write(batch.to_entry()).await {
-            Ok(_) => Ok(()),
+            Ok(response) => Ok(response.log_id.index),
             Err(e) => Err(self.raft.write_error(e)),
         }
     }

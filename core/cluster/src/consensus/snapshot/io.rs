@@ -28,6 +28,10 @@ pub(crate) fn storage_failed(path: &Path, e: std::io::Error) -> Error {
     .with_source(e)
 }
 
+pub(crate) fn not_ready(reason: &str) -> Error {
+    Error::new(ErrorKind::Unavailable, "SNAPSHOT_NOT_READY", reason)
+}
+
 pub(crate) async fn blocking<T: Send + 'static>(
     f: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {

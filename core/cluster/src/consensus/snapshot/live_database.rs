@@ -6,9 +6,10 @@ use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_sqlite::{Database, Image, ImageRequest};
 
-use super::io::blocking;
+use super::io::{blocking, not_ready};
 use super::retention::{LogRetention, RetentionGuard};
 use crate::consensus::apply::queue::ApplyQueue;
+use crate::proto::PagesRequest;
 
 /// The delay after each chunk, which limits a transfer to about 60 MB/s.
 const THROTTLE_DELAY: Duration = Duration::from_millis(3);
@@ -21,11 +22,13 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// A lazy reference to the database. openraft requests a snapshot before it knows that the receiver
 /// is reachable, and treats an error as fatal, so creating this is cheap and infallible.
 pub(crate) struct LiveDatabase {
-    database: Database,
+    pub(super) database: Database,
     queue: ApplyQueue,
     log: LogRetention,
     /// The index reported to openraft.
     index: u64,
+    /// Set if the receiver asked for the transfer, outside Raft.
+    pub(super) request: Option<PagesRequest>,
 }
 
 impl LiveDatabase {
@@ -35,7 +38,7 @@ impl LiveDatabase {
         log: LogRetention,
         index: u64,
     ) -> Self {
-        LiveDatabase { database, queue, log, index }
+        LiveDatabase { database, queue, log, index, request: None }
     }
 
     /// Retains the log that the receiver needs next. `None` if it was purged meanwhile.
@@ -62,8 +65,17 @@ impl LiveDatabase {
     /// Its pages as they are now, or after the write that is being applied.
     ///
     /// # Errors
-    /// `Closed`, or the disk failed.
+    /// `Closed`, `REPLICA_DAMAGED`, a disk failure, or `SNAPSHOT_NOT_READY` if a request cannot be met.
     pub(crate) async fn image(&self) -> Result<Image> {
+        let Some(request) = &self.request else { return self.wait_for_image().await };
+        let wait = Duration::from_millis(request.wait_ms).min(env::FOREVER);
+        match env::timeout(wait, self.wait_for_image()).await.ok().transpose()? {
+            Some(image) if image.applied().index() >= request.min_index => Ok(image),
+            _ => Err(not_ready("reads or an older image keep the donor from taking an image")),
+        }
+    }
+
+    async fn wait_for_image(&self) -> Result<Image> {
         let mut request = ImageRequest::new(&self.database);
         loop {
             // A checkpoint cannot finish during a write, and would only block reads.

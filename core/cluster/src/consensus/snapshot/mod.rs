@@ -3,7 +3,9 @@
 pub(super) mod data;
 pub(super) mod io;
 pub(super) mod live_database;
+pub(super) mod old_copy;
 pub(super) mod progress;
 pub(super) mod receive;
+mod requested;
 pub(super) mod retention;
 pub(super) mod send;

@@ -1,13 +1,11 @@
 //! [`SnapshotReceiver`]: receives a snapshot into a file beside the live database.
 //!
-//! Pages found anywhere in the live database, or left by an interrupted transfer, are not sent
-//! again. A page is identified by 128 bits of its SHA-256.
+//! Pages found anywhere in an old copy, or left by an interrupted transfer, are not sent again.
 
 #[cfg(test)]
 #[path = "receive_tests.rs"]
 mod tests;
 
-use std::collections::HashMap;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
@@ -22,12 +20,12 @@ use quorumlite_base::host::descriptors::above_standard;
 use quorumlite_base::host::disk::require_free_bytes;
 use quorumlite_base::host::{files, private};
 use quorumlite_base::status::SnapshotProgress;
-use quorumlite_sqlite::{Database, Image};
-use sha2::{Digest, Sha256};
-use tokio::sync::Mutex;
+use quorumlite_sqlite::Database;
+use tokio::sync::{Mutex, oneshot};
 
 use super::data::{Snapshot, SnapshotData};
 use super::io::{PAGES_PER_REQUEST, blocking, storage_failed};
+use super::old_copy::{HASH_BUFFER, OldCopy, PageHash, SEED_FILE, page_hash};
 use crate::consensus::apply::queue::{FileGuard, ReadyImage};
 use crate::consensus::types::{SnapshotMeta, StoredMembership, Vote};
 use crate::consensus::{codec, types};
@@ -37,24 +35,10 @@ use crate::proto;
 const FILE: &str = "partial.image";
 /// An older partial file is removed at startup.
 const PARTIAL_TTL: Duration = Duration::from_secs(24 * 3600);
-/// A live database smaller than this, in bytes, is not worth comparing.
-const MIN_DIFF_BYTES: u64 = 256 << 10;
 /// A transfer that is idle for this long is aborted.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Uncompressed bytes of one chunk, at most.
 const MAX_CHUNK: usize = 1 << 20;
-/// Bytes that are read and hashed at once.
-const HASH_BUFFER: usize = 1 << 20;
-
-/// Identifies a page by its content.
-type PageHash = [u8; 16];
-
-/// See [`PageHash`].
-pub(crate) fn page_hash(page: &[u8]) -> PageHash {
-    let mut hash = PageHash::default();
-    hash.copy_from_slice(&Sha256::digest(page)[..16]);
-    hash
-}
 
 /// The receiving side: at most one transfer at a time, a newer one replaces it.
 pub(crate) struct SnapshotReceiver {
@@ -65,10 +49,13 @@ pub(crate) struct SnapshotReceiver {
     progress: Arc<quorumlite_base::sync::Mutex<Option<SnapshotProgress>>>,
     /// The local error that rejected the last chunk.
     last_error: quorumlite_base::sync::Mutex<Option<Error>>,
+    /// The transfer that this node requested, and the task that waits for it.
+    requested: quorumlite_base::sync::Mutex<Option<(u64, oneshot::Sender<Snapshot>)>>,
 }
 
 struct Transfer {
     id: u64,
+    is_requested: bool,
     vote: Vote,
     meta: SnapshotMeta,
     length: u64,
@@ -87,14 +74,15 @@ struct Transfer {
 struct LocalPages {
     /// The pages in the partial file, by position.
     partial: Vec<PageHash>,
-    /// The live database, and where each page is in it.
-    live: Option<(Image, HashMap<PageHash, u64>)>,
+    copies: Vec<OldCopy>,
 }
 
 /// A complete, verified image that is ready to be installed.
 pub(crate) struct Received {
     pub vote: Vote,
     pub snapshot: Snapshot,
+    /// The ID of the transfer, if this node requested it.
+    pub requested: Option<u64>,
 }
 
 impl SnapshotReceiver {
@@ -105,7 +93,8 @@ impl SnapshotReceiver {
         for path in files::list(&dir).map_err(io)? {
             let changed = std::fs::symlink_metadata(&path).and_then(|found| found.modified());
             let age = changed.ok().and_then(|at| env::wall_clock().duration_since(at).ok());
-            if !path.ends_with(FILE) || age.is_none_or(|age| age > PARTIAL_TTL) {
+            let is_stale = !path.ends_with(FILE) || age.is_none_or(|age| age > PARTIAL_TTL);
+            if is_stale && !path.ends_with(SEED_FILE) {
                 files::remove_file(&path).map_err(io)?;
             }
         }
@@ -116,7 +105,14 @@ impl SnapshotReceiver {
             file_lock: Arc::default(),
             progress: Arc::default(),
             last_error: quorumlite_base::sync::Mutex::default(),
+            requested: quorumlite_base::sync::Mutex::default(),
         })
+    }
+
+    /// Deletes the seed after an installation.
+    pub(crate) fn remove_seed(&self) {
+        // There is usually none.
+        _ = files::remove_file(&self.dir.join(SEED_FILE));
     }
 
     /// Where images are collected.
@@ -132,6 +128,28 @@ impl SnapshotReceiver {
     /// Why this node cannot receive a snapshot: a full disk, say.
     pub(crate) fn last_error(&self) -> Option<Error> {
         self.last_error.lock().clone()
+    }
+
+    /// Accepts the transfer `id` outside Raft until the returned receiver is dropped.
+    pub(crate) fn accept_requested(&self, id: u64) -> oneshot::Receiver<Snapshot> {
+        let (sender, receiver) = oneshot::channel();
+        *self.requested.lock() = Some((id, sender));
+        receiver
+    }
+
+    fn is_awaited(&self, id: u64) -> bool {
+        self.requested.lock().as_ref().is_some_and(|(own, to)| *own == id && !to.is_closed())
+    }
+
+    /// Passes the result of the transfer `id` to the task that requested it.
+    pub(crate) fn deliver(&self, id: u64, snapshot: Snapshot) -> Result<()> {
+        let (_, to) = self.requested.lock().take_if(|(own, _)| *own == id).ok_or_else(replaced)?;
+        to.send(snapshot).map_err(|_| replaced())
+    }
+
+    /// Ends the transfer `id` if it is running, and keeps its pages for the next one.
+    pub(crate) async fn abort(&self, id: u64) {
+        self.current.lock().await.take_if(|transfer| transfer.id == id);
     }
 
     fn record_error<T>(&self, result: Result<T>) -> Result<T> {
@@ -164,6 +182,9 @@ impl SnapshotReceiver {
             return Err(codec::malformed("a snapshot"));
         }
         let mut current = self.current.lock().await;
+        if begin.requested && !self.is_awaited(begin.transfer) {
+            return Err(replaced());
+        }
         drop(current.take());
         let file_lock = self.file_lock.clone().try_lock_owned().map_err(|_| installing())?;
         let name = if InjectedBug::TransferIntoLiveFile.is_active() {
@@ -181,11 +202,12 @@ impl SnapshotReceiver {
             }
         });
         let (file, local, file_lock) = self.record_error(opened.await)?;
-        let compare = !local.partial.is_empty() || local.live.is_some();
+        let compare = !local.partial.is_empty() || !local.copies.is_empty();
         *self.progress.lock() =
             Some(SnapshotProgress { total_bytes: length, present_bytes: 0, received_bytes: 0 });
         *current = Some(Transfer {
             id: begin.transfer,
+            is_requested: begin.requested,
             vote,
             meta,
             length,
@@ -282,6 +304,7 @@ impl SnapshotReceiver {
             }
             Ok(Received {
                 vote: transfer.vote,
+                requested: transfer.is_requested.then_some(transfer.id),
                 snapshot: Snapshot {
                     meta: transfer.meta,
                     snapshot: SnapshotData::Received(ReadyImage::new(
@@ -341,34 +364,10 @@ fn open_partial(
         local.partial.extend(part.chunks(page_size).map(page_hash));
         left -= part.len() as u64;
     }
-    // Without an old copy, or while it is being changed too much, all is sent.
-    local.live = match database.image() {
-        Ok(image) if image.len() >= MIN_DIFF_BYTES && image.page_size() as usize == page_size => {
-            let pages = pages_of(&image, page_size)?;
-            Some((image, pages))
-        }
-        Ok(_) => None,
-        Err(e) => {
-            tracing::info!(error = %e, "receiving the snapshot without reusing local pages");
-            None
-        }
-    };
-    let compared = !local.partial.is_empty() || local.live.is_some();
+    local.copies = OldCopy::all(database, &path.with_file_name(SEED_FILE), page_size);
+    let compared = !local.partial.is_empty() || !local.copies.is_empty();
     file.set_len(if compared { length } else { 0 }).map_err(io)?;
     Ok((file, local))
-}
-
-fn pages_of(image: &Image, page_size: usize) -> Result<HashMap<PageHash, u64>> {
-    let mut pages = HashMap::new();
-    let mut offset = 0;
-    while offset < image.len() {
-        let bytes = image.read(offset, HASH_BUFFER)?;
-        for page in bytes.chunks(page_size) {
-            pages.entry(page_hash(page)).or_insert(offset);
-            offset += page.len() as u64;
-        }
-    }
-    Ok(pages)
 }
 
 impl Transfer {
@@ -398,15 +397,9 @@ impl Transfer {
                 .ok()
                 .and_then(|page| self.local.partial.get(page))
                 .is_some_and(|local| local == hash);
-            let live = self
-                .local
-                .live
-                .as_ref()
-                .and_then(|(image, pages)| Some((image, *pages.get(hash)?)));
             if in_place {
                 self.present += self.page_size as u64;
-            } else if let Some((image, from)) = live {
-                let page = image.read(from, self.page_size)?;
+            } else if let Some(page) = self.local_page(hash) {
                 self.put(at, &page)?;
             } else {
                 wanted[i / 8] |= 1 << (i % 8);
@@ -414,6 +407,10 @@ impl Transfer {
             at += self.page_size as u64;
         }
         Ok(wanted)
+    }
+
+    fn local_page(&self, hash: &[u8]) -> Option<Vec<u8>> {
+        self.local.copies.iter().find_map(|copy| copy.page(hash, self.page_size))
     }
 
     fn write(&mut self, chunk: &proto::SnapshotChunk) -> Result<()> {

@@ -64,6 +64,7 @@ impl Source {
             page_size: image.page_size(),
             feature_version: 0,
             directory: Vec::new(),
+            requested: false,
         }
     }
 }

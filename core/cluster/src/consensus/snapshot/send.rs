@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_sqlite::Image;
 use quorumlite_transport::{CallError, Client, Lane, PendingCall};
 
 use super::data::{Snapshot, SnapshotData};
-use super::io::{CHUNK_BYTES, PAGES_PER_REQUEST, blocking};
+use super::io::{CHUNK_BYTES, PAGES_PER_REQUEST, blocking, not_ready};
 use super::live_database::LiveDatabase;
 use super::progress::{Transfer, Transfers};
-use super::receive;
+use super::old_copy::page_hash;
 use crate::consensus::codec;
 use crate::consensus::codec::directory_to_proto;
 use crate::consensus::member::DirectoryId;
@@ -60,10 +60,7 @@ pub(crate) async fn send(
     vote: &Vote,
     snapshot: Snapshot,
 ) -> Result<Vote, CallError> {
-    let not_ready = || {
-        let message = "no snapshot is ready to be sent yet";
-        CallError::NotSent(Error::new(ErrorKind::Unavailable, "SNAPSHOT_NOT_READY", message))
-    };
+    let not_ready = || CallError::NotSent(not_ready("no snapshot is ready to be sent yet"));
     let SnapshotData::Live(live) = snapshot.snapshot else { return Err(not_ready()) };
     let ping = Method::Ping as u32;
     client.call(address, Some(target), Lane::Bulk, ping, Bytes::new(), ANSWER_TIMEOUT).await?;
@@ -74,7 +71,8 @@ pub(crate) async fn send(
     image.check_wal_limit().map_err(CallError::NotSent)?;
     let _retained_for_image = live.retain_log_for(&image);
     let meta = codec::snapshot_meta(image.applied()).map_err(CallError::NotSent)?;
-    let transfer = random_u64().map_err(CallError::NotSent)?;
+    let requested = live.request.as_ref().map(|request| request.transfer);
+    let transfer = requested.map_or_else(random_u64, Ok).map_err(CallError::NotSent)?;
     let begin = proto::SnapshotBegin {
         vote: Some(codec::vote_to_proto(vote)),
         last_log_id: meta.last_log_id.as_ref().map(codec::log_id_to_proto),
@@ -89,6 +87,7 @@ pub(crate) async fn send(
             0
         },
         directory: directory_to_proto(directory),
+        requested: requested.is_some(),
     };
     let progress = transfers.begin(target, image.len());
     let sender = SnapshotSender { client, address, target, transfer, live, image, progress };
@@ -179,6 +178,7 @@ impl SnapshotSender<'_> {
         } else {
             self.send_all().await?;
         }
+        self.live.database.health().check_sound().map_err(CallError::NotSent)?;
         let end = proto::SnapshotEnd { transfer: self.transfer };
         self.post(Method::SnapshotEnd, codec::encode(&end), read).await?.wait().await
     }
@@ -226,7 +226,7 @@ impl SnapshotSender<'_> {
             if more {
                 let bytes = self.read(offset, PAGES_PER_REQUEST * page_size).await?;
                 let (bytes, hashes) = blocking(move || {
-                    let hashes = bytes.chunks(page_size).flat_map(receive::page_hash).collect();
+                    let hashes = bytes.chunks(page_size).flat_map(page_hash).collect();
                     Ok::<(_, Vec<u8>), Error>((bytes, hashes))
                 })
                 .await

@@ -298,6 +298,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let upto = |id: &LogId| Position { term: types::term_of(id), index: id.index };
         self.database.watchdog().replaced(meta.last_log_id.as_ref().map(upto));
         observe(|| Observed::Installing { index: meta.last_log_id.map_or(0, |id| id.index) });
+        self.hashes.clear();
         let applied = self.request(|tx| Work::Install(image, tx)).await.map_err(storage_error)?;
         if applied_log_id(applied.position) != meta.last_log_id {
             let e = Error::new(
