@@ -66,7 +66,7 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     let halted = status.halted.as_ref().map(|halted| &halted.reason);
     let warnings =
         [&status.not_serving, &status.divergence, &status.clock_warning, &status.backup_error];
-    for warning in warnings.into_iter().flatten().chain(halted) {
+    for warning in warnings.into_iter().flatten().chain(&status.damage).chain(halted) {
         line("warning", warning)?;
     }
     for feed in &status.feeds {

@@ -685,8 +685,7 @@ impl Config {
                 ),
             ));
         }
-        if !(1.0..=MAX_TIMEOUT_SECONDS).contains(&self.check_interval.as_secs_f64())
-        {
+        if !(1.0..=MAX_TIMEOUT_SECONDS).contains(&self.check_interval.as_secs_f64()) {
             return Err(Error::config(
                 "CONFIG_LIMIT",
                 format!("check_interval must be 1 to {MAX_TIMEOUT_SECONDS} seconds"),

@@ -65,7 +65,9 @@ impl Handler for Dispatcher {
     }
 
     fn cancels_on_disconnect(&self, method: u32) -> bool {
-        method == Method::Query as u32 || method == Method::RenewLease as u32 || method == Method::RequestPages as u32
+        method == Method::Query as u32
+            || method == Method::RenewLease as u32
+            || method == Method::RequestPages as u32
     }
 }
 

@@ -9,6 +9,7 @@ use quorumlite_sim_disk::calls::BEFORE_SYNC;
 
 use crate::identity::caller;
 use crate::invariants::invariants;
+use crate::probes::equal_state;
 use crate::trace::note;
 use crate::world::world;
 use crate::{kernel, network, rng};
@@ -70,6 +71,11 @@ impl Simulator for Hooks {
             Observed::Purged { upto } => {
                 note!("has purged its log up to {upto}");
                 world().count("purges");
+            }
+            Observed::Quarantined { evidence } => {
+                note!("is quarantined: {evidence}");
+                world().count("quarantines");
+                equal_state::see_quarantine(machine, evidence);
             }
             Observed::Installing { index } => {
                 note!("installs a snapshot at {index}");

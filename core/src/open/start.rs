@@ -40,6 +40,8 @@ pub(super) async fn start(
     // No client may write before the settings are in effect.
     if config.rqlite_defaults
         && let Err(error) = set_rqlite_defaults(&node).await
+        // A quarantined replica cannot read its settings, and must open to be repaired.
+        && core.consensus.database().health().check_sound().is_ok()
     {
         core.shutdown().await;
         return Err(error.context("cannot set rqlite_defaults"));

@@ -16,7 +16,8 @@ use super::dispatcher::{Dispatcher, LazyDispatcher};
 use crate::local::{LocalNode, ReadOptions};
 
 /// The errors after which a read is retried automatically.
-const RETRIED: [&str; 2] = ["BUSY_READ_INTERRUPTED", "BUSY_READ_QUEUE"];
+const RETRIED: [&str; 4] =
+    ["BUSY_READ_INTERRUPTED", "BUSY_READ_QUEUE", "REPLICA_DAMAGED", "SQLITE_IOERR_DATA"];
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 pub(super) struct LiveQuery {

@@ -60,7 +60,11 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     add("quorumlite_diverged", "1 if replicas have diverged.", flag(status.divergence.is_some()));
     add("quorumlite_damaged", "1 if this replica is quarantined.", flag(status.damage.is_some()));
     add("quorumlite_repairs_total", "Repairs of this replica.", Value::Counter(totals.repairs));
-    add("quorumlite_scrub_failures_total", "Content hashes and page checks that did not finish.", Value::Counter(totals.scrub_failures));
+    add(
+        "quorumlite_scrub_failures_total",
+        "Content hashes and page checks that did not finish.",
+        Value::Counter(totals.scrub_failures),
+    );
     add("quorumlite_term", "The Raft term.", gauge(status.term));
     add(
         "quorumlite_commit_index",

@@ -346,7 +346,13 @@ fn is_predecessor(listed: &MemberInfo, directory: DirectoryId) -> bool {
 /// Raft identifies members by name. A node that replaced a member replays old memberships, in which
 /// its name may be the only voter, and would elect itself. Elections start disabled, so there is no
 /// race with this task.
-pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, fast_path: FastPath, health: Health, contact: watch::Receiver<Option<Instant>>) {
+pub(super) async fn follow_membership(
+    raft: Raft,
+    directory: DirectoryId,
+    fast_path: FastPath,
+    health: Health,
+    contact: watch::Receiver<Option<Instant>>,
+) {
     let (mut metrics, mut condition, started) = (raft.server_metrics(), health.watch(), env::now());
     loop {
         let (alone, is_this_node) = {
@@ -362,7 +368,8 @@ pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, fast_p
         };
         fast_path.set_single_node(alone);
         let is_paused = condition.borrow_and_update().is_paused();
-        let is_leaderless = env::since(contact.borrow().unwrap_or(started)) >= PAUSED_ELECTION_DELAY;
+        let is_leaderless =
+            env::since(contact.borrow().unwrap_or(started)) >= PAUSED_ELECTION_DELAY;
         raft.runtime_config().elect(is_this_node && (!is_paused || is_leaderless));
         tokio::select! {
             biased;

@@ -205,7 +205,13 @@ impl Consensus {
             transfers.clone(),
             feature_versions,
         ));
-        env::spawn(leadership::follow_membership(raft.inner.clone(), directory_id, fast_path, database.health().clone(), service.contacts()));
+        env::spawn(leadership::follow_membership(
+            raft.inner.clone(),
+            directory_id,
+            fast_path,
+            database.health().clone(),
+            service.contacts(),
+        ));
         let timer = TickTimer {
             raft: raft.inner.clone(),
             freshness: freshness.clone(),

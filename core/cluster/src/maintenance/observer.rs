@@ -188,7 +188,7 @@ impl Observer {
             halted: self.consensus.database().halted(),
             divergence: self.divergence(),
             damage: damage.map(|e| e.message().to_owned()),
-            space_warning: SPACE,
+            space_warning: self.consensus.database().space_warning(),
         }
     }
 

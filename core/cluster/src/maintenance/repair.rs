@@ -73,8 +73,9 @@ impl ReplicaCheck {
     /// Makes one attempt. Successive values of `attempt` choose different donors.
     async fn take_pages(&self, attempt: usize, wait: Duration) -> Result<(), String> {
         let (database, mut survey) = (self.consensus.database(), self.survey().await);
-        let donors = self.donors(&survey).await;
-        database.health().set_repairable(!donors.is_empty());
+        let is_sound = database.health().check_sound().is_ok();
+        let donors = self.donors(&survey, is_sound).await;
+        database.health().set_repairable(!is_sound && !donors.is_empty());
         if donors.is_empty() {
             return Err(NO_DONOR.to_owned());
         }
@@ -84,21 +85,24 @@ impl ReplicaCheck {
             return Err(format!("no sound member has applied log index {applied} yet"));
         }
         let (donor, pong) = &survey[attempt % survey.len()];
-        let taken = self.consensus.take_pages(donor, pong.applied_index, wait, self.abandoned(donor));
+        let taken =
+            self.consensus.take_pages(donor, pong.applied_index, wait, self.abandoned(donor));
         taken.await.map_err(|e| format!("taking pages from {} failed: {e}", donor.node_id))
     }
 
     /// The IDs of the members whose database may replace this one.
-    async fn donors(&self, survey: &Survey) -> Vec<String> {
+    async fn donors(&self, survey: &Survey, is_sound: bool) -> Vec<String> {
         let is_foreign = self.consensus.database().is_foreign();
         for (_, pong) in survey {
             let reports = self.digests_at(survey, pong.applied_index).await;
-            // Digests do not cover every stored value, so prefer the active engine.
-            let all_foreign = reports.iter().all(|report| report.is_foreign);
-            let candidates = reports.iter().filter(|report| all_foreign || !report.is_foreign);
+            // Digests do not cover every stored value, so foreign donors are a last resort.
+            let accepts_foreign =
+                (is_foreign || !is_sound) && reports.iter().all(|report| report.is_foreign);
+            let candidates = reports.iter().filter(|report| accepts_foreign || !report.is_foreign);
             let donors = candidates.filter(|report| match self.judge(report, &reports) {
                 Verdict::Sound => true,
-                Verdict::Unconfirmed => is_foreign && !report.is_foreign,
+                // A replica that only lags needs no more evidence than for a Raft snapshot.
+                Verdict::Unconfirmed => is_sound || (is_foreign && !report.is_foreign),
                 Verdict::Damaged | Verdict::Split => false,
             });
             let donors: Vec<_> = donors.map(|report| report.node_id.clone()).collect();

@@ -68,6 +68,7 @@ impl Invariants {
                 }
             }
             Observed::Applying(entry) => self.applied.see(entry, &self.committed),
+            Observed::Quarantined { .. } => {}
             Observed::Truncated { .. } | Observed::Purged { .. } | Observed::Installing { .. } => {}
         }
     }

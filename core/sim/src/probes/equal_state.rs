@@ -17,6 +17,12 @@ pub fn see_status(status: &Status) {
     }
 }
 
+/// A repair would hide a determinism bug, so only injected damage may cause a quarantine.
+pub fn see_quarantine(machine: usize, evidence: &str) {
+    let is_injected = world().machine(machine).has_flipped_bits;
+    require!(is_injected, "{} is quarantined: {evidence}", name(machine));
+}
+
 /// Once the cluster is idle, the simulator compares the replicas independently.
 pub fn check_all() {
     let mut hashes = BTreeMap::new();

@@ -134,7 +134,8 @@ impl Writer {
         if let Some(image) = shared.image().filter(|_| is_written) {
             image.end();
         }
-        let emptied = shared.health.check_sound().and_then(|()| shared.truncate(&checkpointer, &gate));
+        let emptied =
+            shared.health.check_sound().and_then(|()| shared.truncate(&checkpointer, &gate));
         // The checkpoint itself may have found the damage.
         let is_damaged = shared.health.check_sound().is_err();
         if !is_damaged && !emptied? {

@@ -341,6 +341,7 @@ impl Producer {
             }
             Ok(())
         })?;
+        self.readers.0.check_sound().map_err(Failure::Node)?;
         let last = head.unwrap_or_else(|| head_of(columns)).like(pending.rows);
         Ok((!*has_sent || !last.is_empty()).then_some((last, index)))
     }
@@ -360,6 +361,7 @@ impl Producer {
                 return Err(Failure::Node(Error::new(ErrorKind::Unavailable, code, "interrupted")));
             }
         };
+        self.readers.0.check_sound().map_err(Failure::Node)?;
         permit.send(batch);
         until(env::now() + self.timeouts.batch);
         Ok(())

@@ -99,7 +99,8 @@ impl Health {
         }
         let mut quarantine = self.quarantine.lock();
         quarantine.is_repairable = false;
-        if let Some(Err(error)) = quarantine.folder.as_deref().map(|dir| store_marker(dir, damage)) {
+        if let Some(Err(error)) = quarantine.folder.as_deref().map(|dir| store_marker(dir, damage))
+        {
             tracing::warn!(%error, "cannot update the quarantine marker");
         }
     }

@@ -305,7 +305,9 @@ impl RaftService {
         if begin.feature_version != 0 {
             self.feature_versions.check(begin.feature_version)?;
         }
-        if !begin.requested && let Some(last) = begin.last_log_id.as_ref().map(codec::log_id_from_proto) {
+        if !begin.requested
+            && let Some(last) = begin.last_log_id.as_ref().map(codec::log_id_from_proto)
+        {
             let leader = codec::vote_from_proto(begin.vote.clone())?;
             if let Err(what) = self.history.check_snapshot(&last, &leader) {
                 return Err(self.stop(leader, what).await);

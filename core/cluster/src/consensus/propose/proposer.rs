@@ -175,7 +175,9 @@ impl Proposer {
     ) -> impl Future<Output = Result<InlineVec<CommandResult>>> {
         let proposed = match self.failure.get().or_else(|| Some(self.database.halted()?.error())) {
             Some(e) => Err(e),
-            None => Ok(self.enqueue(commands, queue_permit)),
+            None => {
+                self.database.health().check_sound().map(|()| self.enqueue(commands, queue_permit))
+            }
         };
         async move {
             let effect = match proposed?.await {

@@ -22,7 +22,7 @@ pub(super) const HASH_BUFFER: usize = 1 << 20;
 pub(super) type PageHash = [u8; 16];
 
 /// See [`PageHash`].
-pub(crate) fn page_hash(page: &[u8]) -> PageHash {
+pub(super) fn page_hash(page: &[u8]) -> PageHash {
     let mut hash = PageHash::default();
     hash.copy_from_slice(&Sha256::digest(page)[..16]);
     hash
@@ -70,7 +70,9 @@ impl OldCopy {
             let mut offsets = HashMap::new();
             for start in (0..len).step_by(HASH_BUFFER) {
                 let bytes = source.read(start, HASH_BUFFER).unwrap_or_default();
-                offsets.extend(bytes.chunks(page_size).map(page_hash).zip((start..).step_by(page_size)));
+                offsets.extend(
+                    bytes.chunks(page_size).map(page_hash).zip((start..).step_by(page_size)),
+                );
             }
             OldCopy { source, offsets }
         };

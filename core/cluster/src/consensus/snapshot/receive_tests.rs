@@ -1,7 +1,7 @@
 use openraft::storage::RaftStateMachine;
 use quorumlite_base::statement::Statement;
 use quorumlite_log::{Log, LogOptions};
-use quorumlite_sqlite::{Command, Entry, EntryKind, Position, Writer};
+use quorumlite_sqlite::{Command, Entry, EntryKind, Image, Position, Writer};
 
 use super::*;
 use crate::consensus::codec::encode;
@@ -114,6 +114,28 @@ async fn arrived(incoming: &SnapshotReceiver, transfer: u64) -> Vec<u8> {
 fn empty(dir: &Path) -> SnapshotReceiver {
     let (database, _writer) = Database::open(&dir.join("node")).unwrap();
     SnapshotReceiver::new(dir.join("incoming"), database).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_requested_transfer_reuses_the_intact_pages_of_a_seed() {
+    let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
+    let image = source.database.image().unwrap();
+    let bytes = image.read(0, image.len() as usize).unwrap();
+    let (seed, mut damaged) = (dir.path().join("incoming").join(SEED_FILE), bytes.clone());
+    std::fs::create_dir(dir.path().join("incoming")).unwrap();
+    damaged[1 << 20] ^= 1;
+    std::fs::write(&seed, &damaged).unwrap();
+    let incoming = empty(dir.path());
+    let begin =
+        |transfer| proto::SnapshotBegin { requested: true, ..source.begin(&image, transfer) };
+    let _awaited = incoming.accept_requested(1);
+    assert!(incoming.begin(begin(1)).await.unwrap());
+    assert_eq!(incoming.begin(begin(2)).await.unwrap_err().code(), "SNAPSHOT_REPLACED");
+    // This page changes after it was indexed.
+    damaged[2 << 20] ^= 1;
+    std::fs::write(&seed, &damaged).unwrap();
+    assert_eq!(difference(&incoming, &image, 1).await, 2);
+    assert!(arrived(&incoming, 1).await == bytes);
 }
 
 #[test]

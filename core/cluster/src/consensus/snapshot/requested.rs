@@ -94,8 +94,10 @@ impl Consensus {
         live.request = Some(request);
         let meta = codec::snapshot_meta(&self.database.applied())?;
         let snapshot = Snapshot { meta, snapshot: SnapshotData::Live(live) };
-        let (address, vote) = (self.membership.address_of(&member), self.raft.current_metrics().vote);
-        let (client, id, directory) = (&self.leadership.client, &member.node_id, member.info.directory);
+        let (address, vote) =
+            (self.membership.address_of(&member), self.raft.current_metrics().vote);
+        let (client, id, directory) =
+            (&self.leadership.client, &member.node_id, member.info.directory);
         let sent = send(client, self.transfers(), &address, id, directory, &vote, snapshot).await;
         sent.map(|_| Bytes::new()).map_err(CallError::into_error)
     }
