@@ -272,29 +272,25 @@ impl Replica {
 
     pub(crate) async fn reach_index(&self, index: u64, deadline: Instant) -> Result<()> {
         let mut applied = self.consensus.apply.applied();
-        let damaged = || self.consensus.database().health().check_sound().err();
+        let cause = || self.removed().or(self.consensus.database().health().check_sound().err());
         match env::timeout_at(deadline, applied.wait_for(|i| *i >= index)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(self.stopped().unwrap_or_else(Error::closed)),
-            Err(_) => Err(self
-                .stopped()
-                .or_else(|| self.removed())
-                .or_else(damaged)
-                .unwrap_or_else(|| {
-                    Error::new(
-                        ErrorKind::Timeout,
-                        "TIMEOUT",
-                        format!(
-                            "this node has applied index {} and did not reach {index} before the \
+            Err(_) => Err(self.stopped().or_else(cause).unwrap_or_else(|| {
+                Error::new(
+                    ErrorKind::Timeout,
+                    "TIMEOUT",
+                    format!(
+                        "this node has applied index {} and did not reach {index} before the \
                          deadline; {}",
-                            self.consensus.database().applied_index(),
-                            self.consensus.service.snapshot_error().map_or_else(
-                                || "it is behind the leader or cut off from it".to_owned(),
-                                |e| format!("it cannot receive the snapshot that it needs: {e}")
-                            )
-                        ),
-                    )
-                })),
+                        self.consensus.database().applied_index(),
+                        self.consensus.service.snapshot_error().map_or_else(
+                            || "it is behind the leader or cut off from it".to_owned(),
+                            |e| format!("it cannot receive the snapshot that it needs: {e}")
+                        )
+                    ),
+                )
+            })),
         }
     }
 }
