@@ -74,6 +74,10 @@ bench-backups: python-release
 bench-load: python-release
 	$(BIN)/python benchmarks/loading.py --megabytes $(MEGABYTES) --dir $(TARGET)
 
+.PHONY: bench-vacuum
+bench-vacuum: python-release
+	$(BIN)/python benchmarks/vacuum.py --dir $(TARGET)
+
 bench-restore: python-release
 	$(BIN)/python benchmarks/backups_lost.py
 

@@ -96,8 +96,6 @@ def actual(folder: Path, expected: sqlite3.Connection) -> Iterator[Script]:
         if file.suffix == ".js":
             constants = re.findall(r"execQuery\(`([^`]*)`\)", text)
             text = "".join(sql for sql in constants if "${" not in sql)
-            # Refused: it may renumber rowids, differently on each node.
-            text = text.replace("VACUUM;", "")
         expected.executescript(text)
         yield Script(file.name, text)
 

@@ -72,6 +72,7 @@ mod session;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod vacuum;
 mod watch;
 mod write_queue;
 

@@ -52,6 +52,7 @@ pub use exec::directives::{
 };
 pub use exec::foreign_keys::ASSERT_FOREIGN_KEYS;
 pub use exec::leases;
+pub use exec::maintenance::Maintenance;
 pub use exec::packed::Repeats;
 pub use exec::precheck::precheck_statements;
 pub use exec::recorded_calls::RecordedCalls;
@@ -61,6 +62,7 @@ pub use feature_versions::{
     WRITE_LOCK_FEATURE_VERSION,
 };
 pub use policy::catalog::journal_mode;
+pub use policy::refusals::sqlite_error;
 pub use read::admission::ReadKind;
 pub use read::permits::Permit;
 pub use read::readers::Readers;
@@ -87,6 +89,7 @@ pub use sql::{
 pub use state::keys::Key;
 pub use state::meta::{Applied, Engine, Position};
 pub use state::record::{CommandResult, result_dropped};
+pub use state::storage_pragmas::NEXT_AUTO_VACUUM;
 pub use storage::check::check_database;
 pub use storage::checkpoint_policy::{CheckpointPolicy, INTERVAL as CHECKPOINT_INTERVAL};
 pub use storage::copy::{check_copy, check_free_space, vacuum_copy};

@@ -51,7 +51,7 @@ impl BoundServer {
     /// Serves with a new handle to `node`, until `core` shuts down or the token is cancelled.
     pub(crate) fn start(self, core: &ClusterCore, node: &LocalNode) -> CancellationToken {
         let BoundServer { listener, server, url, .. } = self;
-        let node = Node::new(node.another_weak());
+        let node = Node::new(node.another_weak().for_http());
         let token = core.stop_servers.child_token();
         let shutdown = token.clone();
         let task = async move {

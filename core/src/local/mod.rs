@@ -42,6 +42,7 @@ struct Handle {
     slot: Slot,
     /// This handle does not keep the node open.
     is_weak: bool,
+    serves_http: AtomicBool,
     /// Holds the name of an in-memory node until `close` is called.
     memory: Mutex<Option<Arc<Claim>>>,
     /// The highest index that reads may have seen. Only other nodes can be behind it.
@@ -75,6 +76,7 @@ impl LocalNode {
                 core,
                 slot,
                 is_weak,
+                serves_http: AtomicBool::new(false),
                 memory: Mutex::new(memory),
                 read_upper_bound: AtomicU64::new(0),
                 queue: Arc::default(),
@@ -100,6 +102,16 @@ impl LocalNode {
     pub(crate) fn another_weak(&self) -> LocalNode {
         let Handle { core, slot, timeout, consistency, .. } = &*self.handle;
         LocalNode::new(core.clone(), slot.clone(), None, (*timeout, *consistency), true)
+    }
+
+    /// Marks a new handle as that of an HTTP server, whose SQL must not write files.
+    pub(crate) fn for_http(self) -> LocalNode {
+        self.handle.serves_http.store(true, Ordering::Release);
+        self
+    }
+
+    pub(crate) fn serves_http(&self) -> bool {
+        self.handle.serves_http.load(Ordering::Acquire)
     }
 
     pub(crate) fn core(&self) -> Result<&Arc<ClusterCore>> {

@@ -9,7 +9,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::Error;
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::{ClusterCore, ExternalId, GroupedWrite, WaitLimits};
-use quorumlite_sqlite::{CommandResult, Key, leases};
+use quorumlite_sqlite::{CommandResult, Key, Maintenance, leases};
 
 use super::{LocalNode, WriteOptions};
 use crate::protocol::{Claim, ClaimAction};
@@ -40,6 +40,9 @@ impl LocalNode {
         let core = self.core()?;
         if statements.is_empty() {
             return Ok(Vec::new());
+        }
+        if let Some(maintenance) = Maintenance::of(&statements) {
+            return self.maintain(maintenance?, &statements, limits, id).await;
         }
         let key = key.as_deref().map(|key| Key::of_write(key, &statements)).transpose()?;
         let started = env::now();

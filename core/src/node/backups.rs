@@ -164,7 +164,7 @@ impl Node {
     /// The file is only read, and may be compressed with gzip. Content that cannot be replicated is
     /// rejected before anything changes. The file goes through the log, so each node temporarily
     /// needs about four times its size in free space. At the end, writes pause for about the time
-    /// of two copies. Members, settings and idempotency keys are kept. Any
+    /// of two copies. Members and settings are kept, but not idempotency keys. Any
     /// [warnings about the settings](Node::load_warnings) are logged and returned.
     ///
     /// # Errors

@@ -44,6 +44,8 @@ type Dropped = (String, u64, Vec<String>);
 
 pub(super) struct Loader<R> {
     source: Statements<R>,
+    /// A statement that waits for the commit of those before it.
+    held: Option<ScriptStatement>,
     settings: Settings,
     virtual_tables: VirtualTables,
     temporary: TemporaryTables,
@@ -76,6 +78,7 @@ impl<R: Read> Loader<R> {
     pub(super) fn new(script: R) -> Loader<R> {
         Loader {
             source: Statements::new(script),
+            held: None,
             settings: Settings::new(false),
             virtual_tables: VirtualTables::default(),
             temporary: TemporaryTables::default(),
@@ -98,6 +101,10 @@ impl<R: Read> Loader<R> {
 
     /// The next step, or `None` at the end.
     pub(super) fn next(&mut self) -> Result<Option<Next>> {
+        if let Some(ScriptStatement { sql, line }) = self.held.take() {
+            self.push(sql.into(), line);
+            return Ok(Some(Next::Write(self.part(true))));
+        }
         while !self.ended {
             let Some(ScriptStatement { sql, line }) = self.source.next()? else {
                 self.ended = true;
@@ -116,6 +123,14 @@ impl<R: Read> Loader<R> {
             };
             if !self.has_writes() && reads(&sql) {
                 return Ok(Some(Next::Read(ScriptStatement { sql, line })));
+            }
+            if !self.in_transaction && quorumlite_sqlite::Maintenance::parse(&sql).is_some() {
+                self.temporary.end()?;
+                match self.has_writes() {
+                    true => self.held = Some(ScriptStatement { sql, line }),
+                    false => self.push(sql.into(), line),
+                }
+                return Ok(Some(Next::Write(self.part(true))));
             }
             let was_split = self.is_split;
             let ends = self.take(sql, line).map_err(|e| e.context(format_args!("line {line}")))?;

@@ -1,8 +1,9 @@
-//! Calls a session's authorizer for statements that SQLite may never see: transaction control and
-//! PRAGMAs.
+//! Calls a session's authorizer for statements that SQLite may never see: transaction control,
+//! PRAGMAs and VACUUM.
 
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::Maintenance;
 use quorumlite_sqlite::callbacks::{Action, Authorization, Callbacks};
 
 use super::control::{Control, control};
@@ -11,6 +12,7 @@ use super::pragmas::pragma;
 // <https://www.sqlite.org/c3ref/c_alter_table.html>
 const PRAGMA: i32 = 19;
 const TRANSACTION: i32 = 22;
+const ATTACH: i32 = 24;
 const SAVEPOINT: i32 = 32;
 
 const SQLITE_AUTH: i32 = 23;
@@ -29,7 +31,15 @@ pub(super) async fn is_ignored(callbacks: &Callbacks, sql: &str) -> Result<bool>
         Some(Control::RollbackTo(name)) => (SAVEPOINT, "ROLLBACK".into(), Some(name)),
         None => match pragma(sql).transpose()? {
             Some(pragma) => (PRAGMA, pragma.name, pragma.value),
-            None => return Ok(false),
+            None => match Maintenance::parse(sql).transpose()? {
+                // SQLite attaches the new file.
+                Some(Maintenance::Vacuum) => (ATTACH, String::new(), None),
+                Some(Maintenance::VacuumInto(_)) => {
+                    let message = "an authorizer cannot check VACUUM INTO: use backup()";
+                    return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_VACUUM", message));
+                }
+                _ => return Ok(false),
+            },
         },
     };
     let answer = blocking::run(move || {

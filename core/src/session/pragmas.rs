@@ -86,7 +86,6 @@ const STORED: &[StoredPragma] = &[
     stored("mmap_size", Kind::Number, 0, true),
     stored("temp_store", Kind::Choice(&["default", "file", "memory"]), 0, false),
     stored("locking_mode", Kind::Name(&["normal", "exclusive"]), 0, true),
-    stored("secure_delete", Kind::Choice(&["off", "on", "fast"]), 0, true),
     stored("threads", Kind::Number, 0, true),
     stored("analysis_limit", Kind::Number, 0, true),
     stored("soft_heap_limit", Kind::Number, 0, true),
@@ -113,7 +112,6 @@ const FIXED: &[(&str, Kind, i64)] = &[
     ("legacy_alter_table", Kind::Switch, 0),
     ("ignore_check_constraints", Kind::Switch, 0),
     ("case_sensitive_like", Kind::Switch, 0),
-    ("auto_vacuum", Kind::Choice(&["none", "full", "incremental"]), 0),
     ("page_size", Kind::Number, 4096),
     ("encoding", Kind::Name(&["utf-8"]), 0),
 ];
@@ -213,9 +211,7 @@ impl Settings {
         if let Some((_, kind, holds)) = FIXED.iter().find(|(fixed, ..)| *fixed == name) {
             return match value {
                 None if name == "case_sensitive_like" => Ok(nothing()),
-                None if matches!(name, "page_size" | "auto_vacuum" | "encoding") => {
-                    Ok(PragmaAction::ReadLocal)
-                }
+                None if matches!(name, "page_size" | "encoding") => Ok(PragmaAction::ReadLocal),
                 None => Ok(PragmaAction::Rows(one(name, kind.shown(*holds)))),
                 Some(value) if kind.parsed(value) == Some(*holds) => Ok(nothing()),
                 Some(_) => Err(fixed(name)),
@@ -225,6 +221,8 @@ impl Settings {
             _ if CONTENT.contains(&name) || name.starts_with(PRAGMA_PREFIX) => {
                 value.map_or(PragmaAction::Read, |_| PragmaAction::Write)
             }
+            ("auto_vacuum" | "secure_delete", None) => PragmaAction::ReadLocal,
+            ("auto_vacuum" | "secure_delete" | "incremental_vacuum", _) => PragmaAction::Write,
             ("schema_version", Some(_)) => return Err(fixed(name)),
             _ if READ.contains(&name) => PragmaAction::Read,
             _ if READ_LOCAL.contains(&name) => PragmaAction::ReadLocal,
@@ -268,8 +266,7 @@ impl Settings {
                 return Err(no_encryption());
             }
             _ if name.starts_with("cipher_") => return Err(no_encryption()),
-            // Ignore unknown PRAGMAs, as SQLite does, and also optimize, shrink_memory and
-            // incremental_vacuum.
+            // Ignore unknown PRAGMAs, as SQLite does, and also optimize and shrink_memory.
             _ => nothing(),
         })
     }

@@ -11,8 +11,8 @@ use quorumlite_cluster::consensus::stopped_maybe_applied;
 use quorumlite_cluster::{ExternalId, WaitLimits};
 use quorumlite_sqlite::callbacks::Callbacks;
 use quorumlite_sqlite::{
-    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, Verb, last_insert_rowid_directive,
-    mentions,
+    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, Maintenance, Verb,
+    last_insert_rowid_directive, mentions,
 };
 
 use super::counters::Replaced;
@@ -135,7 +135,7 @@ impl LocalSession {
         let Inner { node, options, closing, .. } = &*self.inner;
         let skipped = before.len();
         let all: Arc<[_]> = before.into_iter().chain(statements).collect();
-        if !callbacks.has_hooks() {
+        if !callbacks.has_hooks() || Maintenance::of(&all).is_some() {
             let limits = WaitLimits {
                 deadline: node.deadline(options.timeout),
                 busy_timeout: Some(busy_timeout),

@@ -136,7 +136,7 @@ async fn a_session_sees_the_conflicting_row() {
         assert!(error.index() > Some(index), "{error:?}");
     }
     // A write that never reached the log has no index.
-    let refused = follower.execute("VACUUM", ()).await.unwrap_err();
+    let refused = follower.execute("DETACH other", ()).await.unwrap_err();
     assert_eq!(refused.index(), None);
     close(nodes).await;
 }

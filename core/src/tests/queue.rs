@@ -33,7 +33,7 @@ async fn queued_writes_keep_their_order_and_fail_independently() {
             writes.push(node.enqueue(INSERT, params![value]).await.unwrap());
             if value % 100 == 50 {
                 // The first is rejected locally, the others by every replica.
-                for wrong in ["VACUUM", "INSERT INTO nowhere VALUES (?)", INSERT] {
+                for wrong in ["DETACH other", "INSERT INTO nowhere VALUES (?)", INSERT] {
                     writes.push(node.enqueue(wrong, params![value]).await.unwrap());
                 }
             }

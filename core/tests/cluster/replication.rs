@@ -47,7 +47,7 @@ async fn errors_of_a_forwarded_statement_arrive_unchanged() {
     let e = follower.execute("INSERT INTO t VALUES (1)", ()).await.unwrap_err();
     assert_eq!((e.kind(), e.code()), (ErrorKind::Constraint, "SQLITE_CONSTRAINT_UNIQUE"));
     assert_eq!(e.sqlite_code(), Some(2067));
-    let e = follower.execute("VACUUM", ()).await.unwrap_err();
+    let e = follower.execute("DETACH other", ()).await.unwrap_err();
     assert_eq!(e.kind(), ErrorKind::Forbidden);
     cluster.close().await;
 }

@@ -53,6 +53,7 @@ async fn a_cluster_bootstraps_from_a_file() {
         assert_eq!(count(node, "SELECT max(n) FROM log").await, 3);
         assert_eq!(count(node, "PRAGMA user_version").await, 5);
         assert_eq!(count(node, "PRAGMA page_size").await, 4096);
+        assert_eq!(count(node, "PRAGMA auto_vacuum").await, 1);
     }
     let before = equal_content(&[&first, &others[0], &others[1]]).await;
     // Reopen with the same options.

@@ -59,8 +59,10 @@ async fn a_file_replaces_the_content_of_a_cluster_from_any_node() {
         // Cluster settings survive the load.
         assert_eq!(count(node, "PRAGMA quorumlite_foreign_keys").await, 0);
     }
-    // Applied before, so it is not applied to the new content, which has no such table.
+    // The load undid the keyed write, so the same key applies it again.
+    nodes[0].execute("CREATE TABLE old(a)", ()).await.unwrap();
     nodes[0].execute_with(once(), key()).await.unwrap();
+    assert_eq!(count(&nodes[0], "SELECT count(*) FROM old").await, 1);
     nodes[1].execute("INSERT INTO big VALUES (1, NULL)", ()).await.unwrap();
     let before = equal_content(&[&nodes[0], &nodes[1], &nodes[2]]).await;
     for node in &nodes {

@@ -21,3 +21,4 @@ mod stores;
 mod stores_failing;
 #[path = "../support/mod.rs"]
 mod support;
+mod vacuum;

@@ -198,13 +198,7 @@ async fn a_forbidden_statement_is_refused_before_it_is_proposed() {
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     // Raft's reported log position may lag behind a response.
     let before = node.status().unwrap().applied_index;
-    for sql in [
-        "BEGIN",
-        "ATTACH 'x' AS x",
-        "VACUUM",
-        "PRAGMA foreign_keys = OFF",
-        "CREATE TEMP TABLE x(a)",
-    ] {
+    for sql in ["BEGIN", "ATTACH 'x' AS x", "PRAGMA foreign_keys = OFF", "CREATE TEMP TABLE x(a)"] {
         let error = node.execute(sql, ()).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Forbidden, "{sql}");
         let error = node.execute_batch(["INSERT INTO t VALUES (1)", sql]).await.unwrap_err();

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::Instrument;
 
+use super::catch_up::CatchUp;
 use super::failure::Failure;
 use super::leadership::step_down;
 use super::network::addresses::Addresses;
@@ -30,6 +31,9 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 const BACKUP_RETENTION_FACTOR: u64 = 8;
 /// The same for a slow follower, which then gets a snapshot.
 const FOLLOWER_RETENTION_FACTOR: u64 = 8;
+/// It gets one sooner if the log exceeds this multiple of the database, and [`SMALL_LOG_BYTES`].
+const DATABASE_FACTOR: u64 = 4;
+const SMALL_LOG_BYTES: u64 = 64 << 20;
 
 /// State kept between purges.
 #[derive(Default)]
@@ -62,10 +66,21 @@ pub(super) struct CompactionTask {
 }
 
 impl Compaction {
-    pub(super) fn start(task: CompactionTask) -> Compaction {
+    pub(super) fn start(task: CompactionTask, queued_index: watch::Receiver<u64>) -> Compaction {
         let (stop, stopped) = watch::channel(false);
         let keep_from = Arc::new(AtomicU64::new(u64::MAX));
-        let running = env::spawn(task.run(stopped, keep_from.clone()).in_current_span());
+        let (raft, log, database) = (task.raft.clone(), task.log.clone(), task.database.clone());
+        let catch_up = CatchUp { raft, log, database, queued_index }.run();
+        let compaction = task.run(stopped, keep_from.clone());
+        let both = async move {
+            let mut compaction = std::pin::pin!(compaction);
+            tokio::select! {
+                biased;
+                () = &mut compaction => {}
+                () = catch_up => compaction.await,
+            }
+        };
+        let running = env::spawn(both.in_current_span());
         Compaction { stop, task: Mutex::new(Some(running)), keep_from }
     }
 
@@ -218,9 +233,11 @@ impl CompactionTask {
         if behind.is_empty() {
             return false;
         }
+        let limit = (DATABASE_FACTOR * self.database.file_bytes())
+            .max(SMALL_LOG_BYTES)
+            .min(self.max_log_bytes.saturating_mul(FOLLOWER_RETENTION_FACTOR));
         // If a follower is faster than the writers, the log at most doubles while it catches up.
-        if size.saturating_sub(2 * purges.backlog) / FOLLOWER_RETENTION_FACTOR <= self.max_log_bytes
-        {
+        if size.saturating_sub(2 * purges.backlog) <= limit {
             return true;
         }
         if !self.retention.is_abandoned(requested) {

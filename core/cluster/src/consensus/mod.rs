@@ -2,6 +2,7 @@
 //! the state machine hands committed entries to SQLite, the read barrier makes reads linearizable.
 
 mod apply;
+mod catch_up;
 mod clock;
 pub mod codec;
 mod compaction;

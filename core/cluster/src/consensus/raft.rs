@@ -191,7 +191,7 @@ impl Consensus {
             applied: apply.applied(),
             max_log_bytes,
         };
-        let compaction = span.in_scope(|| Compaction::start(task));
+        let compaction = span.in_scope(|| Compaction::start(task, apply.queued_index()));
         env::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_metrics()));
         let change_lock = Arc::<tokio::sync::Mutex<()>>::default();
         env::spawn(membership::complete_changes(raft.clone(), change_lock.clone()));

@@ -62,7 +62,9 @@ impl Loader {
         }
         check(self.replica.node_id(), self.consensus.database().free_bytes(), step.disk_bytes())?;
         let _admission = match step.act {
-            LoadAction::Install { .. } => self.arbiter.admit_eventually().await?,
+            LoadAction::Install { .. } | LoadAction::Vacuum => {
+                self.arbiter.admit_eventually().await?
+            }
             _ => Admission::Exempt,
         };
         self.consensus.control.load(step).await

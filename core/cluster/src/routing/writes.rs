@@ -12,7 +12,7 @@ use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_sqlite::leases::is_claim;
 use quorumlite_sqlite::{Key, Step, precheck_statements, too_complex};
-use tokio::sync::oneshot;
+use tokio::sync::{RwLockReadGuard, oneshot};
 
 use super::deadline::{WaitLimits, deadline, deadline_exceeded};
 use super::leader::{MAX_ATTEMPT, Request, Router, is_transient, maybe_applied, replaced};
@@ -105,6 +105,14 @@ impl Writes {
             self.consensus.database().note_claim(results.last().map_or(0, |last| last.index));
         }
         Ok(results)
+    }
+
+    /// Waits for this node's earlier transactions, for a write that is not a command.
+    ///
+    /// # Errors
+    /// `Busy` (`SQLITE_BUSY`), or the error that stopped this node.
+    pub async fn turn(&self, limits: &mut WaitLimits) -> Result<RwLockReadGuard<'_, ()>> {
+        self.arbiter.queue.share(limits).await
     }
 
     /// Repeats `attempt` as far as `limits` allow. `unknown`: the write may already be in the log.

@@ -26,6 +26,7 @@ pub(super) enum Kind {
     Read,
     Write,
     /// It changes the state of a connection: BEGIN, a savepoint, a PRAGMA or a temporary table.
+    /// Also VACUUM, which cannot share a log entry.
     Connection,
     /// COMMIT or ROLLBACK.
     TransactionEnd,
@@ -121,7 +122,7 @@ fn classify(sql: &str) -> Result<Kind, Error> {
         Verb::Read => Kind::Read,
         Verb::Change => Kind::Write,
         _ if sql.is_empty() => Kind::Blank,
-        _ if is(&["BEGIN", "SAVEPOINT", "RELEASE"]) => Kind::Connection,
+        _ if is(&["BEGIN", "SAVEPOINT", "RELEASE", "VACUUM"]) => Kind::Connection,
         _ if is(&["ROLLBACK"]) && tokens(sql).any(|word| is_one_of(word, &["TO"])) => {
             Kind::Connection
         }
@@ -150,7 +151,7 @@ fn classify_pragma(sql: &str) -> Result<Kind, Error> {
     }
     let inspects = ["info", "_list", "integrity_check", "quick_check", "foreign_key_check"];
     let sets = has_value && !inspects.into_iter().any(|suffix| name.ends_with(suffix));
-    Ok(if sets { Kind::Connection } else { Kind::Read })
+    Ok(if sets || name == "incremental_vacuum" { Kind::Connection } else { Kind::Read })
 }
 
 /// Whether `sql` calls a function that reports on the connection's earlier writes.

@@ -39,6 +39,21 @@ async fn wait_for_reads(server: &Server, count: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn vacuum_runs_in_a_list_but_writes_no_file() {
+    let server = start().await;
+    let path = server.users_file().with_file_name("copy.db");
+    let into = format!("VACUUM INTO '{}'", path.display());
+    let list = json!([INSERT, "VACUUM", "PRAGMA incremental_vacuum", into]);
+    let answers = results(&server, "/db/execute", list).await;
+    let failed = [0, 1, 2, 3].map(|i: usize| answers[i]["error"].is_string());
+    assert_eq!(failed, [false, false, false, true], "{answers}");
+    let reply = server.request("POST", "/db/load").body(into).send().await;
+    assert_eq!(reply.json()["results"][0]["code"], "FORBIDDEN_VACUUM");
+    assert!(!path.exists());
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn query_changes_nothing() {
     let server = start().await;
     let before = log_index(&server);

@@ -24,6 +24,7 @@ const CREATE_EFFECTS: &str = "CREATE TABLE IF NOT EXISTS effects(position)";
 pub async fn step(client: &Client) -> Option<()> {
     let writer = client.expecting(REFUSALS);
     match rng::below(4) {
+        0 if rng::one_in(4) => _ = tokio::join!(client.write("VACUUM"), consume(client)),
         0 => _ = writer.call("a generated transaction", transact(&writer)).await,
         1 => _ = tokio::join!(write(&writer), write(&writer), write(&writer)),
         _ => _ = tokio::join!(write(&writer), consume(client), write(&writer)),

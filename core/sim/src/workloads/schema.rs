@@ -19,6 +19,8 @@ const CHANGES: &[&[&str]] = &[
          UPDATE shapes SET luck = random() WHERE rowid = (SELECT rowid FROM shapes WHERE luck > 0 LIMIT 1);
        END"],
     &["ANALYZE shapes"],
+    &["VACUUM"],
+    &["PRAGMA auto_vacuum = FULL"],
     &[
         "CREATE TABLE rebuilt(number, luck DEFAULT (random()))",
         "INSERT INTO rebuilt SELECT number, luck FROM shapes",

@@ -174,8 +174,7 @@ fn rewrite(
         .and_then(|main| check_free_space(&main, size.cast_unsigned()))
         .map_err(|e| disk_error("write", main, e))?;
     // Statement limits assume this page size.
-    internal::batch(conn, "PRAGMA page_size = 4096; PRAGMA auto_vacuum = NONE")
-        .map_err(&refused)?;
+    internal::batch(conn, "PRAGMA page_size = 4096").map_err(&refused)?;
     // This applies to the copy. A load deletes it, and `adopt` syncs it when it is complete.
     internal::batch(conn, "PRAGMA synchronous = OFF").map_err(&refused)?;
     vacuum_replica_into(conn, main).map_err(&refused)?;

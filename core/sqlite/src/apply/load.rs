@@ -2,7 +2,7 @@
 //!
 //! The file's chunks collect in an internal table, so members that join or restart meanwhile have
 //! them too. After the last chunk each replica assembles the file, adds its internal tables and
-//! swaps it in. A crash leaves either the old or the new database.
+//! swaps it in. A crash leaves either the old or the new database. A VACUUM uses the same swap.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -21,6 +21,7 @@ use crate::apply::load_step::{
 };
 use crate::apply::writer::{Writer, connection, voided};
 use crate::exec::connection::prepare_to_check;
+use crate::feature_versions::MAINTENANCE_FEATURE_VERSION;
 use crate::feeds::operations::record_load;
 use crate::feeds::store::Origin;
 use crate::runtime::internal;
@@ -28,6 +29,7 @@ use crate::runtime::internal::{INTERNAL_PREFIX, node_error};
 use crate::state::meta;
 use crate::state::meta::{Applied, Position};
 use crate::state::record::CommandResult;
+use crate::state::storage_pragmas::AUTO_VACUUM_KEY;
 use crate::storage::copy::{check_cancelled, set_journal_mode, with_copy};
 use crate::storage::image::verify_metadata;
 use crate::storage::integrity;
@@ -37,11 +39,22 @@ use crate::watchdog::commit_guard::RolledBack;
 
 /// The table of chunks. It exists only during a load.
 const TABLE: &str = "_quorumlite_load";
+const KEY_TABLES: [&str; 2] = ["_quorumlite_keys", "_quorumlite_key_order"];
 
 impl Entry {
     /// Whether the entry replaces the database file, and so must be applied alone.
     fn installs(&self) -> bool {
-        matches!(&self.kind, EntryKind::Load(LoadStep { act: LoadAction::Install { .. }, .. }))
+        let EntryKind::Load(step) = &self.kind else { return false };
+        matches!(step.act, LoadAction::Install { .. } | LoadAction::Vacuum)
+    }
+
+    /// Storage PRAGMAs read the stored feature version, which changes at the end of a transaction.
+    fn ends_transaction(&self) -> bool {
+        self.installs()
+            || matches!(
+                self.kind,
+                EntryKind::FeatureVersion(MAINTENANCE_FEATURE_VERSION..) | EntryKind::Engine { .. }
+            )
     }
 }
 
@@ -52,7 +65,20 @@ impl Writer {
     /// As [`Writer::apply`].
     pub(crate) fn apply_all(&mut self, entries: &[Entry]) -> Result<Vec<Vec<CommandResult>>> {
         let mut results = Vec::with_capacity(entries.len());
-        for part in entries.split_inclusive(Entry::installs) {
+        if let Err(error) = self.apply_parts(entries, &mut results) {
+            let indexes = entries.iter().map(|entry| entry.position.index);
+            self.pause.committed.extend(indexes.zip(results));
+            return Err(error);
+        }
+        Ok(results)
+    }
+
+    fn apply_parts(
+        &mut self,
+        entries: &[Entry],
+        results: &mut Vec<Vec<CommandResult>>,
+    ) -> Result<()> {
+        for part in entries.split_inclusive(Entry::ends_transaction) {
             match part.split_last().filter(|(last, _)| last.installs()) {
                 None => results.extend(self.apply_entries(part)?),
                 Some((last, before)) => {
@@ -61,25 +87,25 @@ impl Writer {
                 }
             }
         }
-        Ok(results)
+        Ok(())
     }
 
-    /// Installs the loaded file. The result is the same on every replica.
+    /// Installs the loaded or vacuumed file. The result is the same on every replica.
     fn load(&mut self, entry: &Entry) -> Result<CommandResult> {
         let (at, kind) = (entry.position, &entry.kind);
-        let EntryKind::Load(LoadStep { load, act: LoadAction::Install { chunks } }) = kind else {
+        let EntryKind::Load(step) = kind else {
             return Err(node_error("APPLY_OUT_OF_ORDER", "this entry installs nothing"));
         };
         let answer = if self.voids.contains(&at.index) {
             Err(voided())
-        } else if let Some(answer) = self.is_complete(*load, *chunks)? {
+        } else if let Some(answer) = self.known_result(step)? {
             answer
         } else {
             self.mark.begin(at.index, at.index);
             // No time limit, since the duration depends on the disk.
             self.mark.allow(u64::MAX);
             self.mark.command(Some(at.index));
-            let replaced = self.replace(at, *load, *chunks);
+            let replaced = self.replace(at, step);
             self.mark.command(None);
             match replaced? {
                 Ok(()) => return Ok(Ok(Vec::new())),
@@ -87,18 +113,22 @@ impl Writer {
             }
         };
         // The log may contain a duplicate of this step.
-        let step = LoadStep { load: *load, act: LoadAction::Abandon };
+        let step = LoadStep { load: step.load, act: LoadAction::Abandon };
         self.apply_entries(&[Entry { position: at, kind: EntryKind::Load(step) }])?;
         Ok(answer.map_err(|e| e.with_index(at.index)))
     }
 
-    fn replace(&mut self, at: Position, load: u64, chunks: u64) -> Result<Result<()>> {
+    fn replace(&mut self, at: Position, step: &LoadStep) -> Result<Result<()>> {
         let (shared, cancel) = (self.shared.clone(), Cancel::new());
         let image = shared.files.incoming.clone();
         let index = at.index;
         self.voids.extend(shared.watchdog.begin(connection(&self.conn)?, index..=index));
+        if self.voids.contains(&index) {
+            shared.watchdog.rolled_back();
+            return Ok(Err(voided()));
+        }
         shared.watchdog.replaces(Some(cancel.clone()));
-        let made = self.build_image(&image, at, load, chunks, &cancel);
+        let made = self.build_image(&image, at, step, &cancel);
         shared.watchdog.replaces(None);
         let lock = match made {
             Ok(Ok(lock)) if shared.watchdog.may_commit()? => lock,
@@ -106,12 +136,16 @@ impl Writer {
                 shared.watchdog.rolled_back();
                 return remove_with_journals(&image).map(|()| Err(refusal));
             }
-            other => match shared.watchdog.rolled_back() {
-                RolledBack::Voided => {
-                    return remove_with_journals(&image).map(|()| Err(voided()));
-                }
-                _ => return Err(other.err().unwrap_or_else(Error::closed)),
-            },
+            other => {
+                let (reason, error) = (shared.watchdog.rolled_back(), other.err());
+                // After a full disk, this returns the space before the node pauses.
+                remove_with_journals(&image)?;
+                return match reason {
+                    RolledBack::Voided => Ok(Err(voided())),
+                    RolledBack::Abandoned => Err(Error::closed()),
+                    RolledBack::Normally => Err(error.unwrap_or_else(Error::closed)),
+                };
+            }
         };
         self.swap_with_retries(&image, &lock).map(|_| Ok(()))
     }
@@ -121,10 +155,37 @@ impl Writer {
         &self,
         image: &Path,
         at: Position,
-        load: u64,
-        chunks: u64,
+        step: &LoadStep,
         cancel: &Cancel,
     ) -> Result<Result<Arc<FileLock>>> {
+        let mut applied = Applied { position: Some(at), ..self.applied.clone() };
+        applied.note_write(at.index, 0);
+        let built = match step.act {
+            LoadAction::Install { chunks, base } => {
+                let keeps_keys =
+                    base.is_some() || applied.feature_version() < MAINTENANCE_FEATURE_VERSION;
+                self.build_loaded(image, &applied, step.load, chunks, keeps_keys, cancel)?
+            }
+            _ => self.build_vacuumed(image, &applied, step.load, cancel)?,
+        };
+        self.shared.check()?;
+        // The new file would give damaged content valid checksums.
+        self.shared.health.check_sound()?;
+        match built {
+            Ok(()) => self.prepare_image(image, &verify_metadata(image)?).map(Ok),
+            Err(refusal) => Ok(Err(refusal)),
+        }
+    }
+
+    fn build_loaded(
+        &self,
+        image: &Path,
+        applied: &Applied,
+        load: u64,
+        chunks: u64,
+        keeps_keys: bool,
+        cancel: &Cancel,
+    ) -> Result<Result<()>> {
         let conn = connection(&self.conn)?;
         assemble(conn, image, chunks, cancel)?;
         let problems = with_copy(image, cancel, prepare_to_check, integrity::problems);
@@ -137,23 +198,29 @@ impl Writer {
             verify_assembled(conn, image, chunks)?;
             return Ok(Err(damaged(&problem)));
         }
-        let mut applied = Applied { position: Some(at), ..self.applied.clone() };
-        applied.note_write(at.index, 0);
         with_copy(image, cancel, prepare_to_check, |copy| {
-            copy_internal_tables(conn, copy, &applied, load)
-        })?;
-        self.shared.check()?;
-        self.prepare_image(image, &verify_metadata(image)?).map(Ok)
+            copy_internal_tables(conn, copy, applied, load, keeps_keys).map(Ok)
+        })
     }
 
-    /// `None` if all chunks are present and not yet installed; otherwise the command's result.
-    fn is_complete(&self, load: u64, chunks: u64) -> Result<Option<CommandResult>> {
-        let (conn, name) = (connection(&self.conn)?, load.cast_signed());
+    /// The result of a step that is refused or repeated; `None` if the file is to be replaced.
+    fn known_result(&self, step: &LoadStep) -> Result<Option<CommandResult>> {
+        let LoadAction::Install { chunks, base } = step.act else {
+            return self.known_vacuum_result(step.load);
+        };
+        let (conn, name) = (connection(&self.conn)?, step.load.cast_signed());
         if meta::integer(conn, LOADED)? == Some(name) {
             return Ok(Some(Ok(Vec::new())));
         }
         if meta::integer(conn, IN_PROGRESS)? != Some(name) {
             return Ok(Some(Err(superseded())));
+        }
+        // Before the write lock existed, writes did not change the data version.
+        if base
+            .is_some_and(|base| base != self.applied.data_version || !self.applied.has_write_lock())
+        {
+            let message = "another write changed the database meanwhile, so nothing was applied";
+            return Ok(Some(Err(Error::new(ErrorKind::Conflict, "CONFLICT", message))));
         }
         // Chunk numbers start at 0.
         let sql = "SELECT count(*), max(number) FROM _quorumlite_load";
@@ -210,6 +277,7 @@ fn copy_internal_tables(
     new: &Connection,
     applied: &Applied,
     load: u64,
+    keeps_keys: bool,
 ) -> Result<()> {
     let own = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND substr(name, 1, ?1) = ?2 AND name <> ?3";
     let own: Vec<(String, String)> = internal::with(old, own, |s| {
@@ -222,13 +290,22 @@ fn copy_internal_tables(
     internal::run(new, "BEGIN")?;
     for (name, sql) in own {
         internal::run(new, &sql)?;
-        copy_rows(old, new, &name)?;
+        if keeps_keys || !KEY_TABLES.contains(&name.as_str()) {
+            copy_rows(old, new, &name)?;
+        }
     }
     internal::with(new, "DELETE FROM _quorumlite_meta WHERE key = ?1", |s| {
         s.execute([IN_PROGRESS])
     })?;
     meta::put(new, LOADED, load.cast_signed())?;
     record_load(old, new, Origin { index: applied.index(), timestamp_us: applied.timestamp_us })?;
+    finish_image(new, applied)
+}
+
+/// Stores `applied` in the new database and commits its open transaction.
+pub(super) fn finish_image(new: &Connection, applied: &Applied) -> Result<()> {
+    let delete = "DELETE FROM _quorumlite_meta WHERE key = ?1";
+    internal::with(new, delete, |s| s.execute([AUTO_VACUUM_KEY]))?;
     applied.store(&Applied::default(), false, new)?;
     internal::run(new, "COMMIT")?;
     set_journal_mode(new, "wal")

@@ -1,4 +1,4 @@
-//! [`LoadStep`]: the log entries that carry a database file in chunks.
+//! [`LoadStep`]: the log entries that carry a database file in chunks, or rebuild it.
 
 use bytes::Bytes;
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -14,6 +14,9 @@ pub(crate) const IN_PROGRESS: &str = "load";
 
 /// The meta key of the last installed load.
 pub(crate) const LOADED: &str = "loaded";
+
+/// The meta key of the last VACUUM. It is separate, so that a load is still recognized after one.
+pub(crate) const VACUUMED: &str = "vacuumed";
 
 /// The uncompressed size of a chunk in bytes. Each chunk is one log entry.
 pub const CHUNK: usize = 256 << 10;
@@ -38,7 +41,14 @@ pub enum LoadAction {
         bytes: Bytes,
     },
     /// Replaces the database with the file.
-    Install { chunks: u64 },
+    Install {
+        chunks: u64,
+        /// The data version from which the file was derived; any other is a `Conflict`. Without it
+        /// the content is unrelated, so the idempotency keys are dropped.
+        base: Option<u64>,
+    },
+    /// Replaces the database with a compact copy of itself.
+    Vacuum,
     /// Discards the chunks.
     Abandon,
 }
@@ -49,8 +59,8 @@ impl LoadStep {
         match &self.act {
             // One copy each in the Raft log, the WAL, the database and the new file.
             LoadAction::Store { bytes, .. } => 4 * bytes.len() as u64,
-            LoadAction::Install { chunks } => chunks * CHUNK as u64,
-            LoadAction::Abandon => 0,
+            LoadAction::Install { chunks, .. } => chunks * CHUNK as u64,
+            LoadAction::Abandon | LoadAction::Vacuum => 0,
         }
     }
 
@@ -88,7 +98,7 @@ impl LoadStep {
             }
             LoadAction::Abandon if is_in_progress => discard_chunks(conn).map(|()| (done, true)),
             LoadAction::Abandon => Ok((done, false)),
-            LoadAction::Install { .. } => {
+            LoadAction::Install { .. } | LoadAction::Vacuum => {
                 Err(node_error("APPLY_OUT_OF_ORDER", "cannot install a load in a transaction"))
             }
         }

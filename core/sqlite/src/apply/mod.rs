@@ -15,4 +15,5 @@ pub(crate) mod repair;
 pub(crate) mod replay;
 pub(crate) mod step;
 pub(crate) mod verify;
+mod vacuum;
 pub(crate) mod writer;

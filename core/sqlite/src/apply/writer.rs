@@ -17,10 +17,12 @@ use crate::feeds::capture::Capture;
 use crate::policy::analyze;
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
+use crate::speculative::write_history::WriteHistory;
 use crate::state::dedup::DedupTable;
 use crate::state::meta::{Applied, Owner};
 use crate::state::record::{CommandResult, result_dropped, size_of_rows};
 use crate::state::settings::Switches;
+use crate::state::storage_pragmas::auto_vacuum;
 use crate::state::{meta, settings};
 use crate::storage::database::Shared;
 use crate::storage::integrity::IntegrityCache;
@@ -176,6 +178,12 @@ impl Writer {
         if self.recover_from(&error) {
             return error;
         }
+        // A skipped backlog is no failure, even if the pause has already ended.
+        if error.code() == "BUSY_IMAGE" && self.roll_back().is_ok() {
+            self.mark.ended(self.applied.index());
+            self.mark.clear();
+            return error;
+        }
         let cause = self.shared.fail_in_files(error);
         self.mark.failed(&cause);
         cause
@@ -250,7 +258,7 @@ impl Writer {
         self.load_settings()?;
         self.stale_settings = false;
         self.shared.readers.set_switches(self.switches);
-        Ok(())
+        self.shared.update_checkpoint_hints(connection(&self.conn)?)
     }
 
     /// Loads the settings that the connection sees and applies the switches.
@@ -276,6 +284,7 @@ impl Writer {
         is_committed: IsCommitted<'_>,
     ) -> Result<Vec<Vec<CommandResult>>> {
         let shared = self.shared.clone();
+        shared.bound_wal(connection(&self.conn)?)?;
         let mut write = shared.write_lock.lock();
         let mut results = Vec::with_capacity(entries.len());
         let mut verdicts = Verdicts::new();
@@ -403,6 +412,9 @@ impl Writer {
                     format!("entry {} came after {} was applied", at.index, applied.index()),
                 ));
             }
+            if !results.is_empty() && self.shared.health.get().skips_backlog {
+                return Err(Error::new(ErrorKind::Busy, "BUSY_IMAGE", "waiting for pages"));
+            }
             let mut entry_results = Vec::new();
             let voided = self.voids.contains(&at.index).then(|| Verdict::Fails(voided()));
             if voided.is_some() {
@@ -477,6 +489,10 @@ impl Writer {
                 EntryKind::Load(step) => {
                     let (result, changes_schema) = step.apply(connection(&self.conn)?)?;
                     self.stale_statistics |= changes_schema;
+                    if changes_schema && auto_vacuum(connection(&self.conn)?)? != 0 {
+                        // Under auto_vacuum a DROP moves root pages, by which reads are tracked.
+                        *self.shared.written.lock() = WriteHistory::after(at.index);
+                    }
                     entry_results.push(result.map_err(|e| e.with_index(at.index)));
                 }
                 // The leader decided to void nothing.

@@ -99,7 +99,7 @@ fn run_pseudo_pragma(
     if let Some(request) = settings::request(statement) {
         let rows = request
             .map_err(Failure::Statement)
-            .and_then(|request| settings::run(conn, request).map_err(Failure::Node));
+            .and_then(|request| settings::run_in_write(conn, request));
         return Some(rows.map(|rows| StatementOutcome { rows, ..StatementOutcome::default() }));
     }
     if let Some(outcome) = super::leases::run_guard(conn, statement) {
@@ -119,7 +119,9 @@ pub(crate) fn read(conn: &Connection, statement: &Statement) -> Result<Rows, Fai
     match settings::request(statement) {
         None => {}
         Some(Err(error)) => return Err(Failure::Statement(error)),
-        Some(Ok(Request::Set(..))) => return Err(Failure::Statement(refusals::write_in_query())),
+        Some(Ok(Request::Set(..) | Request::Storage(..))) => {
+            return Err(Failure::Statement(refusals::write_in_query()));
+        }
         Some(Ok(get)) => return settings::run(conn, get).map_err(Failure::Node),
     }
     let limit = read_limit();

@@ -12,6 +12,7 @@ pub(crate) mod execute;
 pub(crate) mod feed_pragmas;
 pub(crate) mod foreign_keys;
 pub mod leases;
+pub(crate) mod maintenance;
 pub(crate) mod packed;
 pub(crate) mod plain_dml;
 pub(crate) mod precheck;

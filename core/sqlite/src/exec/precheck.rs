@@ -101,7 +101,7 @@ mod tests {
             (" /* x */ ;Rollback TO a", "FORBIDDEN_TRANSACTION_CONTROL"),
             ("CREATE TABLE t(a DEFAULT (time('now', 'localtime')))", "FORBIDDEN_LOCAL_TIME"),
             ("ATTACH 'x' AS y", "FORBIDDEN_ATTACH"),
-            ("vacuum;", "FORBIDDEN_VACUUM"),
+            ("vacuum;", "SQLITE_ERROR"),
             ("CREATE -- x\n TEMPORARY TABLE t(a)", "FORBIDDEN_TEMP"),
             ("PRAGMA foreign_keys=OFF", "FORBIDDEN_PRAGMA"),
             ("PRAGMA foreign_keys", "FORBIDDEN_PRAGMA"),

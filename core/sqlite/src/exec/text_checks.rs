@@ -51,7 +51,10 @@ fn check_text(sql: &str, keyword: &str, role: Role) -> Result<(), Error> {
         ));
     }
     if keyword.eq_ignore_ascii_case("VACUUM") {
-        return Err(refusals::vacuum());
+        return Err(match role {
+            Role::Reader => refusals::write_in_query(),
+            Role::Writer => refusals::vacuum(),
+        });
     }
     if role == Role::Writer && keyword.eq_ignore_ascii_case("EXPLAIN") {
         return Err(refusals::explain_in_write());

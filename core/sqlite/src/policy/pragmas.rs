@@ -42,6 +42,7 @@ pub(crate) const LOCAL_PRAGMAS: &[&str] = &[
     "pragma_list",
     "recursive_triggers",
     "schema_version",
+    "secure_delete",
     "user_version",
 ];
 
@@ -91,7 +92,7 @@ const FIXED_PRAGMAS: &[(&[&str], &str)] = &[
         "always on: the node checkpoints automatically. Leave the statement out",
     ),
     (
-        &["auto_vacuum", "incremental_vacuum", "page_size", "encoding"],
+        &["page_size", "encoding"],
         "the layout of the file is the same on every node, and set when the database is made. \
          Leave the statement out",
     ),

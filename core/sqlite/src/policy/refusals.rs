@@ -1,6 +1,7 @@
 //! The errors for statements that are not allowed.
 
 use quorumlite_base::error::{Error, ErrorKind};
+use rusqlite::ffi;
 
 use crate::runtime::internal::INTERNAL_PREFIX;
 
@@ -25,15 +26,14 @@ pub(crate) fn write_denial() -> Denial {
     )
 }
 
-/// The refusal of VACUUM, which the authorizer does not see.
+/// The refusal of VACUUM in a command, which is always applied in a transaction.
 pub(crate) fn vacuum() -> Error {
-    Denial(
-        "FORBIDDEN_VACUUM",
-        "VACUUM cannot be replicated: it may renumber rowids, differently on each node; free pages \
-         are used again without it"
-            .into(),
-    )
-    .into_error()
+    sqlite_error("cannot VACUUM from within a transaction")
+}
+
+/// SQLite's generic error, for a statement that SQLite itself does not see.
+pub fn sqlite_error(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Sql, "SQLITE_ERROR", message).with_sqlite_code(ffi::SQLITE_ERROR)
 }
 
 /// The refusal of EXPLAIN in a write.

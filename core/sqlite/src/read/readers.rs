@@ -95,6 +95,11 @@ impl Readers {
         Switches(self.0.switches.load(Ordering::Acquire)).foreign_keys()
     }
 
+    /// Whether `PRAGMA secure_delete` is on.
+    pub(crate) fn secure_delete(&self) -> bool {
+        Switches(self.0.switches.load(Ordering::Acquire)).secure_delete()
+    }
+
     /// Sets the switches for later reads.
     pub(crate) fn set_switches(&self, switches: Switches) {
         self.0.switches.store(switches.0, Ordering::Release);

@@ -177,7 +177,7 @@ impl SpeculativeExecutor {
             (Some((_, known, switches)), Some(before))
                 if known == statistics && before.is_same(&state) =>
             {
-                switches.apply_to(&self.conn)?
+                switches.apply_to_compiler(&self.conn)?
             }
             _ => {
                 self.refresh_schema(statistics)?;
@@ -211,7 +211,7 @@ impl SpeculativeExecutor {
             internal::batch(&self.conn, "PRAGMA writable_schema = RESET")?;
         }
         let switches = settings::switches(&self.conn)?;
-        switches.apply_to(&self.conn)?;
+        switches.apply_to_compiler(&self.conn)?;
         let schema = Some((version, statistics, switches));
         if std::mem::replace(&mut self.schema, schema) != schema {
             // New statistics do not change the schema version.
@@ -502,7 +502,7 @@ fn overrides_foreign_keys(statement: &Statement) -> bool {
 
 /// Whether a statement may write. False if it does not compile.
 fn writes(conn: &Connection, statement: &Statement) -> bool {
-    if let Some(Ok(Request::Set(..))) = settings::request(statement) {
+    if let Some(Ok(Request::Set(..) | Request::Storage(..))) = settings::request(statement) {
         return true;
     }
     let Ok(sql) = only_statement(trim(&statement.sql)) else { return false };

@@ -8,3 +8,4 @@ pub(crate) mod keys;
 pub(crate) mod meta;
 pub(crate) mod record;
 pub(crate) mod settings;
+pub(crate) mod storage_pragmas;

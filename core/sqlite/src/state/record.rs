@@ -203,6 +203,16 @@ impl RecordMessage {
         message
     }
 
+    /// Removes what may quote user data: returned rows and the error message.
+    pub(crate) fn erase_values(&mut self) {
+        if self.results.iter().any(|result| !result.values.is_empty()) {
+            (self.dropped, self.results) = (true, Vec::new());
+        }
+        if let Some(error) = &mut self.error {
+            error.message.clear();
+        }
+    }
+
     /// Appends this record to an encoded [`RowMessage`] and returns the record's size.
     pub(crate) fn append_to(&self, records: &mut Vec<u8>) -> usize {
         let after_tag = records.len() + 1;

@@ -9,10 +9,14 @@ use quorumlite_base::value::Value;
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
+use crate::feature_versions::MAINTENANCE_FEATURE_VERSION;
+use crate::policy::refusals::Denial;
 use crate::runtime::budget::DEFAULT_STEPS;
 use crate::runtime::error;
+use crate::runtime::error::Failure;
 use crate::sql::{after_blanks, first_keyword, is_one_of, only_statement, trim};
-use crate::state::meta;
+use crate::state::storage_pragmas::{NEXT_AUTO_VACUUM, StoragePragma};
+use crate::state::{meta, storage_pragmas};
 
 /// The prefix of all setting names, in lower case.
 const PREFIX: &str = "quorumlite_";
@@ -34,6 +38,9 @@ const SWITCHES: [(&str, DbConfig, bool); 3] = [
     ("dqs_ddl", DbConfig::SQLITE_DBCONFIG_DQS_DDL, false),
 ];
 
+/// The bit of `secure_delete`, which has no SQLite option.
+const SECURE_DELETE: u8 = 1 << 3;
+
 /// The meta key of the switches.
 const SWITCHES_KEY: &str = "switches";
 
@@ -51,6 +58,11 @@ impl Switches {
         self.is_on(0)
     }
 
+    /// Whether deleted data is overwritten.
+    pub(crate) fn secure_delete(self) -> bool {
+        self.0 & SECURE_DELETE != 0
+    }
+
     fn set(&mut self, switch: usize, on: bool) {
         self.0 &= !(1 << switch);
         self.0 |= u8::from(on != SWITCHES[switch].2) << switch;
@@ -61,6 +73,12 @@ impl Switches {
     /// # Errors
     /// A local failure.
     pub(crate) fn apply_to(self, conn: &Connection) -> Result<()> {
+        storage_pragmas::set_secure_delete(conn, self.secure_delete())?;
+        self.apply_to_compiler(conn)
+    }
+
+    /// The cheap part of [`Switches::apply_to`]: the switches that change the meaning of SQL.
+    pub(crate) fn apply_to_compiler(self, conn: &Connection) -> Result<()> {
         for (switch, (_, config, _)) in SWITCHES.iter().enumerate() {
             // A change makes SQLite recompile all statements.
             conn.set_db_config(*config, self.is_on(switch)).map_err(error::internal)?;
@@ -74,6 +92,9 @@ impl Switches {
 pub(crate) enum Request {
     Get(Setting),
     Set(Setting, i64),
+    Storage(StoragePragma, i64),
+    /// See [`NEXT_AUTO_VACUUM`]. Only for reads.
+    NextAutoVacuum,
 }
 
 /// Parses `statement` if it reads or changes a setting.
@@ -81,6 +102,15 @@ pub(crate) enum Request {
 /// # Errors
 /// `Sql` for an invalid value.
 pub(crate) fn request(statement: &Statement) -> Option<Result<Request>> {
+    if !first_keyword(&statement.sql).eq_ignore_ascii_case("PRAGMA") {
+        return None;
+    }
+    if statement.sql == NEXT_AUTO_VACUUM {
+        return Some(Ok(Request::NextAutoVacuum));
+    }
+    if let Some((pragma, value)) = StoragePragma::parse(&statement.sql) {
+        return Some(Ok(Request::Storage(pragma, value)));
+    }
     let (setting, value) = after_name(&statement.sql)?;
     let without_parameters = match &statement.params {
         Params::Positional(values) => values.is_empty(),
@@ -104,7 +134,7 @@ pub(crate) fn request(statement: &Statement) -> Option<Result<Request>> {
 
 /// Whether `statement` may change a setting.
 pub(crate) fn names_setting(statement: &Statement) -> bool {
-    after_name(&statement.sql).is_some()
+    request(statement).is_some()
 }
 
 /// The setting that a pragma names, and what comes after its name.
@@ -189,12 +219,46 @@ pub(crate) fn switches(conn: &Connection) -> Result<Switches> {
     Ok(Switches(switches.unwrap_or_default()))
 }
 
+/// As [`run`], for a statement of a command.
+pub(crate) fn run_in_write(conn: &Connection, request: Request) -> Result<Rows, Failure> {
+    let refuse = |reason: &str| {
+        let message = format!("this PRAGMA is not available here: {reason}");
+        Err(Failure::Statement(Denial("FORBIDDEN_PRAGMA", message).into_error()))
+    };
+    // The entry that raises the version this far ends its transaction, so the stored one is current.
+    let version = || meta::integer(conn, "level").map_err(Failure::Node);
+    match request {
+        Request::NextAutoVacuum => refuse("read it with query()"),
+        Request::Storage(..) if version()? < Some(i64::from(MAINTENANCE_FEATURE_VERSION)) => {
+            refuse("upgrade all members")
+        }
+        _ => run(conn, request).map_err(Failure::Node),
+    }
+}
+
 /// Reads or changes a setting. A change needs an open transaction and affects later commands.
 ///
 /// # Errors
 /// A local failure.
 pub(crate) fn run(conn: &Connection, request: Request) -> Result<Rows> {
+    let row = |name: String, value: i64| Rows::new(vec![name], vec![vec![Value::Integer(value)]]);
     let (setting, value) = match request {
+        Request::NextAutoVacuum => {
+            return Ok(row("auto_vacuum".into(), storage_pragmas::next_auto_vacuum(conn)?));
+        }
+        Request::Storage(StoragePragma::AutoVacuum, mode) => {
+            return storage_pragmas::set_auto_vacuum(conn, mode).map(|()| Rows::default());
+        }
+        Request::Storage(StoragePragma::IncrementalVacuum, pages) => {
+            return storage_pragmas::incremental_vacuum(conn, pages).map(|()| Rows::default());
+        }
+        Request::Storage(StoragePragma::SecureDelete, on) => {
+            let others = switches(conn)?.0 & !SECURE_DELETE;
+            meta::put(conn, SWITCHES_KEY, if on == 1 { others | SECURE_DELETE } else { others })?;
+            // This switch changes no result, so it can take effect within the command.
+            storage_pragmas::set_secure_delete(conn, on == 1)?;
+            return Ok(row("secure_delete".into(), on));
+        }
         Request::Set(Setting::WriteSteps, steps) => {
             return meta::put(conn, "write_steps", steps).map(|()| Rows::default());
         }
@@ -210,7 +274,7 @@ pub(crate) fn run(conn: &Connection, request: Request) -> Result<Rows> {
             (setting, i64::from(switches(conn)?.is_on(switch)))
         }
     };
-    Ok(Rows::new(vec![setting.name()], vec![vec![Value::Integer(value)]]))
+    Ok(row(setting.name(), value))
 }
 
 #[cfg(test)]

@@ -1,15 +1,19 @@
-//! Checkpoints: copying the WAL into the main file, off the apply thread. SQLite's automatic ones
-//! are disabled.
+//! Checkpoints: copying the WAL into the main file. SQLite's automatic ones are disabled. They run
+//! in the background, and on the apply thread only if it writes faster than they copy.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::ballast;
-use rusqlite::ffi;
+use quorumlite_base::host::files;
+use rusqlite::{Connection, ffi};
 
 use crate::read::gate::{Eviction, ReaderGate};
+use crate::runtime::internal;
 use crate::state::meta::Applied;
+use crate::state::storage_pragmas::auto_vacuum;
 use crate::storage::checkpointer::{CheckpointOutcome, Checkpointer, Mode, sync};
 use crate::storage::database::{Database, Shared};
 use crate::vfs::background::Background;
@@ -19,6 +23,14 @@ use crate::vfs::disk_full::is_disk_full;
 const PASSES: u32 = 4;
 /// They stop once a pass copies fewer frames than this, as the blocking one will then be short.
 const FEW_FRAMES: u32 = 64;
+/// How long the reader gate waits for the reads that are running.
+pub(super) const GATE_WAIT: Duration = Duration::from_millis(100);
+/// The WAL size above which writes wait for a checkpoint.
+const MAX_WAL_BYTES: u64 = 32 << 20;
+/// The pages written between two checks of that size.
+const CHECK_PAGES: i32 = 256;
+/// The same after reads have prevented the checkpoint.
+const RETRY_PAGES: i32 = 4096;
 
 impl Database {
     /// Runs a passive checkpoint, which blocks nothing. Skipped while an image exists.
@@ -119,6 +131,44 @@ fn fail(shared: &Shared, error: Error) -> Error {
 }
 
 impl Shared {
+    /// Call this after the settings were published. `writer` is the write connection.
+    pub(crate) fn update_checkpoint_hints(&self, writer: &Connection) -> Result<()> {
+        let when_idle = self.readers.secure_delete() || auto_vacuum(writer)? != 0;
+        self.checkpoint_hints.when_idle.store(when_idle, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Truncates a large WAL, unless a read or an image needs it. The writer calls this between
+    /// transactions, while it holds no lock.
+    ///
+    /// # Errors
+    /// This node must stop.
+    pub(crate) fn bound_wal(&self, writer: &Connection) -> Result<()> {
+        // The counter may wrap, and starts again with a new connection.
+        let written = internal::status(writer, ffi::SQLITE_DBSTATUS_CACHE_WRITE)?;
+        let next_check = &self.checkpoint_hints.next_check;
+        if (1..=RETRY_PAGES).contains(&next_check.load(Ordering::Relaxed).wrapping_sub(written)) {
+            return Ok(());
+        }
+        let is_due = || {
+            files::len(&self.files.wal).is_ok_and(|bytes| bytes > MAX_WAL_BYTES)
+                && self.image().is_none()
+                && !self.readers.has_long_reads()
+        };
+        let mut pages = CHECK_PAGES;
+        if is_due() {
+            let checkpointer = self.checkpointer.lock();
+            // The lock's last holder may have truncated the WAL or made an image.
+            if is_due() {
+                let (mode, eviction) = (Mode::Truncate, Eviction::Never);
+                let emptied = self.empty_wal(&checkpointer, mode, GATE_WAIT, eviction, || Ok(()));
+                pages = if matches!(emptied, Ok(Some(()))) { CHECK_PAGES } else { RETRY_PAGES };
+            }
+        }
+        next_check.store(written.wrapping_add(pages), Ordering::Relaxed);
+        self.check()
+    }
+
     fn checkpoint_passive(&self, checkpointer: &Checkpointer) -> Result<CheckpointOutcome> {
         // Also check before writing, or pages might go to another file.
         self.names.check().map_err(|e| self.fail(e))?;

@@ -1,10 +1,12 @@
 //! [`CheckpointPolicy`]: when to checkpoint, and in which mode.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 
+use crate::storage::checkpoint::GATE_WAIT;
 use crate::storage::database::Database;
 
 /// How often the WAL size is checked while the database is active.
@@ -23,9 +25,6 @@ const FRAME_BYTES: u64 = 4096 + 24;
 const INTERRUPT_BYTES: u64 = 128 * 1024 * 1024;
 /// The delay before an idle database retries a truncation that reads blocked.
 const TRUNCATE_RETRY: Duration = Duration::from_secs(5);
-
-/// How long the reader gate waits for the reads that are running.
-const GATE_WAIT: Duration = Duration::from_millis(100);
 
 /// The state carried between checks.
 #[derive(Default)]
@@ -77,7 +76,7 @@ impl CheckpointPolicy {
         // The applied index also stands still during a long write, when a gate could only fail.
         let quiet = self.check_idle(database.applied_index())
             && !database.monitor().upgrade().is_some_and(|monitor| monitor.is_busy());
-        self.is_idle = false;
+        let was_idle = std::mem::take(&mut self.is_idle);
         let may_retry = self.prevented.is_none_or(|at| env::since(at) >= TRUNCATE_RETRY);
         if !may_retry && database.readers().is_wal_pinned() {
             // Even a passive checkpoint that can copy nothing may sort the whole WAL index.
@@ -99,7 +98,9 @@ impl CheckpointPolicy {
         self.wal = self.wal.min(wal);
         let pace = self.pace(wal);
         let grown = wal >= self.wal + PASSIVE_BYTES;
-        let left = may_truncate && file >= PASSIVE_BYTES;
+        let is_eager =
+            was_idle && database.shared.checkpoint_hints.when_idle.load(Ordering::Relaxed);
+        let left = may_truncate && (file >= PASSIVE_BYTES || is_eager && file > 0);
         if !grown && !left {
             self.is_idle = quiet && self.prevented.is_none();
             return self.due(wal, pace);

@@ -3,6 +3,7 @@
 use std::ffi::c_int;
 use std::path::Path;
 use std::ptr;
+use std::sync::atomic::{AtomicBool, AtomicI32};
 
 use quorumlite_base::error::{Error, Result};
 use rusqlite::{Connection, ffi};
@@ -19,6 +20,15 @@ pub struct CheckpointOutcome {
     pub checkpointed_frames: u32,
     /// Whether all earlier commits are durable in the main file. Long reads and images prevent it.
     pub complete: bool,
+}
+
+/// What the writer records for scheduling checkpoints.
+#[derive(Default)]
+pub(crate) struct CheckpointHints {
+    /// Even a small WAL is checkpointed when idle, because that shrinks the file or erases data.
+    pub when_idle: AtomicBool,
+    /// The writer's count of written pages at which it next looks at the WAL's size.
+    pub next_check: AtomicI32,
 }
 
 /// Owns the connection that makes checkpoints.

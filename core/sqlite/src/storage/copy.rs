@@ -90,6 +90,9 @@ impl Database {
                 Err(e) if e.code() == "BUSY_IMAGE" && attempt < ATTEMPTS => {}
                 result => {
                     result?;
+                    if self.readers().secure_delete() {
+                        super::erase::erase_deleted(copy, cancel)?;
+                    }
                     break;
                 }
             }
@@ -309,7 +312,7 @@ pub(crate) fn with_copy<T>(
     })
 }
 
-fn open(copy: &Path, cancel: &Cancel) -> Result<Connection> {
+pub(crate) fn open(copy: &Path, cancel: &Cancel) -> Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let mut conn =
         Connection::open_with_flags_and_vfs(copy, flags, vfs_of(copy)?).map_err(error::internal)?;

@@ -22,7 +22,7 @@ use crate::runtime::limits::MIN_FREE_BYTES;
 use crate::speculative::read_set::ReadSet;
 use crate::speculative::write_history::WriteHistory;
 use crate::state::meta::{Applied, Position};
-use crate::storage::checkpointer::Checkpointer;
+use crate::storage::checkpointer::{CheckpointHints, Checkpointer};
 use crate::storage::content_hash;
 use crate::storage::digests::Digests;
 use crate::storage::health::Health;
@@ -69,6 +69,7 @@ pub(crate) struct Shared {
     /// Held during a write transaction, or to exclude one.
     pub write_lock: Mutex<()>,
     pub checkpointer: Mutex<Checkpointer>,
+    pub checkpoint_hints: CheckpointHints,
     /// The live page image, during which the main file must not change. Set under `checkpointer`.
     pub image: Mutex<Weak<ImageFile>>,
     /// The local failure that stopped this node, if there was one.
@@ -273,8 +274,7 @@ impl Database {
     }
 
     /// The size of the main database file, in bytes.
-    #[cfg(test)]
-    pub(crate) fn file_bytes(&self) -> u64 {
+    pub fn file_bytes(&self) -> u64 {
         files::len(&self.shared.files.main).unwrap_or(0)
     }
 
@@ -379,6 +379,7 @@ impl Shared {
             durable: Mutex::new(None),
             write_lock: Mutex::new(()),
             checkpointer: Mutex::new(checkpointer),
+            checkpoint_hints: CheckpointHints::default(),
             image: Mutex::default(),
             failed: Mutex::new(None),
             has_failed: AtomicBool::new(false),

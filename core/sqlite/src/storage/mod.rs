@@ -10,6 +10,7 @@ pub(crate) mod copy;
 pub(crate) mod database;
 pub(crate) mod digests;
 pub(crate) mod dump;
+mod erase;
 pub(crate) mod feeds;
 pub(crate) mod health;
 pub(crate) mod image;

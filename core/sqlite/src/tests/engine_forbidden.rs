@@ -19,8 +19,6 @@ fn writes_that_cannot_be_replicated_are_forbidden() {
         ("ROLLBACK TO a", "FORBIDDEN_TRANSACTION_CONTROL"),
         ("ATTACH 'x' AS x", "FORBIDDEN_ATTACH"),
         ("DETACH main", "FORBIDDEN_ATTACH"),
-        ("VACUUM", "FORBIDDEN_VACUUM"),
-        ("\u{feff}/* x */ vacuum INTO 'x'", "FORBIDDEN_VACUUM"),
         ("PRAGMA journal_mode = DELETE", "FORBIDDEN_PRAGMA"),
         ("PRAGMA foreign_keys = OFF", "FORBIDDEN_PRAGMA"),
         ("PRAGMA writable_schema = ON", "FORBIDDEN_PRAGMA"),

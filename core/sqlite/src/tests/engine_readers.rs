@@ -69,7 +69,7 @@ fn queries_only_read() {
         ("BEGIN", "FORBIDDEN_TRANSACTION_CONTROL"),
         ("SAVEPOINT a", "FORBIDDEN_TRANSACTION_CONTROL"),
         ("ATTACH 'x' AS y", "FORBIDDEN_ATTACH"),
-        ("VACUUM", "FORBIDDEN_VACUUM"),
+        ("VACUUM", "FORBIDDEN_WRITE_IN_QUERY"),
         ("PRAGMA query_only = OFF", "FORBIDDEN_PRAGMA"),
         ("PRAGMA user_version = 1", "FORBIDDEN_PRAGMA"),
         ("PRAGMA journal_mode = DELETE", "FORBIDDEN_PRAGMA"),

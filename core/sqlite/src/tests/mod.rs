@@ -48,6 +48,7 @@ mod state_support;
 mod state_switches;
 mod state_transaction_schema;
 mod state_transactions;
+mod state_vacuum;
 mod state_views;
 mod state_void;
 

@@ -10,6 +10,7 @@ use quorumlite_base::value::Value;
 use super::state_digests::activate;
 use super::state_feeds::{create, enable_feeds, single};
 use super::state_support::*;
+use super::state_vacuum::{ENABLE, vacuum};
 use crate::apply::command::Command;
 use crate::apply::entry::{Entry, EntryKind};
 use crate::apply::step::{Observed, Step, StepKind, digest_error};
@@ -291,6 +292,36 @@ fn assert_same_state(a: &Replica, b: &Replica) {
     let records = |r: &Replica| r.db.feed_records("all", 0, usize::MAX).ok();
     assert_eq!(records(a), records(b));
     assert_eq!(a.state(), b.state());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        ..ProptestConfig::with_cases(quorumlite_base::testing::fuzz::cases(6))
+    })]
+
+    /// Under auto_vacuum each DROP moves root pages, and commits move other pages.
+    #[test]
+    fn vacuuming_is_independent_of_batching_and_restarts(log in a_log(true), mode in 1..3u8) {
+        let set = single(200, format!("PRAGMA auto_vacuum = {mode}").into()).kind;
+        let mut kinds = vec![ENABLE, set, vacuum(1)];
+        let moves = ["DROP INDEX tree_up", "CREATE INDEX tree_up ON tree(up)", "PRAGMA incremental_vacuum(2)", "SELEC"];
+        for (i, generated) in log.into_iter().enumerate() {
+            // Every second one is rolled back.
+            let moves = command(300 + i as u128, 1, 0, &moves[..3 + i % 2]);
+            kinds.extend([generated.kind, entry(0, vec![moves]).kind]);
+        }
+        kinds.insert(3 + kinds.len() / 2, vacuum(2));
+        let log: Vec<_> = kinds.into_iter().zip(1..).map(|(kind, i)| Entry { position: at(i), kind }).collect();
+        let (mut batched, mut restarted) = (Replica::with_limits(LIMITS), Replica::with_limits(LIMITS));
+        let expected = text(batched.writer.apply(log.clone()).unwrap());
+        for (entries, expected) in log.chunks(3).zip(expected.chunks(3)) {
+            prop_assert_eq!(text(restarted.writer.apply(entries.to_vec()).unwrap()), expected);
+            restarted = restarted.reopen();
+        }
+        assert_eq!(batched.query("PRAGMA auto_vacuum"), [[Value::Integer(mode.into())]]);
+        assert_same_state(&batched, &restarted);
+    }
 }
 
 /// A rolled-back ANALYZE must have no effect, however many entries the rollback covers.

@@ -56,8 +56,12 @@ async fn replay(nodes: &[&Node], seed: u64, rounds: usize) {
     write_round(nodes, &mut random).await;
     let mut consumer = Consumer::create(nodes[nodes.len() - 1], true).await;
     let mut unseen = vec![ChangeOp::Insert, ChangeOp::Update, ChangeOp::Delete, ChangeOp::Schema];
-    for _ in 0..rounds {
+    nodes[0].execute("PRAGMA auto_vacuum = FULL", ()).await.unwrap();
+    for round in 0..rounds {
         write_round(nodes, &mut random).await;
+        if round % 4 == 3 {
+            nodes[0].execute("VACUUM", ()).await.unwrap();
+        }
         for commit in consumer.drain().await {
             mirror.apply(&commit).unwrap();
             unseen.retain(|op| commit.snapshot || commit.changes.iter().all(|c| c.op != *op));

@@ -173,7 +173,10 @@ pub(crate) fn load_step_to_proto(step: &LoadStep) -> proto::LoadEntry {
         LoadAction::Store { number, crc, bytes } => {
             Act::Keep(proto::LoadChunk { number: *number, crc: *crc, bytes: bytes.clone() })
         }
-        LoadAction::Install { chunks } => Act::Install(proto::LoadEnd { chunks: *chunks }),
+        LoadAction::Install { chunks, base } => {
+            Act::Install(proto::LoadEnd { chunks: *chunks, base: *base })
+        }
+        LoadAction::Vacuum => Act::Vacuum(proto::LoadVacuum {}),
         LoadAction::Abandon => Act::Abandon(proto::LoadAbandoned {}),
     };
     proto::LoadEntry { load: step.load, act: Some(act), timestamp_us: 0 }
@@ -192,19 +195,20 @@ pub(crate) fn load_step_from_proto(step: proto::LoadEntry) -> Result<LoadStep> {
             LoadAction::Store { number: part.number, crc: part.crc, bytes: part.bytes }
         }
         Act::Install(end) if (1..=MAX_CHUNKS).contains(&end.chunks) => {
-            LoadAction::Install { chunks: end.chunks }
+            LoadAction::Install { chunks: end.chunks, base: end.base }
         }
         Act::Install(_) => return Err(wrong()),
+        Act::Vacuum(_) => LoadAction::Vacuum,
         Act::Abandon(_) => LoadAction::Abandon,
     };
     Ok(LoadStep { load: step.load, act })
 }
 
-/// Whether the entry is the final step of a load.
+/// Whether the entry is the final step of a load, or a VACUUM.
 pub(crate) fn installs(data: &EntryData) -> bool {
+    use proto::load_entry::Act;
     let step = || decode::<proto::LoadEntry>(data.0.slice(1..), "a step of a load").ok()?.act;
-    data.0.first() == Some(&ENTRY_LOAD)
-        && matches!(step(), Some(proto::load_entry::Act::Install(_)))
+    data.0.first() == Some(&ENTRY_LOAD) && matches!(step(), Some(Act::Install(_) | Act::Vacuum(_)))
 }
 
 /// The entry's timestamp, if its kind has one.

@@ -39,6 +39,9 @@ use crate::proto::Method;
 
 /// The maximum number of appends in flight to one follower.
 const WINDOW: usize = 8;
+/// No entries are read from the log while this many bytes are unacknowledged. The appends of an
+/// earlier stream count against the transport's queue, which is bounded too.
+const WINDOW_BYTES: usize = 32 << 20;
 /// The timeout of an append, excluding transfer time. It allows for disk stalls; transport pings
 /// detect dead connections sooner.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -326,7 +329,10 @@ where
                 }
                 continue;
             };
-            let full = self.input_ended || self.in_flight.len() + 1 >= WINDOW;
+            let later: usize = self.in_flight.iter().map(|append| append.bytes).sum();
+            let full = self.input_ended
+                || self.in_flight.len() + 1 >= WINDOW
+                || oldest.bytes + later >= WINDOW_BYTES;
             let rpc = tokio::select! {
                 biased;
                 answer = &mut oldest.answer => return Some(oldest.finish(answer, &self.network.echo)),

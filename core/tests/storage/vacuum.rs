@@ -1,0 +1,130 @@
+//! VACUUM and its PRAGMAs through the public API, and catching up by pages.
+
+use quorumlite::{Config, Consistency, Node, WriteOptions, params};
+
+use crate::support::sessions::connect;
+use crate::support::{Cluster, equal_content, eventually, free_address, integer, member, query};
+
+const FILL: &str = "CREATE TABLE t AS \
+    WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 200) \
+    SELECT i, zeroblob(5000) AS b FROM n; DELETE FROM t WHERE i % 50 <> 0;";
+
+async fn number(node: &Node, sql: &str) -> i64 {
+    integer(&query(node, sql, Consistency::Linearizable).await.unwrap())
+}
+
+async fn script(node: &Node, sql: &str) {
+    node.execute_script(sql, WriteOptions::default()).await.unwrap();
+}
+
+fn file_bytes(dir: &std::path::Path) -> u64 {
+    std::fs::metadata(dir.join("state/quorumlite.replica")).unwrap().len()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn vacuum_shrinks_every_replica_and_keeps_its_content() {
+    let cluster = Cluster::start().await;
+    let nodes: Vec<_> = cluster.nodes.iter().collect();
+    script(nodes[0], FILL).await;
+    let before = equal_content(&nodes).await;
+    assert!(number(nodes[0], "PRAGMA freelist_count").await > 150);
+    nodes[1].execute("vacuum \"main\";", ()).await.unwrap();
+    assert_eq!(equal_content(&nodes).await.hash, before.hash);
+    for (i, node) in nodes.iter().enumerate() {
+        assert_eq!(number(node, "PRAGMA freelist_count").await, 0);
+        assert!(file_bytes(&cluster.data_dir(i)) < 200_000);
+    }
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn vacuum_waits_for_transactions_and_reports_sqlite_errors() {
+    let node = Node::open(Config::new(":memory:")).await.unwrap();
+    let (holder, other) = (connect(&node).await, connect(&node).await);
+    holder.execute("BEGIN IMMEDIATE", ()).await.unwrap();
+    holder.execute("CREATE TABLE t AS SELECT 7", ()).await.unwrap();
+    let error = holder.execute("VACUUM", ()).await.map(drop).unwrap_err();
+    assert_eq!(error.message(), "cannot VACUUM from within a transaction");
+    other.execute("PRAGMA busy_timeout = 10", ()).await.unwrap();
+    other.execute("PRAGMA foreign_keys = OFF", ()).await.unwrap();
+    assert_eq!(other.execute("VACUUM", ()).await.map(drop).unwrap_err().code(), "SQLITE_BUSY");
+    holder.execute("COMMIT", ()).await.unwrap();
+    other.execute("VACUUM", ()).await.unwrap();
+
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("copy.db").display().to_string();
+    other.execute("VACUUM main INTO ?", params![path.as_str()]).await.unwrap();
+    for (sql, message) in [
+        (format!("VACUUM INTO '{path}'").as_str(), "output file already exists"),
+        ("VACUUM INTO 1", "non-text filename"),
+        ("VACUUM INTO", "incomplete input"),
+        ("VACUUM other", "unknown database other"),
+        ("VACUUM main x", "near \"x\": syntax error"),
+    ] {
+        assert_eq!(node.execute(sql, ()).await.unwrap_err().message(), message);
+    }
+    node.close().await.unwrap();
+    let copy = Node::open(Config::new(":memory:").boot(&path)).await.unwrap();
+    assert_eq!(number(&copy, "SELECT * FROM t").await, 7);
+    copy.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn auto_vacuum_changes_when_it_would_in_sqlite() {
+    let node = Node::open(Config::new(":memory:")).await.unwrap();
+    let settings = "PRAGMA auto_vacuum = INCREMENTAL; PRAGMA main.secure_delete('on');";
+    script(&node, &format!("{settings} {FILL}")).await;
+    let index = node.status().unwrap().applied_index;
+    script(&node, settings).await;
+    assert_eq!(node.status().unwrap().applied_index, index, "current values are not written");
+    assert_eq!(number(&node, "PRAGMA secure_delete").await, 1);
+    let pages = number(&node, "PRAGMA page_count").await;
+    assert!(node.execute("PRAGMA incremental_vacuum(20)", ()).await.unwrap().rows.is_empty());
+    assert_eq!(number(&node, "PRAGMA page_count").await, pages - 20);
+    for (sql, mode) in [
+        ("PRAGMA auto_vacuum = 1", 1),
+        ("PRAGMA auto_vacuum = NONE", 1),
+        ("DELETE FROM t; VACUUM; INSERT INTO t VALUES (1, 2)", 0),
+        ("PRAGMA auto_vacuum = FULL; PRAGMA auto_vacuum = NONE; VACUUM", 0),
+    ] {
+        script(&node, sql).await;
+        assert_eq!(number(&node, "PRAGMA auto_vacuum").await, mode, "{sql}");
+    }
+    node.close().await.unwrap();
+}
+
+mod slow {
+    use std::time::{Duration, Instant};
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_idle_node_returns_released_pages_to_the_file_system() {
+        let dir = tempfile::tempdir().unwrap();
+        let node = Node::open(Config::new(dir.path())).await.unwrap();
+        script(&node, &format!("PRAGMA auto_vacuum = INCREMENTAL; {FILL}")).await;
+        eventually("growth", || async { (file_bytes(dir.path()) > 900_000).then_some(()) }).await;
+        script(&node, "PRAGMA incremental_vacuum").await;
+        eventually("release", || async { (file_bytes(dir.path()) < 200_000).then_some(()) }).await;
+        node.close().await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_joining_node_skips_a_costly_log() {
+        let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+        let first = Node::open(member(dir.path(), "a", &address, &[])).await.unwrap();
+        let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 50000)";
+        script(&first, &format!("CREATE TABLE t AS {rows} SELECT i FROM n")).await;
+        let (start, work) = (Instant::now(), Duration::from_secs(20));
+        while start.elapsed() < work {
+            first.execute("UPDATE t SET i = i + 1", ()).await.unwrap();
+        }
+        let start = Instant::now();
+        let second =
+            Node::open(member(dir.path(), "b", &free_address(), &[&address])).await.unwrap();
+        equal_content(&[&first, &second]).await;
+        assert!(start.elapsed() < work / 3, "{:?}", start.elapsed());
+        second.close().await.unwrap();
+        first.close().await.unwrap();
+    }
+}
