@@ -346,13 +346,18 @@ impl NativeNode {
         timeout: Any<'_, '_>,
     ) -> PyResult<Operation> {
         let (_call, node) = self.begin(py)?;
-        let script = std::fs::File::open(convert::path("path", path)?)?;
+        let path = absolute(convert::path("path", path)?);
+        let script = std::fs::File::open(&path)?;
+        let is_file = script.metadata()?.is_file();
         let options = WriteOptions {
             timeout: convert::seconds("timeout", timeout)?,
             ..WriteOptions::default()
         };
         self.start(py, async move {
-            node.execute_script_from(script, options).await.map(script_summary)
+            match is_file {
+                true => node.execute_script_file(path, options).await.map(script_summary),
+                false => node.execute_script_from(script, options).await.map(script_summary),
+            }
         })
     }
 

@@ -22,6 +22,8 @@ SCHEMA = """
         INSERT INTO pair VALUES ('parent', new.id); SELECT 1;
     END;
     CREATE VIRTUAL TABLE words USING fts5(word);
+    CREATE VIRTUAL TABLE boxes USING rtree(id, x0, x1);
+    INSERT INTO boxes VALUES (7, 1, 2);
     PRAGMA user_version = 7;
 """
 
@@ -46,6 +48,7 @@ QUERIES = (
     "SELECT * FROM pair ORDER BY a",
     "SELECT count(*) FROM both",
     "SELECT * FROM words WHERE words MATCH 'quorum'",
+    "SELECT * FROM boxes WHERE x0 < 2",
     "SELECT type, name, sql FROM sqlite_schema WHERE sql NOT NULL ORDER BY name",
     "SELECT seq FROM sqlite_sequence WHERE name = 'parent'",
     "PRAGMA user_version",
@@ -79,9 +82,6 @@ def test_a_backup_replaces_the_target_database(connection: dbapi2.Connection) ->
 
 
 def test_bytes_of_a_file_become_a_database(connection: dbapi2.Connection) -> None:
-    # Older versions of SQLite write it so that they cannot read it.
-    connection.execute("DELETE FROM child WHERE at = 9e999")
-    connection.commit()
     image = connection.serialize()
     assert image.startswith(b"SQLite format 3\0")
     with contextlib.closing(dbapi2.connect(":memory:", autocommit=False)) as copy:

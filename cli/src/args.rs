@@ -304,7 +304,7 @@ pub struct LoadArgs {
     pub dir: PathBuf,
     /// The SQLite file, or the script, compressed with gzip or not; `-` for standard input.
     pub file: PathBuf,
-    /// Allow an SQLite file to replace the existing content.
+    /// Replace the existing content with the SQLite file or dump.
     #[arg(long)]
     pub replace: bool,
     #[command(flatten)]

@@ -157,17 +157,10 @@ async fn make_dump(node: &Node, tables: Vec<String>) -> Result<(File, u64), Fail
 pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     // Open the file first, because opening the node creates a directory.
     let (is_database, content) = open_content(&args.file)?;
-    if is_database {
+    if is_database || args.replace {
         // A pipe cannot be read again.
         let is_file = args.file != Path::new(STANDARD) && args.file.is_file();
         return load_database(args, (!is_file).then_some(content), json);
-    }
-    if args.replace {
-        let file = args.file.display();
-        let message = format!(
-            "{file} is not an SQLite file, which --replace requires: a script adds to the existing data"
-        );
-        return Err(Failure::usage(message));
     }
     let connection = NodeConnection::new(&args.dir, &args.node)?;
     let done = connection.once(async |node| {

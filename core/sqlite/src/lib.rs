@@ -41,6 +41,7 @@ pub use apply::entry::{Entry, EntryKind};
 pub use apply::import::content;
 pub use apply::load_step::{CHUNK as LOAD_CHUNK, LoadAction, LoadStep};
 pub use apply::locked::{Chunk, Locked};
+pub use apply::scratch::{ScratchSummary, run_on_scratch};
 pub use apply::step::{Observed, Step, StepKind, digest, digest_error};
 pub use apply::writer::Writer;
 pub use build::{engine, fingerprint, platform_fingerprint, version};
@@ -81,10 +82,10 @@ pub use speculative::executor::{RunOptions, SpeculativeOutcome};
 pub use speculative::read_set::ReadSet;
 pub use speculative::spool::{Backpressure, Spool, SpoolWriter};
 pub use sql::{
-    Verb, after_blanks, complete_statements, dropped_table, first_keyword, first_row_only,
-    first_statement, identifier, is_independent_of_transaction, is_query, mentions,
-    multiple_statements, offset_in, outermost, parameterized, quote, split_first, string_literal,
-    tokens, unquote, verb,
+    ScriptStatement, Statements, Verb, after_blanks, complete_statements, dropped_table,
+    first_keyword, first_row_only, first_statement, identifier, invalid_script,
+    is_independent_of_transaction, is_query, mentions, multiple_statements, offset_in, outermost,
+    parameterized, quote, split_first, tokens, unfinished_script, unquote, unreadable_script, verb,
 };
 pub use state::keys::Key;
 pub use state::meta::{Applied, Engine, Position};

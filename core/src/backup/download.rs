@@ -80,7 +80,7 @@ impl Download {
     }
 }
 
-async fn run_blocking<T: Send + 'static>(
+pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     blocking::run(work).await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))

@@ -41,10 +41,11 @@ pub struct LoadOptions {
     pub cancel: Option<Cancel>,
 }
 
-/// See [`Node::load`](crate::Node::load).
+/// See [`Node::load`](crate::Node::load). With `base`, any other data version is a `Conflict`.
 pub(crate) fn load_file(
     node: &LocalNode,
     path: PathBuf,
+    base: Option<u64>,
     options: LoadOptions,
 ) -> Boxed<'_, Result<BackupSummary>> {
     boxed(async move {
@@ -63,7 +64,8 @@ pub(crate) fn load_file(
         cancel.unless(core.loader.check_free_space(DISK_COPIES * prepared.bytes)).await?;
         let mut load =
             Load { core: core.clone(), runtime: node.runtime().clone(), name, completed: false };
-        let end = cancel.unless(load.send(&prepared, || node.deadline(options.timeout))).await?;
+        let end =
+            cancel.unless(load.send(&prepared, base, || node.deadline(options.timeout))).await?;
 
         // Closing must not cancel the last step: it may already be in the log.
         let _in_flight = node.writes().token();
@@ -130,6 +132,7 @@ impl Load {
     async fn send(
         &self,
         prepared: &Prepared,
+        base: Option<u64>,
         deadline: impl Fn() -> Instant,
     ) -> Result<LoadAction> {
         let chunks = prepared.bytes.div_ceil(LOAD_CHUNK as u64);
@@ -141,7 +144,7 @@ impl Load {
                 self.step(chunk, deadline()).map_ok(drop)
             })
             .await?;
-        Ok(LoadAction::Install { chunks })
+        Ok(LoadAction::Install { chunks, base })
     }
 }
 

@@ -15,9 +15,10 @@ use tokio::sync::Mutex;
 use super::load::{LoadOptions, load_file};
 use super::make::BackupSummary;
 use super::scratch::{StagingDir, scratch};
+use super::scripts::{Script, execute_script};
 use crate::backend::Backend;
 use crate::local::{LocalNode, WriteOptions};
-use crate::script::{ScriptSummary, run_script};
+use crate::script::ScriptSummary;
 
 /// See [`Upload`](crate::Upload).
 pub(super) struct LocalUpload {
@@ -57,7 +58,7 @@ impl LocalUpload {
         if file.is_ok_and(|bytes| bytes == 0) {
             return Err(Error::config("CONFIG_LOAD", "the stream cannot be loaded: it is empty"));
         }
-        let loaded = load_file(&self.node, received.path.clone(), options).await;
+        let loaded = load_file(&self.node, received.path.clone(), None, options).await;
         loaded.map_err(|e| with_file_name(e, &received.path, "the stream"))
     }
 
@@ -72,9 +73,8 @@ impl LocalUpload {
 
     pub(super) async fn run(&self, options: WriteOptions) -> Result<ScriptSummary> {
         let Received { path, _folder, .. } = self.take().await?;
-        let script = File::open(&path).map_err(|e| backup_failed("read", &path, e))?;
         let backend = Backend::Local(self.node.clone());
-        run_script(&backend, Box::new(script), options).await
+        execute_script(&backend, Script::File(path), options).await
     }
 
     pub(super) fn close(&self) {

@@ -158,7 +158,7 @@ impl Node {
         }
     }
 
-    /// Replaces **the entire database** on all nodes with a SQLite file, such as a backup. It can
+    /// Replaces **the entire database** on all nodes with a SQLite file or a SQL dump. It can
     /// be called on any node, and takes effect atomically at one log index.
     ///
     /// The file is only read, and may be compressed with gzip. Content that cannot be replicated is
@@ -179,7 +179,7 @@ impl Node {
     ) -> Result<BackupSummary> {
         let path: PathBuf = path.into();
         match self.backend.route() {
-            Route::Local(node) => load_file(node, path, options).await,
+            Route::Local(node) => load_file(node, path, None, options).await,
             Route::Remote(node) => load_in_owner(node, &path, options).await,
         }
     }

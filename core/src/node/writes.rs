@@ -1,7 +1,7 @@
 //! Writes outside a transaction: statements, batches, queued writes and scripts.
 
 use std::fs::File;
-use std::io::{Cursor, Read};
+use std::io::Read;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +11,13 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{ExecuteResult, Params, Statement};
 use quorumlite_cluster::check_size;
+use quorumlite_sqlite::unreadable_script;
 
 use super::Node;
+use crate::backup::{Script, execute_script, execute_stream};
 use crate::bulk;
 use crate::local::WriteOptions;
-use crate::script::{ScriptSummary, run_script, unreadable};
+use crate::script::ScriptSummary;
 use crate::write_queue::{QueuedWrite, only_result};
 
 impl Node {
@@ -135,17 +137,22 @@ impl Node {
     ///
     /// Each transaction is atomic at any size. One that is too large or too long for a single write
     /// holds the write lock, and runs for as long as it makes progress. PRAGMAs behave as in a
-    /// [`Session`](crate::Session). A dump's full-text indexes are rebuilt from their documents.
+    /// [`Session`](crate::Session).
+    ///
+    /// A dump that writes SQLite's own tables or needs its default settings runs on a copy of the
+    /// database, which is then [loaded](Node::load). That is atomic, and resets change feeds.
     ///
     /// # Errors
     /// The error of the first failed statement, with its line. `Sql` (`SQL_SCRIPT`) if the script
-    /// ends inside a transaction or uses savepoints.
+    /// ends inside a transaction or uses savepoints. For such a dump, the errors of a load, and
+    /// `Conflict` if other writes interrupted four attempts.
     pub async fn execute_script(
         &self,
         script: impl Into<String>,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        self.execute_script_from(Cursor::new(script.into()), options).await
+        let text: String = script.into();
+        execute_script(&self.backend, Script::Text(text.into()), options).await
     }
 
     /// Like [`Node::execute_script`], but reads a file of any size.
@@ -157,16 +164,20 @@ impl Node {
         path: impl Into<PathBuf>,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        let path = path.into();
-        let opened = blocking::run(move || {
-            File::open(&path).map_err(|e| unreadable(e).context(path.display()))
+        let path: PathBuf = path.into();
+        let opened = blocking::run(move || match File::open(&path) {
+            // A pipe cannot be read twice, nor can `/dev/stdin` on macOS.
+            Ok(file) => Ok((file, Some(path).filter(|p| p.is_file() && !p.starts_with("/dev")))),
+            Err(e) => Err(unreadable_script(e).context(path.display())),
         });
-        let file = opened.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
-        self.execute_script_from(file, options).await
+        match opened.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))? {
+            (_, Some(path)) => execute_script(&self.backend, Script::File(path), options).await,
+            (pipe, None) => self.execute_script_from(pipe, options).await,
+        }
     }
 
-    /// Like [`Node::execute_script`], but reads the script incrementally. It may be compressed with
-    /// gzip.
+    /// Like [`Node::execute_script`], but reads a stream, which may be compressed with gzip. One
+    /// of 8 MiB or more is staged in the data directory first.
     ///
     /// # Errors
     /// As [`Node::execute_script`], and `Unavailable` (`SCRIPT_READ`) if reading fails.
@@ -175,6 +186,6 @@ impl Node {
         script: R,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        run_script(&self.backend, Box::new(script), options).await
+        execute_stream(&self.backend, Box::new(script), options).await
     }
 }

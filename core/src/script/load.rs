@@ -3,17 +3,15 @@
 use std::io::Read;
 use std::mem;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::check_size;
 use quorumlite_sqlite::{
-    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, first_keyword, identifier,
-    parameterized, tokens, unquote,
+    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, ScriptStatement, Statements,
+    first_keyword, identifier, invalid_script, parameterized, tokens, unfinished_script,
 };
 
-use super::statements::{ScriptStatement, Statements};
 use super::temporary::TemporaryTables;
-use super::virtual_tables::VirtualTables;
 use crate::session::{
     Control, PRAGMA_PREFIX, PragmaAction, Settings, Verb, cascading_drop, control, dropped_table,
     pragma,
@@ -32,7 +30,7 @@ pub(super) struct Part {
     /// The directives with which the transaction begins.
     pub(super) setup: Vec<Statement>,
     pub(super) statements: Vec<Statement>,
-    /// The line of each statement, or 0 for a generated one.
+    /// The line of each statement.
     pub(super) lines: Vec<u64>,
     pub(super) drops: Vec<Dropped>,
     /// This is the transaction's last part.
@@ -47,7 +45,6 @@ pub(super) struct Loader<R> {
     /// A statement that waits for the commit of those before it.
     held: Option<ScriptStatement>,
     settings: Settings,
-    virtual_tables: VirtualTables,
     temporary: TemporaryTables,
     statements: Vec<Statement>,
     lines: Vec<u64>,
@@ -67,10 +64,6 @@ pub(super) struct Loader<R> {
     referring: Vec<(String, String)>,
     /// A part of the current transaction has been returned.
     is_split: bool,
-    /// The script contains planner statistics, which ANALYZE will recreate.
-    analyzes: bool,
-    /// `virtual_tables` and `analyzes` at BEGIN, for a ROLLBACK.
-    at_begin: (VirtualTables, bool),
     ended: bool,
 }
 
@@ -80,7 +73,6 @@ impl<R: Read> Loader<R> {
             source: Statements::new(script),
             held: None,
             settings: Settings::new(false),
-            virtual_tables: VirtualTables::default(),
             temporary: TemporaryTables::default(),
             statements: Vec::new(),
             lines: Vec::new(),
@@ -93,8 +85,6 @@ impl<R: Read> Loader<R> {
             gone: Vec::new(),
             referring: Vec::new(),
             is_split: false,
-            analyzes: false,
-            at_begin: Default::default(),
             ended: false,
         }
     }
@@ -106,19 +96,12 @@ impl<R: Read> Loader<R> {
             return Ok(Some(Next::Write(self.part(true))));
         }
         while !self.ended {
-            let Some(ScriptStatement { sql, line }) = self.source.next()? else {
+            let Some(ScriptStatement { sql, line }) = self.source.next_statement()? else {
                 self.ended = true;
                 if self.in_transaction {
-                    return Err(invalid_script(
-                        "the script ends before its COMMIT: nothing after BEGIN is applied",
-                    ));
+                    return Err(unfinished_script());
                 }
                 self.temporary.end()?;
-                let mut last = self.virtual_tables.finish();
-                if self.analyzes {
-                    last.push("ANALYZE".into());
-                }
-                last.into_iter().for_each(|statement| self.push(statement, 0));
                 break;
             };
             if !self.has_writes() && reads(&sql) {
@@ -162,7 +145,6 @@ impl<R: Read> Loader<R> {
                     self.foreign_keys_off_ignored = false;
                     self.gone.clear();
                     self.referring.clear();
-                    self.at_begin = (self.virtual_tables.clone(), self.analyzes);
                     Ok(true)
                 }
                 Control::Commit if !self.in_transaction => {
@@ -183,7 +165,6 @@ impl<R: Read> Loader<R> {
                     self.lines.clear();
                     self.bytes = 0;
                     self.temporary = TemporaryTables::default();
-                    (self.virtual_tables, self.analyzes) = mem::take(&mut self.at_begin);
                     Ok(false)
                 }
                 Control::Rollback => {
@@ -219,18 +200,11 @@ impl<R: Read> Loader<R> {
             }
             return Ok(ends);
         }
-        if restores_statistics(&sql) {
-            self.analyzes = true;
-            return Ok(false);
-        }
         let sql = self.temporary.translate(sql);
         if self.in_transaction {
             self.track_foreign_keys(&sql, line)?;
         }
-        match self.virtual_tables.translate(&sql)? {
-            Some(statements) => statements.into_iter().for_each(|s| self.push(s, line)),
-            None => self.push(parameterized(sql), line),
-        }
+        self.push(parameterized(sql), line);
         Ok(false)
     }
 
@@ -304,21 +278,6 @@ fn reads(sql: &str) -> bool {
     Verb::of(sql) == Verb::Read && pragma(sql).is_none()
 }
 
-/// Whether `sql` restores the statistics tables of ANALYZE from a dump.
-fn restores_statistics(sql: &str) -> bool {
-    let keyword = first_keyword(sql);
-    let is = |words: &[&str]| words.iter().any(|word| keyword.eq_ignore_ascii_case(word));
-    let mut tokens = tokens(sql).skip(1).take(3);
-    let names = |token: &str, start: &str| unquote(token).to_ascii_lowercase().starts_with(start);
-    (is(&["INSERT", "DELETE"]) && tokens.any(|token| names(token, "sqlite_stat")))
-        || (is(&["ANALYZE"])
-            && tokens.any(|t| names(t, "sqlite_schema") || names(t, "sqlite_master")))
-}
-
-pub(super) fn invalid_script(message: &str) -> Error {
-    Error::new(ErrorKind::Sql, "SQL_SCRIPT", message)
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Cursor;
@@ -363,10 +322,6 @@ mod tests {
         assert_eq!(
             of("PRAGMA foreign_keys=OFF; DROP TABLE a; PRAGMA foreign_keys=ON;"),
             [[FOREIGN_KEYS_OFF, "DROP TABLE a"]]
-        );
-        assert_eq!(
-            of("ANALYZE sqlite_schema; INSERT INTO sqlite_stat1 VALUES('t',NULL,'1')"),
-            [["ANALYZE"]]
         );
         let switched = of("PRAGMA quorumlite_dqs_ddl = ON; CREATE TABLE a(b DEFAULT \"c\")");
         assert_eq!(switched.len(), 2, "it holds for what comes after its command");

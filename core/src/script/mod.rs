@@ -1,14 +1,13 @@
-//! SQL scripts, such as the output of the `sqlite3` shell's `.dump`.
+//! SQL scripts that run as replicated statements.
 //!
-//! [`statements`] splits the text, [`virtual_tables`] and [`temporary`] rewrite statements that
-//! cannot be replicated, [`load`] groups them into transactions, and [`run`] executes those.
+//! [`mod@classify`] detects the dumps that cannot, [`temporary`] rewrites temporary tables, [`load`]
+//! groups statements into transactions, and [`run`] executes those.
 
+mod classify;
 mod load;
 mod run;
-mod statements;
 mod temporary;
-mod virtual_tables;
 
+pub(crate) use classify::{ScriptKind, classify};
 pub use run::ScriptSummary;
-pub(crate) use run::run_script;
-pub(crate) use statements::unreadable;
+pub(crate) use run::{run_read, run_script};

@@ -11,11 +11,9 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
-use quorumlite_cluster::backup_file::AutoDecompress;
-use quorumlite_sqlite::{last_insert_rowid_directive, location, tokens};
+use quorumlite_sqlite::{ScriptStatement, last_insert_rowid_directive, location, tokens};
 
-use super::load::{Loader, Next, Part, invalid_script};
-use super::statements::ScriptStatement;
+use super::load::{Loader, Next, Part};
 use crate::backend::Backend;
 use crate::bulk;
 use crate::local::{ReadOptions, WriteOptions};
@@ -38,19 +36,16 @@ pub struct ScriptSummary {
     pub commands: u64,
 }
 
-/// See [`Node::execute_script`](crate::Node::execute_script). The text may be compressed with gzip.
+/// Runs an uncompressed script as replicated statements. `options` must have no key.
 pub(crate) fn run_script(
     node: &Backend,
     script: Box<dyn Read + Send>,
     options: WriteOptions,
 ) -> Boxed<'_, Result<ScriptSummary>> {
     boxed(async move {
-        if options.key.is_some() {
-            return Err(invalid_script("a script takes no key: it may be more than one write"));
-        }
         let timeout = Some(options.timeout.unwrap_or(TIMEOUT));
         let options = WriteOptions { timeout, ..options };
-        let mut loader = Loader::new(Box::new(AutoDecompress::new(script)));
+        let mut loader = Loader::new(script);
         loader.checks_keys = node.database_settings().await?.checks_foreign_keys;
         let (current, committed) = (Progress::default(), Progress::default());
         let mut runner = Runner { node, options, transaction: None, current, committed };
@@ -182,7 +177,7 @@ impl Runner<'_> {
 }
 
 /// Runs a read to check that it succeeds, and discards the rows. It sees what a write would see.
-async fn run_read(node: &Backend, sql: String, options: &WriteOptions) -> Result<()> {
+pub(crate) async fn run_read(node: &Backend, sql: String, options: &WriteOptions) -> Result<()> {
     let read = ReadOptions {
         consistency: Some(Consistency::Linearizable),
         timeout: options.timeout,
@@ -225,9 +220,9 @@ fn on_line(error: Error, lines: &[u64]) -> Error {
         }),
     };
     match found {
-        Some((line, message)) if line > 0 => error.with_message(format!("line {line}: {message}")),
+        Some((line, message)) => error.with_message(format!("line {line}: {message}")),
         // A deferred foreign key, or the deadline.
-        _ => error,
+        None => error,
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod client;
 mod conformance;
+mod dumps;
 mod feeds;
 mod large_transactions;
 mod reads;

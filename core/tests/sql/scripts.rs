@@ -217,32 +217,3 @@ async fn last_insert_rowid_persists_after_a_transaction() {
     load(&node, script).await.expect("it runs");
     assert_eq!(count(&node, "SELECT t FROM u").await, 41 + 43);
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_dump_may_contain_a_vocabulary_table() {
-    let (_dir, node) = standalone().await;
-    let create = |sql: &str| {
-        format!(
-            "INSERT INTO sqlite_schema VALUES('table','x','x',0,'{}');\n",
-            sql.replace('\'', "''")
-        )
-    };
-    let script = [
-        create("CREATE VIRTUAL TABLE docs USING fts5(body)"),
-        create("CREATE VIRTUAL TABLE words USING fts5vocab('docs', 'row')"),
-        "INSERT INTO docs_content VALUES(1,'one two');".into(),
-    ];
-    load(&node, &script.concat()).await.expect("it runs");
-    assert_eq!(count(&node, "SELECT count(*) FROM words").await, 2);
-}
-
-/// `.dump` emits this if the database ever had an AUTOINCREMENT table.
-#[tokio::test]
-async fn a_dump_may_empty_a_table_that_is_not_there() {
-    let (_dir, node) = standalone().await;
-    let dump = "BEGIN TRANSACTION; CREATE TABLE t(a); INSERT INTO t VALUES (1); DELETE FROM sqlite_sequence; COMMIT;";
-    load(&node, dump).await.unwrap();
-    load(&node, "DELETE FROM sqlite_sequence; INSERT INTO t VALUES (2);").await.unwrap();
-    assert_eq!(count(&node, "SELECT count(*) FROM t").await, 2);
-    assert_eq!(count(&node, "SELECT count(*) FROM sqlite_schema WHERE name <> 't'").await, 1);
-}

@@ -113,10 +113,10 @@ def _rows(read: Read, name: str, sql: str) -> Iterator[tuple[str, ...]]:
 def dump(connection: Connection, like: str | None) -> Iterator[str]:
     """Return one statement after the other; ``like`` chooses tables, views and triggers."""
     with _reading(connection) as read:
-        yield from statements(read, like)
+        yield from _statements(read, like)
 
 
-def statements(read: Read, like: str | None = None) -> Iterator[str]:
+def _statements(read: Read, like: str | None) -> Iterator[str]:
     """Yield SQL that recreates the database behind ``read``."""
     if _violates_foreign_keys(read):
         yield "PRAGMA foreign_keys=OFF;"

@@ -1,12 +1,12 @@
 """Implements `backup`, `serialize` and `deserialize`.
 
-The node writes committed data as a file. Uncommitted data and imports go through a SQL dump.
+The node writes and loads SQLite files. Only uncommitted data goes through a SQL dump.
 """
 
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 from .._errors import DatabaseError, Error, OperationalError
 from .._sync.backup import write_backup
 from . import _constants as codes
-from ._dump import quoted, statements
 from ._errors import translated, unsupported
 
 if TYPE_CHECKING:
@@ -86,16 +85,15 @@ def deserialize(connection: Connection, data: Any) -> None:
         image = view.tobytes()
     if _query(connection, "SELECT 1 FROM sqlite_schema LIMIT 1"):
         raise unsupported("deserialize", "the database is not empty: open another one")
+    if not image:
+        return
+    # A load would accept SQL text too.
+    if not image.startswith(b"SQLite format 3\0"):
+        raise DatabaseError("file is not a database")
     with TemporaryDirectory(prefix="quorumlite-") as folder:
         path = Path(folder) / "image.db"
         path.write_bytes(image)
-        with closing(sqlite3.connect(path, isolation_level=None)) as source:
-            source.row_factory = sqlite3.Row
-            try:
-                numbers = [source.execute(f"PRAGMA {name}").fetchone()[0] for name in _NUMBERS]
-                _load(connection, statements(lambda *q: source.execute(*q).fetchall()), numbers)
-            except sqlite3.Error as error:
-                raise DatabaseError(str(error)) from error
+        _load(connection, path)
 
 
 def backup(
@@ -122,31 +120,15 @@ def backup(
     # As in `sqlite3`, another thread may have made it.
     if (target._session or target._reconnect()).in_transaction:
         raise OperationalError("target is in transaction")
-    _load(target, source.iterdump(), [_number(source, name) for name in _NUMBERS])
+    with _copied(source) as path:
+        _load(target, path)
     if progress is not None:
         progress(codes.SQLITE_DONE, 0, _number(source, "page_count"))
 
 
-def _load(target: Connection, dump: Iterable[str], numbers: list[int]) -> None:
-    """Replace the contents with a dump."""
-    found = _query(
-        target,
-        "SELECT type, name FROM sqlite_schema WHERE type IN ('table', 'view') "
-        "AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY type = 'table'",
-    )
-    with TemporaryDirectory(prefix="quorumlite-") as folder:
-        path = Path(folder) / "dump.sql"
-        with path.open("w", encoding="utf-8") as script:
-            script.write("PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n")
-            for kind, name in found:
-                script.write(f"DROP {kind} IF EXISTS {quoted(name)};\n")
-            for statement in dump:
-                if statement not in ("PRAGMA foreign_keys=OFF;", "BEGIN TRANSACTION;", "COMMIT;"):
-                    script.write(f"{statement}\n")
-            for name, number in zip(_NUMBERS, numbers, strict=True):
-                script.write(f"PRAGMA {name} = {number};\n")
-            script.write("COMMIT;\n")
-        try:
-            target._node._native.execute_script_file(path, None).wait()
-        except Error as error:
-            raise translated(error) from None
+def _load(target: Connection, path: Path) -> None:
+    """Replace the contents with a SQLite file."""
+    try:
+        target._node._native.load(path).wait()
+    except Error as error:
+        raise translated(error) from None

@@ -16,6 +16,7 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension};
 
 use crate::apply::command::Command;
 use crate::apply::entry::{Entry, EntryKind};
+use crate::apply::scratch;
 use crate::apply::step::Step;
 use crate::exec::connection;
 use crate::exec::connection::prepare_to_check;
@@ -28,7 +29,7 @@ use crate::runtime::internal::{INTERNAL_PREFIX, reload_schema};
 use crate::runtime::limits::MAX_VALUE_BYTES;
 use crate::runtime::stack::with_deep_stack;
 use crate::runtime::{error, internal};
-use crate::sql::{identifier, quote, tokens};
+use crate::sql::{identifier, offset_in, quote, tokens};
 use crate::state::meta::{Applied, Position};
 use crate::storage::content_hash::rowid_name;
 use crate::storage::copy::{
@@ -65,7 +66,7 @@ impl Database {
 }
 
 /// Rewrites `file` as a replica into `main`, which is empty or missing. Validates the schema in a
-/// new folder in `dir`.
+/// new folder in `dir`. A file that is not a database is run as SQL text.
 ///
 /// # Errors
 /// `Config` (`CONFIG_LOAD`) if the file is unreadable or corrupt; the error of a schema statement
@@ -77,7 +78,11 @@ pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<
             Some(reason) => reason,
             None => unusable(file, e.message()).with_source(e),
         };
-        let mut source = open(file, main).map_err(refused)?;
+        let source = open(file, main).or_else(|e| match e.code() {
+            "SQLITE_NOTADB" => open(&scratch::from_text(dir, file, cancel)?, main),
+            _ => Err(e),
+        });
+        let mut source = source.map_err(refused)?;
         let ends = cancel.clone();
         source
             .progress_handler(INSTRUCTIONS, Some(move || ends.ended()))
@@ -326,7 +331,7 @@ fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result
     // SQLite accepts double-quoted strings in an existing schema.
     run("PRAGMA quorumlite_dqs_ddl = ON".into(), Vec::new())?;
     let mut made = Ok(());
-    for (kind, name, sql) in objects {
+    for (kind, mut name, sql) in objects {
         // Shadow tables already exist.
         let exists = format!(
             "SELECT 1 FROM sqlite_schema WHERE type = '{kind}' AND name = '{}' COLLATE NOCASE",
@@ -336,6 +341,15 @@ fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result
         let mut outcome = Ok(Vec::new());
         if existing.first().is_none_or(|found| found.rows.is_empty()) {
             outcome = run(sql.clone(), Vec::new());
+        }
+        // A user's table may have the name of a shadow table that its virtual table does not use.
+        if kind == "table"
+            && outcome.as_ref().is_err_and(|e| e.message().starts_with("object name reserved"))
+            && let Some(columns) = tokens(&sql).find(|token| *token == "(")
+        {
+            name += " (renamed)";
+            let columns = &sql[offset_in(&sql, columns)..];
+            outcome = run(format!("CREATE TABLE {}{columns}", quote(&name)), Vec::new());
         }
         if kind == "index" && outcome.as_ref().err().and_then(missing_function).is_some() {
             // The table is empty, so the functions are never called.

@@ -13,6 +13,7 @@ pub(crate) mod open;
 pub(crate) mod pause;
 pub(crate) mod repair;
 pub(crate) mod replay;
+pub(crate) mod scratch;
 pub(crate) mod step;
 pub(crate) mod verify;
 mod vacuum;

@@ -109,7 +109,7 @@ fn number(rest: &str, text: &mut String) -> Option<(Value, usize)> {
 }
 
 /// The value of the string at the start of `sql`, and its length in bytes including the quotes.
-pub fn string_literal(sql: &str) -> Option<(String, usize)> {
+fn string_literal(sql: &str) -> Option<(String, usize)> {
     let (TokenKind::String, token) = lex(sql).next()? else { return None };
     let is_terminated = memchr::memchr_iter(b'\'', token.as_bytes()).count().is_multiple_of(2);
     is_terminated.then(|| (unquote(token).into_owned(), token.len()))

@@ -4,6 +4,7 @@ mod classify;
 mod clauses;
 mod literals;
 mod names;
+mod script;
 mod split;
 mod tokenizer;
 
@@ -11,5 +12,6 @@ pub use classify::*;
 pub use clauses::*;
 pub use literals::*;
 pub use names::*;
+pub use script::*;
 pub use split::*;
 pub use tokenizer::*;

@@ -3,14 +3,15 @@
 use std::io::Read;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::{after_blanks, split_first};
+
+use super::{after_blanks, split_first};
 
 /// The read size in bytes. It doubles while a statement is incomplete.
 const CHUNK_BYTES: usize = 256 << 10;
 /// The longest statement: one command must hold it.
 const MAX_STATEMENT_BYTES: usize = 64 << 20;
 
-pub(super) struct Statements<R> {
+pub struct Statements<R> {
     source: R,
     text: String,
     /// The bytes of an incomplete UTF-8 character.
@@ -25,14 +26,14 @@ pub(super) struct Statements<R> {
 
 /// A statement, without its semicolon.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ScriptStatement {
-    pub(super) sql: String,
+pub struct ScriptStatement {
+    pub sql: String,
     /// The line on which it begins, from 1.
-    pub(super) line: u64,
+    pub line: u64,
 }
 
 impl<R: Read> Statements<R> {
-    pub(super) fn new(source: R) -> Statements<R> {
+    pub fn new(source: R) -> Statements<R> {
         Statements {
             source,
             text: String::new(),
@@ -48,7 +49,7 @@ impl<R: Read> Statements<R> {
     ///
     /// # Errors
     /// `Sql` for invalid UTF-8 or an oversized statement, `Unavailable` if reading fails.
-    pub(super) fn next(&mut self) -> Result<Option<ScriptStatement>> {
+    pub fn next_statement(&mut self) -> Result<Option<ScriptStatement>> {
         loop {
             let rest = &self.text[self.at..];
             let begin = rest.len() - after_blanks(rest).len();
@@ -71,18 +72,18 @@ impl<R: Read> Statements<R> {
     fn read(&mut self) -> Result<()> {
         self.text.drain(..std::mem::take(&mut self.at));
         if self.text.len() > MAX_STATEMENT_BYTES {
-            return Err(invalid_script(self.line, "the statement is longer than 64 MiB"));
+            return Err(invalid_text(self.line, "the statement is longer than 64 MiB"));
         }
         let mut bytes = std::mem::take(&mut self.cut);
         let before = bytes.len();
         let read = self.source.by_ref().take(self.chunk as u64).read_to_end(&mut bytes);
-        read.map_err(unreadable)?;
+        read.map_err(unreadable_script)?;
         self.ended = bytes.len() == before;
         self.chunk *= 2;
         let whole = match std::str::from_utf8(&bytes) {
             Ok(_) => bytes.len(),
             Err(e) if e.error_len().is_none() && !self.ended => e.valid_up_to(),
-            Err(_) => return Err(invalid_script(self.line, "the script is not UTF-8 text")),
+            Err(_) => return Err(invalid_text(self.line, "the script is not UTF-8 text")),
         };
         self.cut = bytes.split_off(whole);
         self.text += &String::from_utf8(bytes).unwrap_or_default();
@@ -90,7 +91,7 @@ impl<R: Read> Statements<R> {
     }
 }
 
-pub(crate) fn unreadable(e: std::io::Error) -> Error {
+pub fn unreadable_script(e: std::io::Error) -> Error {
     Error::new(ErrorKind::Unavailable, "SCRIPT_READ", format!("the script cannot be read: {e}"))
         .with_source(e)
 }
@@ -99,8 +100,16 @@ fn lines(text: &str) -> u64 {
     memchr::memchr_iter(b'\n', text.as_bytes()).count() as u64
 }
 
-fn invalid_script(line: u64, what: &str) -> Error {
-    Error::new(ErrorKind::Sql, "SQL_SCRIPT", format!("after line {line}: {what}"))
+fn invalid_text(line: u64, what: &str) -> Error {
+    invalid_script(&format!("after line {line}: {what}"))
+}
+
+pub fn unfinished_script() -> Error {
+    invalid_script("the script ends before its COMMIT: nothing after BEGIN is applied")
+}
+
+pub fn invalid_script(message: &str) -> Error {
+    Error::new(ErrorKind::Sql, "SQL_SCRIPT", message)
 }
 
 #[cfg(test)]
@@ -123,7 +132,7 @@ mod tests {
         let mut statements = Statements::new(Slow(text));
         statements.chunk = 1;
         let mut found = Vec::new();
-        while let Some(next) = statements.next()? {
+        while let Some(next) = statements.next_statement()? {
             found.push((next.line, next.sql));
         }
         Ok(found)

@@ -1,0 +1,13 @@
+PRAGMA foreign_keys=OFF;
+BEGIN TRANSACTION;
+CREATE TABLE parent(id INTEGER PRIMARY KEY AUTOINCREMENT, a CHECK (a <> "bad"));
+INSERT INTO parent VALUES(1,'one');
+INSERT INTO parent VALUES(2,'two');
+CREATE TABLE child(p REFERENCES parent);
+INSERT INTO child VALUES(1);
+PRAGMA writable_schema=ON;
+CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq);
+DELETE FROM sqlite_sequence;
+INSERT INTO sqlite_sequence VALUES('parent',9);
+PRAGMA writable_schema=OFF;
+COMMIT;
