@@ -158,8 +158,8 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     // Open the file first, because opening the node creates a directory.
     let (is_database, content) = open_content(&args.file)?;
     if is_database || args.replace {
-        // A pipe cannot be read again.
-        let is_file = args.file != Path::new(STANDARD) && args.file.is_file();
+        // A pipe cannot be read again. Text is streamed too, because an empty stream is refused.
+        let is_file = is_database && args.file != Path::new(STANDARD) && args.file.is_file();
         return load_database(args, (!is_file).then_some(content), json);
     }
     let connection = NodeConnection::new(&args.dir, &args.node)?;

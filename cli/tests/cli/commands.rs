@@ -37,6 +37,7 @@ fn export_and_import_round_trip() {
     assert_eq!(outcome(&run(on("load", &second, "-"), dump.clone())).0, Some(0));
     ask(&second, "INSERT INTO t VALUES (3)");
     assert_eq!(outcome(&run(on("load --replace", &second, "-"), dump)).0, Some(0));
+    assert_eq!(outcome(&run(on("load --replace", &second, "-"), "\n")).0, Some(2));
     assert_eq!(ask(&second, "SELECT * FROM t"), "1\ntwo\n");
 
     let copy = home.path().join("copy.db").display().to_string();

@@ -54,8 +54,8 @@ impl LocalUpload {
     pub(super) async fn finish(&self, options: LoadOptions) -> Result<BackupSummary> {
         let received = self.take().await?;
         let file = File::open(&received.path).and_then(|file| file.len());
-        // A pipe whose writer failed yields no bytes, which SQLite would accept as a database.
-        if file.is_ok_and(|bytes| bytes == 0) {
+        // A pipe whose writer failed yields nothing or a newline. SQLite accepts both as a database.
+        if file.is_ok_and(|bytes| bytes <= 1) {
             return Err(Error::config("CONFIG_LOAD", "the stream cannot be loaded: it is empty"));
         }
         let loaded = load_file(&self.node, received.path.clone(), None, options).await;
