@@ -45,6 +45,8 @@ pub struct Config {
     pub http_stored_values: Option<bool>,
     pub rqlite_defaults: Option<bool>,
     pub exclusive: Option<bool>,
+    pub accepted_secrets: Option<Vec<String>>,
+    pub max_database_bytes: Option<f64>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -165,6 +167,12 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.exclusive {
             out = out.exclusive(v);
+        }
+        if let Some(v) = from.accepted_secrets {
+            out = out.accepted_secrets(v);
+        }
+        if let Some(v) = from.max_database_bytes {
+            out = out.max_database_bytes(v as u64);
         }
         out.validate()?;
         Ok(out)
@@ -296,6 +304,9 @@ pub struct Status {
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
     pub owner_pid: u32,
+    pub space_warning: Option<String>,
+    pub damage: Option<String>,
+    pub page_checksums: bool,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -340,6 +351,9 @@ impl From<quorumlite::Status> for Status {
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
+            space_warning: from.space_warning,
+            damage: from.damage,
+            page_checksums: from.page_checksums,
         }
     }
 }

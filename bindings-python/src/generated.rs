@@ -121,6 +121,12 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::get(from, "exclusive", convert::boolean).map(Some)? {
         out = out.exclusive(v);
     }
+    if let Some(v) = options::optional(from, "accepted_secrets", convert::addresses)? {
+        out = out.accepted_secrets(v);
+    }
+    if let Some(v) = options::get(from, "max_database_bytes", convert::byte_count)? {
+        out = out.max_database_bytes(v);
+    }
     Ok(out)
 }
 
@@ -216,6 +222,9 @@ pub(crate) struct Status {
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
     pub owner_pid: u32,
+    pub space_warning: Option<String>,
+    pub damage: Option<String>,
+    pub page_checksums: bool,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -260,6 +269,9 @@ impl From<quorumlite::Status> for Status {
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
+            space_warning: from.space_warning,
+            damage: from.damage,
+            page_checksums: from.page_checksums,
         }
     }
 }
@@ -495,6 +507,9 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("feeds", self.feeds)?;
         dict.set_item("http_url", self.http_url)?;
         dict.set_item("owner_pid", self.owner_pid)?;
+        dict.set_item("space_warning", self.space_warning)?;
+        dict.set_item("damage", self.damage)?;
+        dict.set_item("page_checksums", self.page_checksums)?;
         Ok(dict)
     }
 }

@@ -33,12 +33,13 @@ pub struct Flags {
     #[arg(long, hide_short_help = true)]
     pub insecure: bool,
     /// The size in bytes that the Raft log may reach before its applied and durable entries are
-    /// purged. The default is 32 MiB and the minimum is 1 MiB.
+    /// purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
+    /// used.
     #[arg(long, value_name = "BYTES", hide_short_help = true)]
     pub max_log_bytes: Option<u64>,
-    /// How often this node, while it leads, compares the content hashes of all replicas: from
-    /// one second to one day. By default it never does. Each hash reads the whole database.
-    /// `Status.divergence` reports any difference.
+    /// How often this node, while it leads, starts a scrub: from one second to one day, which
+    /// is the default. Every replica then verifies its pages and compares its content with the
+    /// others, in the background. One that differs from the majority repairs itself.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, hide_short_help = true)]
     pub check_interval: Option<Duration>,
     /// A label of at most 64 bytes for the node's machine, rack or zone. A cluster that
@@ -125,6 +126,11 @@ pub struct Flags {
     /// instead of sharing that process's node. Later processes can still share this one's.
     #[arg(long, hide_short_help = true)]
     pub exclusive: bool,
+    /// An approximate limit in bytes for the database's used pages. Above it, writes that add
+    /// data fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By
+    /// default there is no limit.
+    #[arg(long, value_name = "BYTES", hide_short_help = true)]
+    pub max_database_bytes: Option<u64>,
 }
 
 impl Flags {
@@ -213,6 +219,9 @@ impl Flags {
         if let Some(v) = self.exclusive.then_some(true) {
             out = out.exclusive(v);
         }
+        if let Some(v) = self.max_database_bytes {
+            out = out.max_database_bytes(v);
+        }
         out
     }
 }
@@ -258,6 +267,9 @@ pub struct Status {
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
     pub owner_pid: u32,
+    pub space_warning: Option<String>,
+    pub damage: Option<String>,
+    pub page_checksums: bool,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -302,6 +314,9 @@ impl From<quorumlite::Status> for Status {
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
+            space_warning: from.space_warning,
+            damage: from.damage,
+            page_checksums: from.page_checksums,
         }
     }
 }

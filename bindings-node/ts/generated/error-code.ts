@@ -26,6 +26,11 @@ export const ErrorCode = {
   SQL_ROWID_EXHAUSTED: "SQL_ROWID_EXHAUSTED",
   /** Compiling the statement takes too much work, usually because of deeply nested views. */
   SQL_TOO_COMPLEX: "SQL_TOO_COMPLEX",
+  /**
+   * The write was not applied: the disks lack room, `max_database_bytes` is reached, or a table
+   * has no AUTOINCREMENT rowids left.
+   */
+  SQLITE_FULL: "SQLITE_FULL",
   /** The write was voided before any node applied it, and has no effect. */
   COMMAND_VOIDED: "COMMAND_VOIDED",
   /**
@@ -59,6 +64,8 @@ export const ErrorCode = {
   MEMBERSHIP_CHANGING: "MEMBERSHIP_CHANGING",
   /** This node stopped after a local error. */
   NODE_STOPPED: "NODE_STOPPED",
+  /** This replica is quarantined until it has repaired itself. */
+  REPLICA_DAMAGED: "REPLICA_DAMAGED",
   /**
    * This node or the leader has stopped applying the log at a command that repeatedly ended its
    * process; reads at `none` and `session` still work.
@@ -66,7 +73,9 @@ export const ErrorCode = {
   APPLY_HALTED: "APPLY_HALTED",
   /** This node stopped during the write, which may still be applied; the message says why. */
   STOPPED_MAYBE_APPLIED: "STOPPED_MAYBE_APPLIED",
-  /** A disk write or fsync failed, or the disk is full; this node has stopped. */
+  /**
+   * A disk write or fsync failed and this node has stopped, or the disk is too full to open it.
+   */
   STORAGE_FAILED: "STORAGE_FAILED",
   /**
    * The data directory or one of its files was removed, moved or replaced while the node was
@@ -74,7 +83,9 @@ export const ErrorCode = {
    * every acknowledged write.
    */
   STORAGE_REPLACED: "STORAGE_REPLACED",
-  /** SQLite found the disk full. */
+  /**
+   * This node lacks space to open or for a temporary file, or the leader is waiting for space.
+   */
   SQLITE_FULL: "SQLITE_FULL",
   /**
    * This node was removed from its cluster, or has not joined it yet; reads at `none` still
@@ -473,8 +484,10 @@ export const ErrorCode = {
   LOG_VERSION: "LOG_VERSION",
   /** The log on disk is damaged before its last synced record, or is missing. */
   CORRUPTION_LOG: "CORRUPTION_LOG",
-  /** `check` or `backup` found damaged database pages. */
+  /** `check` or `backup` found damaged database pages, or the WAL has lost synced frames. */
   CORRUPTION_DATABASE: "CORRUPTION_DATABASE",
+  /** A page fails its checksum, and the replica is quarantined. */
+  SQLITE_IOERR_DATA: "SQLITE_IOERR_DATA",
   /** An object in the backup store was modified, truncated or renamed; nothing was restored. */
   CORRUPTION_BACKUP: "CORRUPTION_BACKUP",
   /**
@@ -493,6 +506,11 @@ export const ErrorCode = {
   CORRUPTION_IDENTITY: "CORRUPTION_IDENTITY",
   /** A received snapshot is damaged; the node keeps its old state. */
   CORRUPTION_SNAPSHOT: "CORRUPTION_SNAPSHOT",
+  /**
+   * A log entry gave other results than on the release that first applied it, and was rolled
+   * back.
+   */
+  CORRUPTION_DIGEST: "CORRUPTION_DIGEST",
   /** A received snapshot was found to be damaged while it was decoded. */
   BAD_IMAGE: "BAD_IMAGE",
   /** The database file is not one that Quorumlite wrote, or has lost its own tables. */
@@ -510,7 +528,7 @@ export const ErrorCode = {
   FORBIDDEN_CALLBACK: "FORBIDDEN_CALLBACK",
   /** ATTACH and DETACH are not supported. */
   FORBIDDEN_ATTACH: "FORBIDDEN_ATTACH",
-  /** VACUUM is not supported. */
+  /** `VACUUM INTO` was sent over HTTP, or in a session with an authorizer. */
   FORBIDDEN_VACUUM: "FORBIDDEN_VACUUM",
   /** The PRAGMA would change a fixed setting. */
   FORBIDDEN_PRAGMA: "FORBIDDEN_PRAGMA",
@@ -568,8 +586,8 @@ export const ErrorCode = {
   FORBIDDEN_REMOVED: "FORBIDDEN_REMOVED",
   /**
    * This node's build could compute different rows from the other nodes' (another feature
-   * version or SQLite version), so they do not replicate; reads at `none` and `session` still
-   * work.
+   * version or fingerprint, or another SQLite below feature version 8), so they do not
+   * replicate; reads at `none` and `session` still work.
    */
   FORBIDDEN_VERSION: "FORBIDDEN_VERSION",
   /**

@@ -41,6 +41,8 @@ export const OPTIONS = {
     ["httpStoredValues", "http_stored_values", "bool"],
     ["rqliteDefaults", "rqlite_defaults", "bool"],
     ["exclusive", "exclusive", "bool"],
+    ["acceptedSecrets", "accepted_secrets", "addresses"],
+    ["maxDatabaseBytes", "max_database_bytes", "bytes"],
   ],
   Backups: [
     ["url", "url", "url"],

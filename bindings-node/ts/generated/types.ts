@@ -7,7 +7,7 @@ export type Role = "voter" | "learner";
 export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong" | "acknowledged";
 
 /** The type of an event. Later releases may add types. */
-export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "halted" | "resumed" | "command_voided" | "diverged" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "missed";
+export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "halted" | "resumed" | "command_voided" | "diverged" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "alarm" | "alarm_cleared" | "missed";
 
 /** The severity of a `Finding`. */
 export type Severity = "error" | "note";
@@ -68,13 +68,15 @@ export interface NodeOptions {
   consistency?: Consistency | undefined;
   /**
    * The size in bytes that the Raft log may reach before its applied and durable entries are
-   * purged. The default is 32 MiB and the minimum is 1 MiB.
+   * purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
+   * used.
    */
   maxLogBytes?: number | undefined;
   /**
-   * How often this node, while it leads, compares the content hashes of all replicas: from one
-   * second to one day. By default it never does. Each hash reads the whole database.
-   * `Status.divergence` reports any difference. Given in milliseconds.
+   * How often this node, while it leads, starts a scrub: from one second to one day, which is
+   * the default. Every replica then verifies its pages and compares its content with the
+   * others, in the background. One that differs from the majority repairs itself. Given in
+   * milliseconds.
    */
   checkIntervalMs?: number | undefined;
   /**
@@ -187,6 +189,18 @@ export interface NodeOptions {
    * `false`.
    */
   exclusive?: boolean | undefined;
+  /**
+   * Other secrets that peers may present. To rotate `secret`, restart the nodes one at a time
+   * in three rounds: accept the new secret; present it and accept the old one; drop the old
+   * one.
+   */
+  acceptedSecrets?: readonly string[] | undefined;
+  /**
+   * An approximate limit in bytes for the database's used pages. Above it, writes that add data
+   * fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By default
+   * there is no limit.
+   */
+  maxDatabaseBytes?: number | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */
@@ -293,13 +307,13 @@ export interface Status {
   /** The address at which other nodes reach this one, or `null` for a standalone node. */
   address: string | null;
   /**
-   * The latest log index at which this replica was verified to equal the others, or 0 if it
+   * The latest log index at which this replica was verified to equal a majority, or 0 if it
    * never was. See `checkIntervalMs`.
    */
   checkedIndex: number;
   /**
-   * The first difference found between replicas, with the log index and the hashes. To repair
-   * the node that differs from the majority, remove its directory and join again.
+   * A difference between replicas that no majority of the voters settles, with the log index
+   * and what to do. A replica that differs from a majority repairs itself instead.
    */
   divergence: string | null;
   /**
@@ -332,8 +346,8 @@ export interface Status {
    */
   clusterFeatureVersion: number;
   /**
-   * A hash of SQLite's version and options, the SQL functions, the limits and the platform: 16
-   * hexadecimal digits. Only members with equal fingerprints replicate to each other.
+   * A hash of Quorumlite's SQL functions, the limits and the platform: 16 hexadecimal digits.
+   * Only members with equal fingerprints replicate to each other. SQLite's version may differ.
    */
   fingerprint: string;
   /**
@@ -374,6 +388,12 @@ export interface Status {
    * its clients.
    */
   ownerPid: number;
+  /** A warning if the disk or the size quota is nearly or completely used, and what to do. */
+  spaceWarning: string | null;
+  /** Why this replica is quarantined, and what its repair waits for. `null` if it is sound. */
+  damage: string | null;
+  /** Whether the database's pages have checksums. `VACUUM` adds them to an older database. */
+  pageChecksums: boolean;
 }
 
 /** A member of the cluster. */
@@ -479,7 +499,7 @@ export interface Event {
    * The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
    * `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
    * `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
-   * `backup_failed`, `missed`.
+   * `backup_failed`, `alarm`, `alarm_cleared`, `missed`.
    */
   kind: EventKind;
   /** The ID of the node concerned, such as the new leader or an unreachable member. */

@@ -28,6 +28,9 @@ class ErrorCode:
     """A table has used its largest rowid, after which SQLite would pick at random."""
     SQL_TOO_COMPLEX: Final = "SQL_TOO_COMPLEX"
     """Compiling the statement takes too much work, usually because of deeply nested views."""
+    SQLITE_FULL: Final = "SQLITE_FULL"
+    """The write was not applied: the disks lack room, ``max_database_bytes`` is reached, or a
+    table has no AUTOINCREMENT rowids left."""
     COMMAND_VOIDED: Final = "COMMAND_VOIDED"
     """The write was voided before any node applied it, and has no effect."""
     SQL_TOO_LONG: Final = "SQL_TOO_LONG"
@@ -55,19 +58,23 @@ class ErrorCode:
     """Another membership change is in progress."""
     NODE_STOPPED: Final = "NODE_STOPPED"
     """This node stopped after a local error."""
+    REPLICA_DAMAGED: Final = "REPLICA_DAMAGED"
+    """This replica is quarantined until it has repaired itself."""
     APPLY_HALTED: Final = "APPLY_HALTED"
     """This node or the leader has stopped applying the log at a command that repeatedly ended
     its process; reads at ``none`` and ``session`` still work."""
     STOPPED_MAYBE_APPLIED: Final = "STOPPED_MAYBE_APPLIED"
     """This node stopped during the write, which may still be applied; the message says why."""
     STORAGE_FAILED: Final = "STORAGE_FAILED"
-    """A disk write or fsync failed, or the disk is full; this node has stopped."""
+    """A disk write or fsync failed and this node has stopped, or the disk is too full to open
+    it."""
     STORAGE_REPLACED: Final = "STORAGE_REPLACED"
     """The data directory or one of its files was removed, moved or replaced while the node was
     open, or other code closed one of the node's file descriptors; files that still exist have
     every acknowledged write."""
     SQLITE_FULL: Final = "SQLITE_FULL"
-    """SQLite found the disk full."""
+    """This node lacks space to open or for a temporary file, or the leader is waiting for
+    space."""
     NOT_A_MEMBER: Final = "NOT_A_MEMBER"
     """This node was removed from its cluster, or has not joined it yet; reads at ``none`` still
     work."""
@@ -381,7 +388,10 @@ class ErrorCode:
     CORRUPTION_LOG: Final = "CORRUPTION_LOG"
     """The log on disk is damaged before its last synced record, or is missing."""
     CORRUPTION_DATABASE: Final = "CORRUPTION_DATABASE"
-    """``check`` or ``backup`` found damaged database pages."""
+    """``check`` or ``backup`` found damaged database pages, or the WAL has lost synced
+    frames."""
+    SQLITE_IOERR_DATA: Final = "SQLITE_IOERR_DATA"
+    """A page fails its checksum, and the replica is quarantined."""
     CORRUPTION_BACKUP: Final = "CORRUPTION_BACKUP"
     """An object in the backup store was modified, truncated or renamed; nothing was
     restored."""
@@ -397,6 +407,9 @@ class ErrorCode:
     """The directory's identity file is damaged, missing or from a newer release."""
     CORRUPTION_SNAPSHOT: Final = "CORRUPTION_SNAPSHOT"
     """A received snapshot is damaged; the node keeps its old state."""
+    CORRUPTION_DIGEST: Final = "CORRUPTION_DIGEST"
+    """A log entry gave other results than on the release that first applied it, and was rolled
+    back."""
     BAD_IMAGE: Final = "BAD_IMAGE"
     """A received snapshot was found to be damaged while it was decoded."""
     NOT_A_REPLICA: Final = "NOT_A_REPLICA"
@@ -414,7 +427,7 @@ class ErrorCode:
     FORBIDDEN_ATTACH: Final = "FORBIDDEN_ATTACH"
     """ATTACH and DETACH are not supported."""
     FORBIDDEN_VACUUM: Final = "FORBIDDEN_VACUUM"
-    """VACUUM is not supported."""
+    """``VACUUM INTO`` was sent over HTTP, or in a session with an authorizer."""
     FORBIDDEN_PRAGMA: Final = "FORBIDDEN_PRAGMA"
     """The PRAGMA would change a fixed setting."""
     FORBIDDEN_TEMP: Final = "FORBIDDEN_TEMP"
@@ -459,8 +472,8 @@ class ErrorCode:
     """The node was removed from the cluster while it was joining."""
     FORBIDDEN_VERSION: Final = "FORBIDDEN_VERSION"
     """This node's build could compute different rows from the other nodes' (another feature
-    version or SQLite version), so they do not replicate; reads at ``none`` and ``session``
-    still work."""
+    version or fingerprint, or another SQLite below feature version 8), so they do not
+    replicate; reads at ``none`` and ``session`` still work."""
     FORBIDDEN_OTHER_NODE: Final = "FORBIDDEN_OTHER_NODE"
     """A member's address now belongs to a node of another cluster, or the member lost its
     directory and bootstrapped a new cluster."""

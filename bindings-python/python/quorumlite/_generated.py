@@ -66,11 +66,12 @@ class Options(TypedDict, total=False):
     """The consistency level of reads that do not specify one."""
     max_log_bytes: int | None
     """The size in bytes that the Raft log may reach before its applied and durable entries are
-    purged. The default is 32 MiB and the minimum is 1 MiB."""
+    purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
+    used."""
     check_interval: float | None
-    """How often this node, while it leads, compares the content hashes of all replicas: from
-    one second to one day. By default it never does. Each hash reads the whole database.
-    ``Status.divergence`` reports any difference. Given in seconds."""
+    """How often this node, while it leads, starts a scrub: from one second to one day, which is
+    the default. Every replica then verifies its pages and compares its content with the others,
+    in the background. One that differs from the majority repairs itself. Given in seconds."""
     failure_domain: str | None
     """A label of at most 64 bytes for the node's machine, rack or zone. A cluster that
     maintains its voters automatically spreads them across the labels."""
@@ -147,6 +148,14 @@ class Options(TypedDict, total=False):
     exclusive: bool
     """Makes opening fail with ``CONFIG_IN_USE`` if another process has the directory open,
     instead of sharing that process's node. Later processes can still share this one's."""
+    accepted_secrets: Sequence[str] | None
+    """Other secrets that peers may present. To rotate ``secret``, restart the nodes one at a
+    time in three rounds: accept the new secret; present it and accept the old one; drop the old
+    one."""
+    max_database_bytes: int | None
+    """An approximate limit in bytes for the database's used pages. Above it, writes that add
+    data fail with ``SQLITE_FULL``, and deleting still works. The leader's value applies. By
+    default there is no limit."""
 
 
 _ARGUMENTS = """
@@ -177,10 +186,12 @@ _ARGUMENTS = """
             in seconds.
         consistency: The consistency level of reads that do not specify one.
         max_log_bytes: The size in bytes that the Raft log may reach before its applied and
-            durable entries are purged. The default is 32 MiB and the minimum is 1 MiB.
-        check_interval: How often this node, while it leads, compares the content hashes of all
-            replicas: from one second to one day. By default it never does. Each hash reads the
-            whole database. ``Status.divergence`` reports any difference. Given in seconds.
+            durable entries are purged. The default is 32 MiB and the minimum is 1 MiB. At most
+            an eighth of the disk is used.
+        check_interval: How often this node, while it leads, starts a scrub: from one second to
+            one day, which is the default. Every replica then verifies its pages and compares
+            its content with the others, in the background. One that differs from the majority
+            repairs itself. Given in seconds.
         failure_domain: A label of at most 64 bytes for the node's machine, rack or zone. A
             cluster that maintains its voters automatically spreads them across the labels.
         voters: The number of voters in a cluster that this node bootstraps: 3, 5, 7 or 9.
@@ -237,7 +248,13 @@ _ARGUMENTS = """
             option.
         exclusive: Makes opening fail with ``CONFIG_IN_USE`` if another process has the
             directory open, instead of sharing that process's node. Later processes can still
-            share this one's."""
+            share this one's.
+        accepted_secrets: Other secrets that peers may present. To rotate ``secret``, restart
+            the nodes one at a time in three rounds: accept the new secret; present it and
+            accept the old one; drop the old one.
+        max_database_bytes: An approximate limit in bytes for the database's used pages. Above
+            it, writes that add data fail with ``SQLITE_FULL``, and deleting still works. The
+            leader's value applies. By default there is no limit."""
 
 
 def expand_options(function: _F) -> _F:
@@ -284,6 +301,8 @@ def expand_options(function: _F) -> _F:
         http_stored_values: bool = False,
         rqlite_defaults: bool = False,
         exclusive: bool = False,
+        accepted_secrets: Sequence[str] | None = None,
+        max_database_bytes: int | None = None,
     ) -> Any:
         return function(
             dir,
@@ -325,6 +344,8 @@ def expand_options(function: _F) -> _F:
             http_stored_values=http_stored_values,
             rqlite_defaults=rqlite_defaults,
             exclusive=exclusive,
+            accepted_secrets=accepted_secrets,
+            max_database_bytes=max_database_bytes,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__
@@ -463,11 +484,11 @@ class Status(Record, Ready):
     address: str | None
     """The address at which other nodes reach this one, or ``None`` for a standalone node."""
     checked_index: int
-    """The latest log index at which this replica was verified to equal the others, or 0 if it
+    """The latest log index at which this replica was verified to equal a majority, or 0 if it
     never was. See ``check_interval``."""
     divergence: str | None
-    """The first difference found between replicas, with the log index and the hashes. To repair
-    the node that differs from the majority, remove its directory and join again."""
+    """A difference between replicas that no majority of the voters settles, with the log index
+    and what to do. A replica that differs from a majority repairs itself instead."""
     last_refusal: str | None
     """Why this node last rejected a connection, such as a wrong secret, another cluster or
     missing TLS."""
@@ -490,8 +511,9 @@ class Status(Record, Ready):
     leader raises it once every member supports a newer one. It is 0 until this node has
     received an entry."""
     fingerprint: str
-    """A hash of SQLite's version and options, the SQL functions, the limits and the platform:
-    16 hexadecimal digits. Only members with equal fingerprints replicate to each other."""
+    """A hash of Quorumlite's SQL functions, the limits and the platform: 16 hexadecimal digits.
+    Only members with equal fingerprints replicate to each other. SQLite's version may
+    differ."""
     halted: Halted | None
     """The command at which this node stopped applying the log, if any. See
     ``Node.void_command`` and ``Node.retry_apply``."""
@@ -518,6 +540,14 @@ class Status(Record, Ready):
     owner_pid: int
     """The ID of the process that runs the node. Other processes that have the directory open
     are its clients."""
+    space_warning: str | None
+    """A warning if the disk or the size quota is nearly or completely used, and what to do."""
+    damage: str | None
+    """Why this replica is quarantined, and what its repair waits for. ``None`` if it is
+    sound."""
+    page_checksums: bool
+    """Whether the database's pages have checksums. ``VACUUM`` adds them to an older
+    database."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -561,6 +591,9 @@ def make_status(fields: dict[str, Any]) -> Status:
         [*map(make_feed_info, fields["feeds"])],
         fields["http_url"],
         fields["owner_pid"],
+        fields["space_warning"],
+        fields["damage"],
+        fields["page_checksums"],
     )
 
 
@@ -715,11 +748,11 @@ def make_content_hash(fields: dict[str, Any]) -> ContentHash:
 class Event(Record):
     """A change on a node or in its cluster."""
 
-    kind: Literal['leader_changed', 'member_joined', 'member_removed', 'member_changed', 'peer_unreachable', 'peer_reachable', 'stopped', 'halted', 'resumed', 'command_voided', 'diverged', 'snapshot_begun', 'snapshot_installed', 'backup_made', 'backup_failed', 'missed']
+    kind: Literal['leader_changed', 'member_joined', 'member_removed', 'member_changed', 'peer_unreachable', 'peer_reachable', 'stopped', 'halted', 'resumed', 'command_voided', 'diverged', 'snapshot_begun', 'snapshot_installed', 'backup_made', 'backup_failed', 'alarm', 'alarm_cleared', 'missed']
     """The type of the event. One of ``leader_changed``, ``member_joined``, ``member_removed``,
     ``member_changed``, ``peer_unreachable``, ``peer_reachable``, ``stopped``, ``halted``,
     ``resumed``, ``command_voided``, ``diverged``, ``snapshot_begun``, ``snapshot_installed``,
-    ``backup_made``, ``backup_failed``, ``missed``."""
+    ``backup_made``, ``backup_failed``, ``alarm``, ``alarm_cleared``, ``missed``."""
     node_id: str | None
     """The ID of the node concerned, such as the new leader or an unreachable member."""
     term: int | None

@@ -183,6 +183,17 @@ pub struct FeatureVersionEntry {
     #[prost(uint32, tag = "1")]
     pub feature_version: u32,
 }
+/// The body of an entry that sets the active engine. It extends `FeatureVersionEntry`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EngineEntry {
+    #[prost(uint32, tag = "1")]
+    pub feature_version: u32,
+    #[prost(fixed64, tag = "2")]
+    pub id: u64,
+    /// A release that has this engine, for messages.
+    #[prost(string, tag = "3")]
+    pub release: ::prost::alloc::string::String,
+}
 /// Rows of a result, values in row order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Rows {
@@ -218,7 +229,7 @@ pub struct LoadEntry {
     #[prost(sint64, tag = "5")]
     pub timestamp_us: i64,
     /// What is done.
-    #[prost(oneof = "load_entry::Act", tags = "2, 3, 4")]
+    #[prost(oneof = "load_entry::Act", tags = "2, 3, 4, 6")]
     pub act: ::core::option::Option<load_entry::Act>,
 }
 /// Nested message and enum types in `LoadEntry`.
@@ -232,6 +243,8 @@ pub mod load_entry {
         Install(super::LoadEnd),
         #[prost(message, tag = "4")]
         Abandon(super::LoadAbandoned),
+        #[prost(message, tag = "6")]
+        Vacuum(super::LoadVacuum),
     }
 }
 /// A chunk of the file.
@@ -252,7 +265,13 @@ pub struct LoadChunk {
 pub struct LoadEnd {
     #[prost(uint64, tag = "1")]
     pub chunks: u64,
+    /// The data version that the database must have, if the file was derived from it.
+    #[prost(uint64, optional, tag = "2")]
+    pub base: ::core::option::Option<u64>,
 }
+/// Replaces the database with a compact copy of itself.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadVacuum {}
 /// Discards the received chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoadAbandoned {}
@@ -300,6 +319,8 @@ pub enum Method {
     Demote = 43,
     KeepVoters = 44,
     Load = 45,
+    Digests = 46,
+    RequestPages = 47,
 }
 impl Method {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -339,6 +360,8 @@ impl Method {
             Self::Demote => "METHOD_DEMOTE",
             Self::KeepVoters => "METHOD_KEEP_VOTERS",
             Self::Load => "METHOD_LOAD",
+            Self::Digests => "METHOD_DIGESTS",
+            Self::RequestPages => "METHOD_REQUEST_PAGES",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -375,6 +398,8 @@ impl Method {
             "METHOD_DEMOTE" => Some(Self::Demote),
             "METHOD_KEEP_VOTERS" => Some(Self::KeepVoters),
             "METHOD_LOAD" => Some(Self::Load),
+            "METHOD_DIGESTS" => Some(Self::Digests),
+            "METHOD_REQUEST_PAGES" => Some(Self::RequestPages),
             _ => None,
         }
     }
@@ -842,6 +867,21 @@ pub struct PingResponse {
     /// The URL of its HTTP server; empty if it has none.
     #[prost(string, tag = "10")]
     pub http_url: ::prost::alloc::string::String,
+    /// Its replica is quarantined.
+    #[prost(bool, tag = "11")]
+    pub damaged: bool,
+    /// The result digest at `applied_index`; 0 if there is none.
+    #[prost(fixed64, tag = "12")]
+    pub digest: u64,
+    /// The ID of its build's engine: SQLite, time zones and Unicode data.
+    #[prost(fixed64, tag = "13")]
+    pub engine: u64,
+    /// The release that `engine` belongs to, for messages.
+    #[prost(string, tag = "20")]
+    pub engine_release: ::prost::alloc::string::String,
+    /// About how many bytes one write may add there, counting free pages; absent if unknown.
+    #[prost(uint64, optional, tag = "14")]
+    pub writable_bytes: ::core::option::Option<u64>,
 }
 /// Requests the content hash at an applied index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -854,6 +894,36 @@ pub struct HashRequest {
 pub struct HashResponse {
     #[prost(string, tag = "1")]
     pub hash: ::prost::alloc::string::String,
+    /// The node's engine was not the active one at that index.
+    #[prost(bool, tag = "2")]
+    pub foreign: bool,
+    /// The node is computing the hash.
+    #[prost(bool, tag = "3")]
+    pub running: bool,
+    /// The node may not have reached that index yet.
+    #[prost(bool, tag = "4")]
+    pub behind: bool,
+}
+/// Requests the result digests from a log index on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DigestRequest {
+    #[prost(uint64, tag = "1")]
+    pub first: u64,
+    /// How long to wait until that entry is applied.
+    #[prost(uint64, tag = "2")]
+    pub wait_ms: u64,
+}
+/// The digests after consecutive entries. A quarantined node answers with an error.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DigestResponse {
+    /// Later than requested if the earlier digests are no longer known.
+    #[prost(uint64, tag = "1")]
+    pub first: u64,
+    #[prost(fixed64, repeated, tag = "2")]
+    pub digests: ::prost::alloc::vec::Vec<u64>,
+    /// The voided entries from `first` on, which the receiver may not know of yet.
+    #[prost(uint64, repeated, tag = "3")]
+    pub voided: ::prost::alloc::vec::Vec<u64>,
 }
 /// The first message of a snapshot transfer.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -881,6 +951,25 @@ pub struct SnapshotBegin {
     /// As in `VoteRequest`.
     #[prost(bytes = "vec", tag = "9")]
     pub directory: ::prost::alloc::vec::Vec<u8>,
+    /// The transfer answers a `PagesRequest`, and is installed outside Raft.
+    #[prost(bool, tag = "10")]
+    pub requested: bool,
+}
+/// Asks a member to send a snapshot. The response is empty, and follows the transfer.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PagesRequest {
+    /// The receiver.
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// The ID that the transfer must have.
+    #[prost(fixed64, tag = "2")]
+    pub transfer: u64,
+    /// The image must include this log index.
+    #[prost(uint64, tag = "3")]
+    pub min_index: u64,
+    /// How long the donor may take to pin an image.
+    #[prost(uint64, tag = "4")]
+    pub wait_ms: u64,
 }
 /// The answer to `SnapshotBegin`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -99,7 +99,8 @@ impl Peers {
         let version = Some(pong.version).filter(|version| !version.is_empty());
         Some(PeerHealth {
             applied_index: pong.applied_index,
-            digest: if pong.damaged { 0 } else { pong.digest }, round_trip,
+            digest: if pong.damaged { 0 } else { pong.digest },
+            round_trip,
             writable_bytes: pong.writable_bytes,
             clock_offset_us,
             version,

@@ -36,4 +36,6 @@ pub(super) const URL_OPTIONS: &[(&str, &str)] = &[
     ("http_stored_values", "bool"),
     ("rqlite_defaults", "bool"),
     ("exclusive", "bool"),
+    ("accepted_secrets", "list"),
+    ("max_database_bytes", "u64"),
 ];

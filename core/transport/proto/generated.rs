@@ -45,6 +45,9 @@ pub struct FeatureVersions {
     /// The cluster has no feature version yet.
     #[prost(bool, tag = "3")]
     pub undecided: bool,
+    /// The ID of the build's engine. See `Build`.
+    #[prost(fixed64, tag = "4")]
+    pub engine: u64,
 }
 /// The first message of the accepting side. With a refusal it is also the last.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

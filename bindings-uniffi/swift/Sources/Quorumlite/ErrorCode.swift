@@ -23,6 +23,9 @@ public enum ErrorCode {
     public static let `sqlRowidExhausted` = "SQL_ROWID_EXHAUSTED"
     /// Compiling the statement takes too much work, usually because of deeply nested views.
     public static let `sqlTooComplex` = "SQL_TOO_COMPLEX"
+    /// The write was not applied: the disks lack room, `max_database_bytes` is reached, or a
+    /// table has no AUTOINCREMENT rowids left.
+    public static let `sqliteFull` = "SQLITE_FULL"
     /// The write was voided before any node applied it, and has no effect.
     public static let `commandVoided` = "COMMAND_VOIDED"
     /// A write, or a query in a transaction, exceeds the limit on steps or copied bytes; `ALTER
@@ -50,18 +53,22 @@ public enum ErrorCode {
     public static let `membershipChanging` = "MEMBERSHIP_CHANGING"
     /// This node stopped after a local error.
     public static let `nodeStopped` = "NODE_STOPPED"
+    /// This replica is quarantined until it has repaired itself.
+    public static let `replicaDamaged` = "REPLICA_DAMAGED"
     /// This node or the leader has stopped applying the log at a command that repeatedly ended
     /// its process; reads at `none` and `session` still work.
     public static let `applyHalted` = "APPLY_HALTED"
     /// This node stopped during the write, which may still be applied; the message says why.
     public static let `stoppedMaybeApplied` = "STOPPED_MAYBE_APPLIED"
-    /// A disk write or fsync failed, or the disk is full; this node has stopped.
+    /// A disk write or fsync failed and this node has stopped, or the disk is too full to open
+    /// it.
     public static let `storageFailed` = "STORAGE_FAILED"
     /// The data directory or one of its files was removed, moved or replaced while the node was
     /// open, or other code closed one of the node's file descriptors; files that still exist
     /// have every acknowledged write.
     public static let `storageReplaced` = "STORAGE_REPLACED"
-    /// SQLite found the disk full.
+    /// This node lacks space to open or for a temporary file, or the leader is waiting for
+    /// space.
     public static let `sqliteFull` = "SQLITE_FULL"
     /// This node was removed from its cluster, or has not joined it yet; reads at `none` still
     /// work.
@@ -366,8 +373,10 @@ public enum ErrorCode {
     public static let `logVersion` = "LOG_VERSION"
     /// The log on disk is damaged before its last synced record, or is missing.
     public static let `corruptionLog` = "CORRUPTION_LOG"
-    /// `check` or `backup` found damaged database pages.
+    /// `check` or `backup` found damaged database pages, or the WAL has lost synced frames.
     public static let `corruptionDatabase` = "CORRUPTION_DATABASE"
+    /// A page fails its checksum, and the replica is quarantined.
+    public static let `sqliteIoerrData` = "SQLITE_IOERR_DATA"
     /// An object in the backup store was modified, truncated or renamed; nothing was restored.
     public static let `corruptionBackup` = "CORRUPTION_BACKUP"
     /// The startup consistency check failed: the log, the database or the file `node` was
@@ -382,6 +391,9 @@ public enum ErrorCode {
     public static let `corruptionIdentity` = "CORRUPTION_IDENTITY"
     /// A received snapshot is damaged; the node keeps its old state.
     public static let `corruptionSnapshot` = "CORRUPTION_SNAPSHOT"
+    /// A log entry gave other results than on the release that first applied it, and was rolled
+    /// back.
+    public static let `corruptionDigest` = "CORRUPTION_DIGEST"
     /// A received snapshot was found to be damaged while it was decoded.
     public static let `badImage` = "BAD_IMAGE"
     /// The database file is not one that Quorumlite wrote, or has lost its own tables.
@@ -398,7 +410,7 @@ public enum ErrorCode {
     public static let `forbiddenCallback` = "FORBIDDEN_CALLBACK"
     /// ATTACH and DETACH are not supported.
     public static let `forbiddenAttach` = "FORBIDDEN_ATTACH"
-    /// VACUUM is not supported.
+    /// `VACUUM INTO` was sent over HTTP, or in a session with an authorizer.
     public static let `forbiddenVacuum` = "FORBIDDEN_VACUUM"
     /// The PRAGMA would change a fixed setting.
     public static let `forbiddenPragma` = "FORBIDDEN_PRAGMA"
@@ -443,8 +455,8 @@ public enum ErrorCode {
     /// The node was removed from the cluster while it was joining.
     public static let `forbiddenRemoved` = "FORBIDDEN_REMOVED"
     /// This node's build could compute different rows from the other nodes' (another feature
-    /// version or SQLite version), so they do not replicate; reads at `none` and `session`
-    /// still work.
+    /// version or fingerprint, or another SQLite below feature version 8), so they do not
+    /// replicate; reads at `none` and `session` still work.
     public static let `forbiddenVersion` = "FORBIDDEN_VERSION"
     /// A member's address now belongs to a node of another cluster, or the member lost its
     /// directory and bootstrapped a new cluster.

@@ -107,11 +107,13 @@ public struct Config: Sendable, Hashable {
     /// The consistency level of reads that do not specify one.
     public var consistency: Consistency
     /// The size in bytes that the Raft log may reach before its applied and durable entries are
-    /// purged. The default is 32 MiB and the minimum is 1 MiB.
+    /// purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
+    /// used.
     public var maxLogBytes: UInt64?
-    /// How often this node, while it leads, compares the content hashes of all replicas: from
-    /// one second to one day. By default it never does. Each hash reads the whole database.
-    /// `Status.divergence` reports any difference. Given in seconds.
+    /// How often this node, while it leads, starts a scrub: from one second to one day, which
+    /// is the default. Every replica then verifies its pages and compares its content with the
+    /// others, in the background. One that differs from the majority repairs itself. Given in
+    /// seconds.
     public var checkInterval: TimeInterval?
     /// A label of at most 64 bytes for the node's machine, rack or zone. A cluster that
     /// maintains its voters automatically spreads them across the labels.
@@ -188,6 +190,14 @@ public struct Config: Sendable, Hashable {
     /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
     /// instead of sharing that process's node. Later processes can still share this one's.
     public var exclusive: Bool
+    /// Other secrets that peers may present. To rotate `secret`, restart the nodes one at a
+    /// time in three rounds: accept the new secret; present it and accept the old one; drop the
+    /// old one.
+    public var acceptedSecrets: [String]
+    /// An approximate limit in bytes for the database's used pages. Above it, writes that add
+    /// data fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By
+    /// default there is no limit.
+    public var maxDatabaseBytes: UInt64?
 
     public init(
         directory: String,
@@ -228,7 +238,9 @@ public struct Config: Sendable, Hashable {
         httpHosts: [String] = [],
         httpStoredValues: Bool = false,
         rqliteDefaults: Bool = false,
-        exclusive: Bool = false
+        exclusive: Bool = false,
+        acceptedSecrets: [String] = [],
+        maxDatabaseBytes: UInt64? = nil
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -269,6 +281,8 @@ public struct Config: Sendable, Hashable {
         self.httpStoredValues = httpStoredValues
         self.rqliteDefaults = rqliteDefaults
         self.exclusive = exclusive
+        self.acceptedSecrets = acceptedSecrets
+        self.maxDatabaseBytes = maxDatabaseBytes
     }
 
     var native: QuorumliteFFI.Config {
@@ -311,7 +325,9 @@ public struct Config: Sendable, Hashable {
             httpHosts: httpHosts,
             httpStoredValues: httpStoredValues,
             rqliteDefaults: rqliteDefaults,
-            exclusive: exclusive
+            exclusive: exclusive,
+            acceptedSecrets: acceptedSecrets,
+            maxDatabaseBytes: maxDatabaseBytes
         )
     }
 }
@@ -468,11 +484,11 @@ public struct Status: Sendable, Hashable {
     public let waitingReads: UInt64
     /// The address at which other nodes reach this one, or `nil` for a standalone node.
     public let address: String?
-    /// The latest log index at which this replica was verified to equal the others, or 0 if it
+    /// The latest log index at which this replica was verified to equal a majority, or 0 if it
     /// never was. See `Config.checkInterval`.
     public let checkedIndex: UInt64
-    /// The first difference found between replicas, with the log index and the hashes. To
-    /// repair the node that differs from the majority, remove its directory and join again.
+    /// A difference between replicas that no majority of the voters settles, with the log index
+    /// and what to do. A replica that differs from a majority repairs itself instead.
     public let divergence: String?
     /// Why this node last rejected a connection, such as a wrong secret, another cluster or
     /// missing TLS.
@@ -495,8 +511,9 @@ public struct Status: Sendable, Hashable {
     /// leader raises it once every member supports a newer one. It is 0 until this node has
     /// received an entry.
     public let clusterFeatureVersion: UInt32
-    /// A hash of SQLite's version and options, the SQL functions, the limits and the platform:
-    /// 16 hexadecimal digits. Only members with equal fingerprints replicate to each other.
+    /// A hash of Quorumlite's SQL functions, the limits and the platform: 16 hexadecimal
+    /// digits. Only members with equal fingerprints replicate to each other. SQLite's version
+    /// may differ.
     public let fingerprint: String
     /// The command at which this node stopped applying the log, if any. See `Node.voidCommand`
     /// and `Node.retryApply`.
@@ -524,6 +541,12 @@ public struct Status: Sendable, Hashable {
     /// The ID of the process that runs the node. Other processes that have the directory open
     /// are its clients.
     public let ownerPid: UInt32
+    /// A warning if the disk or the size quota is nearly or completely used, and what to do.
+    public let spaceWarning: String?
+    /// Why this replica is quarantined, and what its repair waits for. `nil` if it is sound.
+    public let damage: String?
+    /// Whether the database's pages have checksums. `VACUUM` adds them to an older database.
+    public let pageChecksums: Bool
 }
 
 extension Status {
@@ -567,6 +590,9 @@ extension Status {
         feeds = native.feeds.map { FeedInfo($0) }
         httpUrl = native.httpUrl
         ownerPid = native.ownerPid
+        spaceWarning = native.spaceWarning
+        damage = native.damage
+        pageChecksums = native.pageChecksums
     }
 }
 
@@ -716,7 +742,7 @@ public struct Event: Sendable, Hashable {
     /// The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
     /// `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
     /// `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
-    /// `backup_failed`, `missed`.
+    /// `backup_failed`, `alarm`, `alarm_cleared`, `missed`.
     public let kind: String
     /// The ID of the node concerned, such as the new leader or an unreachable member.
     public let nodeId: String?

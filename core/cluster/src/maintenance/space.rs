@@ -97,6 +97,7 @@ pub(crate) fn start(recovery: &Arc<ApplyRecovery>, quota: Option<u64>) {
                 _ = blocking::run(move || database.maintain_space()).await;
             }
             recovery.compare_space().await;
+            recovery.observer.observe();
             drop(recovery);
             tokio::select! {
                 biased;

@@ -41,6 +41,9 @@ pub struct Status {
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
     pub owner_pid: u32,
+    pub space_warning: Option<String>,
+    pub damage: Option<String>,
+    pub page_checksums: bool,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -85,6 +88,9 @@ impl From<quorumlite::Status> for Status {
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
+            space_warning: from.space_warning,
+            damage: from.damage,
+            page_checksums: from.page_checksums,
         }
     }
 }

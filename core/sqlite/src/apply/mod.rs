@@ -15,6 +15,6 @@ pub(crate) mod repair;
 pub(crate) mod replay;
 pub(crate) mod scratch;
 pub(crate) mod step;
-pub(crate) mod verify;
 mod vacuum;
+pub(crate) mod verify;
 pub(crate) mod writer;

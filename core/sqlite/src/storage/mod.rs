@@ -17,6 +17,6 @@ pub(crate) mod image;
 pub(crate) mod image_file;
 pub(crate) mod integrity;
 pub(crate) mod placeholders;
+mod scrub;
 pub(crate) mod space;
 pub(crate) mod verify;
-mod scrub;

@@ -84,6 +84,12 @@ pub(crate) struct Status {
     pub http_url: Option<String>,
     #[prost(uint32, tag = "4538055")]
     pub owner_pid: u32,
+    #[prost(string, optional, tag = "27162030")]
+    pub space_warning: Option<String>,
+    #[prost(string, optional, tag = "98361484")]
+    pub damage: Option<String>,
+    #[prost(bool, tag = "20294497")]
+    pub page_checksums: bool,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -128,6 +134,9 @@ impl From<quorumlite_base::status::Status> for Status {
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
+            space_warning: from.space_warning,
+            damage: from.damage,
+            page_checksums: from.page_checksums,
         }
     }
 }
@@ -298,6 +307,9 @@ impl From<Status> for quorumlite_base::status::Status {
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
+            space_warning: from.space_warning,
+            damage: from.damage,
+            page_checksums: from.page_checksums,
         }
     }
 }

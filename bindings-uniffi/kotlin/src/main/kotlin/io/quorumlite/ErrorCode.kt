@@ -28,6 +28,11 @@ public object ErrorCode {
     public const val SQL_ROWID_EXHAUSTED: String = "SQL_ROWID_EXHAUSTED"
     /** Compiling the statement takes too much work, usually because of deeply nested views. */
     public const val SQL_TOO_COMPLEX: String = "SQL_TOO_COMPLEX"
+    /**
+     * The write was not applied: the disks lack room, `max_database_bytes` is reached, or a
+     * table has no AUTOINCREMENT rowids left.
+     */
+    public const val SQLITE_FULL: String = "SQLITE_FULL"
     /** The write was voided before any node applied it, and has no effect. */
     public const val COMMAND_VOIDED: String = "COMMAND_VOIDED"
     /**
@@ -61,6 +66,8 @@ public object ErrorCode {
     public const val MEMBERSHIP_CHANGING: String = "MEMBERSHIP_CHANGING"
     /** This node stopped after a local error. */
     public const val NODE_STOPPED: String = "NODE_STOPPED"
+    /** This replica is quarantined until it has repaired itself. */
+    public const val REPLICA_DAMAGED: String = "REPLICA_DAMAGED"
     /**
      * This node or the leader has stopped applying the log at a command that repeatedly ended
      * its process; reads at `none` and `session` still work.
@@ -68,7 +75,10 @@ public object ErrorCode {
     public const val APPLY_HALTED: String = "APPLY_HALTED"
     /** This node stopped during the write, which may still be applied; the message says why. */
     public const val STOPPED_MAYBE_APPLIED: String = "STOPPED_MAYBE_APPLIED"
-    /** A disk write or fsync failed, or the disk is full; this node has stopped. */
+    /**
+     * A disk write or fsync failed and this node has stopped, or the disk is too full to open
+     * it.
+     */
     public const val STORAGE_FAILED: String = "STORAGE_FAILED"
     /**
      * The data directory or one of its files was removed, moved or replaced while the node was
@@ -76,7 +86,10 @@ public object ErrorCode {
      * have every acknowledged write.
      */
     public const val STORAGE_REPLACED: String = "STORAGE_REPLACED"
-    /** SQLite found the disk full. */
+    /**
+     * This node lacks space to open or for a temporary file, or the leader is waiting for
+     * space.
+     */
     public const val SQLITE_FULL: String = "SQLITE_FULL"
     /**
      * This node was removed from its cluster, or has not joined it yet; reads at `none` still
@@ -485,8 +498,10 @@ public object ErrorCode {
     public const val LOG_VERSION: String = "LOG_VERSION"
     /** The log on disk is damaged before its last synced record, or is missing. */
     public const val CORRUPTION_LOG: String = "CORRUPTION_LOG"
-    /** `check` or `backup` found damaged database pages. */
+    /** `check` or `backup` found damaged database pages, or the WAL has lost synced frames. */
     public const val CORRUPTION_DATABASE: String = "CORRUPTION_DATABASE"
+    /** A page fails its checksum, and the replica is quarantined. */
+    public const val SQLITE_IOERR_DATA: String = "SQLITE_IOERR_DATA"
     /** An object in the backup store was modified, truncated or renamed; nothing was restored. */
     public const val CORRUPTION_BACKUP: String = "CORRUPTION_BACKUP"
     /**
@@ -505,6 +520,11 @@ public object ErrorCode {
     public const val CORRUPTION_IDENTITY: String = "CORRUPTION_IDENTITY"
     /** A received snapshot is damaged; the node keeps its old state. */
     public const val CORRUPTION_SNAPSHOT: String = "CORRUPTION_SNAPSHOT"
+    /**
+     * A log entry gave other results than on the release that first applied it, and was rolled
+     * back.
+     */
+    public const val CORRUPTION_DIGEST: String = "CORRUPTION_DIGEST"
     /** A received snapshot was found to be damaged while it was decoded. */
     public const val BAD_IMAGE: String = "BAD_IMAGE"
     /** The database file is not one that Quorumlite wrote, or has lost its own tables. */
@@ -523,7 +543,7 @@ public object ErrorCode {
     public const val FORBIDDEN_CALLBACK: String = "FORBIDDEN_CALLBACK"
     /** ATTACH and DETACH are not supported. */
     public const val FORBIDDEN_ATTACH: String = "FORBIDDEN_ATTACH"
-    /** VACUUM is not supported. */
+    /** `VACUUM INTO` was sent over HTTP, or in a session with an authorizer. */
     public const val FORBIDDEN_VACUUM: String = "FORBIDDEN_VACUUM"
     /** The PRAGMA would change a fixed setting. */
     public const val FORBIDDEN_PRAGMA: String = "FORBIDDEN_PRAGMA"
@@ -581,8 +601,8 @@ public object ErrorCode {
     public const val FORBIDDEN_REMOVED: String = "FORBIDDEN_REMOVED"
     /**
      * This node's build could compute different rows from the other nodes' (another feature
-     * version or SQLite version), so they do not replicate; reads at `none` and `session` still
-     * work.
+     * version or fingerprint, or another SQLite below feature version 8), so they do not
+     * replicate; reads at `none` and `session` still work.
      */
     public const val FORBIDDEN_VERSION: String = "FORBIDDEN_VERSION"
     /**

@@ -98,13 +98,14 @@ public data class Config(
     val consistency: Consistency = Consistency.SESSION,
     /**
      * The size in bytes that the Raft log may reach before its applied and durable entries are
-     * purged. The default is 32 MiB and the minimum is 1 MiB.
+     * purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
+     * used.
      */
     val maxLogBytes: Long? = null,
     /**
-     * How often this node, while it leads, compares the content hashes of all replicas: from
-     * one second to one day. By default it never does. Each hash reads the whole database.
-     * `Status.divergence` reports any difference.
+     * How often this node, while it leads, starts a scrub: from one second to one day, which is
+     * the default. Every replica then verifies its pages and compares its content with the
+     * others, in the background. One that differs from the majority repairs itself.
      */
     val checkInterval: Duration? = null,
     /**
@@ -218,12 +219,24 @@ public data class Config(
      * instead of sharing that process's node. Later processes can still share this one's.
      */
     val exclusive: Boolean = false,
+    /**
+     * Other secrets that peers may present. To rotate `secret`, restart the nodes one at a time
+     * in three rounds: accept the new secret; present it and accept the old one; drop the old
+     * one.
+     */
+    val acceptedSecrets: List<String> = emptyList(),
+    /**
+     * An approximate limit in bytes for the database's used pages. Above it, writes that add
+     * data fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By
+     * default there is no limit.
+     */
+    val maxDatabaseBytes: Long? = null,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, exclusive=$exclusive)"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes)"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -266,6 +279,8 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     httpStoredValues = httpStoredValues,
     rqliteDefaults = rqliteDefaults,
     exclusive = exclusive,
+    acceptedSecrets = acceptedSecrets.let { addresses(it, "acceptedSecrets") },
+    maxDatabaseBytes = maxDatabaseBytes?.let { bytes(it, "maxDatabaseBytes") },
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */
@@ -398,13 +413,13 @@ public data class Status(
     /** The address at which other nodes reach this one, or `null` for a standalone node. */
     val address: String?,
     /**
-     * The latest log index at which this replica was verified to equal the others, or 0 if it
+     * The latest log index at which this replica was verified to equal a majority, or 0 if it
      * never was. See `Config.checkInterval`.
      */
     val checkedIndex: Long,
     /**
-     * The first difference found between replicas, with the log index and the hashes. To repair
-     * the node that differs from the majority, remove its directory and join again.
+     * A difference between replicas that no majority of the voters settles, with the log index
+     * and what to do. A replica that differs from a majority repairs itself instead.
      */
     val divergence: String?,
     /**
@@ -437,8 +452,9 @@ public data class Status(
      */
     val clusterFeatureVersion: Int,
     /**
-     * A hash of SQLite's version and options, the SQL functions, the limits and the platform:
-     * 16 hexadecimal digits. Only members with equal fingerprints replicate to each other.
+     * A hash of Quorumlite's SQL functions, the limits and the platform: 16 hexadecimal digits.
+     * Only members with equal fingerprints replicate to each other. SQLite's version may
+     * differ.
      */
     val fingerprint: String,
     /**
@@ -479,6 +495,12 @@ public data class Status(
      * are its clients.
      */
     val ownerPid: Int,
+    /** A warning if the disk or the size quota is nearly or completely used, and what to do. */
+    val spaceWarning: String?,
+    /** Why this replica is quarantined, and what its repair waits for. `null` if it is sound. */
+    val damage: String?,
+    /** Whether the database's pages have checksums. `VACUUM` adds them to an older database. */
+    val pageChecksums: Boolean,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -521,6 +543,9 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     feeds = feeds.map { it.toPublic() },
     httpUrl = httpUrl,
     ownerPid = ownerPid.toInt(),
+    spaceWarning = spaceWarning,
+    damage = damage,
+    pageChecksums = pageChecksums,
 )
 
 /** A member of the cluster. */
@@ -672,7 +697,7 @@ public data class Event(
      * The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
      * `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
      * `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
-     * `backup_failed`, `missed`.
+     * `backup_failed`, `alarm`, `alarm_cleared`, `missed`.
      */
     val kind: String,
     /** The ID of the node concerned, such as the new leader or an unreachable member. */

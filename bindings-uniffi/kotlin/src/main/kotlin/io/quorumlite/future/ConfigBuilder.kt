@@ -94,15 +94,16 @@ public class ConfigBuilder(dir: String) {
 
     /**
      * The size in bytes that the Raft log may reach before its applied and durable entries are
-     * purged. The default is 32 MiB and the minimum is 1 MiB.
+     * purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
+     * used.
      */
     public fun maxLogBytes(value: Long): ConfigBuilder =
         apply { config = config.copy(maxLogBytes = value) }
 
     /**
-     * How often this node, while it leads, compares the content hashes of all replicas: from
-     * one second to one day. By default it never does. Each hash reads the whole database.
-     * `Status.divergence` reports any difference.
+     * How often this node, while it leads, starts a scrub: from one second to one day, which is
+     * the default. Every replica then verifies its pages and compares its content with the
+     * others, in the background. One that differs from the majority repairs itself.
      */
     public fun checkInterval(value: Duration): ConfigBuilder =
         apply { config = config.copy(checkInterval = value.toKotlinDuration()) }
@@ -264,4 +265,20 @@ public class ConfigBuilder(dir: String) {
      */
     public fun exclusive(value: Boolean): ConfigBuilder =
         apply { config = config.copy(exclusive = value) }
+
+    /**
+     * Other secrets that peers may present. To rotate `secret`, restart the nodes one at a time
+     * in three rounds: accept the new secret; present it and accept the old one; drop the old
+     * one.
+     */
+    public fun acceptedSecrets(value: List<String>): ConfigBuilder =
+        apply { config = config.copy(acceptedSecrets = value.toList()) }
+
+    /**
+     * An approximate limit in bytes for the database's used pages. Above it, writes that add
+     * data fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By
+     * default there is no limit.
+     */
+    public fun maxDatabaseBytes(value: Long): ConfigBuilder =
+        apply { config = config.copy(maxDatabaseBytes = value) }
 }
