@@ -102,7 +102,7 @@ impl ReplicaCheck {
             let donors = candidates.filter(|report| match self.judge(report, &reports) {
                 Verdict::Sound => true,
                 // A replica that only lags needs no more evidence than for a Raft snapshot.
-                Verdict::Unconfirmed => is_sound || (is_foreign && !report.is_foreign),
+                Verdict::Unconfirmed => is_sound || is_foreign,
                 Verdict::Damaged | Verdict::Split => false,
             });
             let donors: Vec<_> = donors.map(|report| report.node_id.clone()).collect();
