@@ -230,11 +230,9 @@ export function url(v: unknown, name: string): string {
 
 function addresses(v: unknown, name: string): string[] {
   if (!Array.isArray(v)) {
-    throw new TypeError(
-      `${name} must be an array of addresses such as ["127.0.0.1:7001"], not ${describe(v)}`,
-    );
+    throw new TypeError(`${name} must be an array of strings, not ${describe(v)}`);
   }
-  return Array.from(v, (a: unknown) => text(a, `each address in ${name}`));
+  return Array.from(v, (a: unknown) => text(a, `each item in ${name}`));
 }
 
 /** A size in bytes. */

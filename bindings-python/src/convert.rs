@@ -337,7 +337,7 @@ pub(crate) fn optional_path(name: &str, v: Any<'_, '_>) -> PyResult<Option<PathB
     if v.is_none() { Ok(None) } else { path(name, v).map(Some) }
 }
 
-/// A list of addresses; `None` is an empty one.
+/// A list of strings; `None` is an empty one.
 pub(crate) fn addresses(name: &str, v: Any<'_, '_>) -> PyResult<Vec<String>> {
     if v.is_none() {
         return Ok(Vec::new());
@@ -347,12 +347,12 @@ pub(crate) fn addresses(name: &str, v: Any<'_, '_>) -> PyResult<Vec<String>> {
         (_, Ok(l)) => l.to_tuple(),
         _ => {
             return Err(PyTypeError::new_err(format!(
-                "{name} must be a list of addresses such as [\"127.0.0.1:7001\"], not {}",
+                "{name} must be a list of strings, not {}",
                 type_name(v)
             )));
         }
     };
-    items.iter().map(|a| required_text(&format!("each address in {name}"), &a)).collect()
+    items.iter().map(|a| required_text(&format!("each item in {name}"), &a)).collect()
 }
 
 /// Accepts only `True` or `False`.

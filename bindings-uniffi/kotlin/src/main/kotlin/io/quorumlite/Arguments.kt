@@ -107,8 +107,8 @@ internal fun statements(list: List<*>): List<io.quorumlite.ffi.Statement> =
 
 internal fun addresses(list: List<*>, name: String): List<String> =
     list.map {
-        require(it is String) { "each address in $name must be a String, not $it" }
-        text(it, "each address in $name")
+        require(it is String) { "each item in $name must be a String, not $it" }
+        text(it, "each item in $name")
     }
 
 internal fun texts(map: Map<String, String>, name: String): Map<String, String> =
