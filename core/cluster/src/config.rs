@@ -727,12 +727,12 @@ impl Config {
         self.http.address.iter().try_for_each(|address| validate_address("http", address, true))?;
         self.backups.iter().try_for_each(|backups| backups.validate(&self.dir))?;
         self.restore.iter().try_for_each(Restore::validate)?;
-        let is_first = self.join.is_empty() && self.peers.is_empty() && self.role == Role::Voter;
+        let is_first = self.join.is_empty() && self.role == Role::Voter;
         if self.restore.is_some() && (self.boot.is_some() || !is_first) {
             return Err(Error::config(
                 "CONFIG_RESTORE",
-                "restore is for the first node of a new cluster only: leave out boot, join, peers \
-                 and role, and let the others join it",
+                "restore creates a new cluster: leave out boot, join and role, and either use \
+                 peers or let the others join this node",
             ));
         }
         if let Some(count) = self.voters {

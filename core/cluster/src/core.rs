@@ -1,5 +1,6 @@
 //! [`ClusterCore`]: connects the components of a node, and orders their start and shutdown.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
@@ -20,7 +21,7 @@ use crate::archive::Restored;
 use crate::bootstrap::boot::boot;
 use crate::bootstrap::context::Bootstrap;
 use crate::bootstrap::rejoin::Rejoin;
-use crate::bootstrap::restore::restore;
+use crate::bootstrap::restore::{begin_timeline, clear_first_peer, clear_interrupted, restore};
 use crate::config::Config;
 use crate::consensus::{Consensus, Options};
 use crate::directory::DataDirectory;
@@ -108,10 +109,36 @@ impl ClusterCore {
         let directory = directory.await.map_err(|e| Error::closed().with_source(e))??;
         let directory = Arc::new(directory);
         let mut abandoned = std::pin::pin!(abandoned);
+        if config.restore.is_some() && !config.peers.is_empty() {
+            clear_interrupted(&directory).await?;
+            let (shared, url, store) = (directory.clone(), http_url.clone(), archive.clone());
+            match Self::start(config, shared, url, store, None, deadline, abandoned.as_mut()).await
+            {
+                Err(e) if e.code() == "CONFIG_RESTORE" => clear_first_peer(&directory).await?,
+                started => return started,
+            }
+        }
         let restored = restore(&directory, config, abandoned.as_mut()).await?;
         // Time spent loading a file does not count towards the deadline.
         let is_filled = config.boot.is_some() || config.restore.is_some();
         let deadline = if is_filled { deadline + env::since(begun) } else { deadline };
+        let mut config = config.clone();
+        config.restore = None;
+        Self::start(&config, directory, http_url, archive, restored, deadline, abandoned).await
+    }
+
+    async fn start(
+        config: &Config,
+        directory: Arc<DataDirectory>,
+        http_url: Option<String>,
+        archive: Option<backups::Destination>,
+        restored: Option<Restored>,
+        deadline: Instant,
+        mut abandoned: Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<Arc<ClusterCore>> {
+        if let Some((store, _)) = &archive {
+            begin_timeline(&directory, store).await?;
+        }
         let request_ids = RequestIds::new()?;
         let identity = Arc::new(load_identity(config, &directory, request_ids.instance())?);
         let tls = Tls::from_config(&config.security()?)?;

@@ -179,6 +179,11 @@ impl Identity {
         self.directory.read().as_ref().map_or_else(Error::closed, |directory| directory.lost_log())
     }
 
+    /// The path of the data directory.
+    pub(crate) fn path(&self) -> Result<PathBuf> {
+        self.directory.read().as_ref().map(|d| d.path().to_owned()).ok_or_else(Error::closed)
+    }
+
     /// Whether the directory is still at the path where it was opened.
     pub fn is_in_place(&self) -> bool {
         self.directory.read().as_ref().is_some_and(|directory| directory.is_in_place())

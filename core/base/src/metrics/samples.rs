@@ -1,6 +1,7 @@
 //! [`samples`]: the names, descriptions and current values of a node's metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use super::{Buckets, Counters};
 use crate::status::{FeedInfo, Status};
@@ -13,6 +14,7 @@ pub struct Totals<'a> {
     pub counters: &'a Counters,
     pub disk_free_bytes: Option<u64>,
     pub database_used_bytes: u64,
+    pub backups: Option<BackupHealth>,
     pub sent_bytes: u64,
     pub received_bytes: u64,
     pub snapshots_sent: u64,
@@ -20,6 +22,12 @@ pub struct Totals<'a> {
     pub repairs: u64,
     pub scrub_failures: u64,
     pub log_syncs: Buckets,
+}
+
+/// The ages of the last full backup and of the oldest write that the store lacks.
+pub struct BackupHealth {
+    pub base_age: Duration,
+    pub lag: Duration,
 }
 
 /// The value of a [`Sample`].
@@ -56,6 +64,13 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         "1 if writes and all reads are served, else 0.",
         flag(status.not_serving.is_none()),
     );
+    if let Some(BackupHealth { base_age, lag }) = &totals.backups {
+        let seconds = |age: &Duration| Value::Gauge(age.as_secs_f64());
+        let healthy = flag(status.backup_error.is_none());
+        add("quorumlite_backup_healthy", "0 while backups report an error.", healthy);
+        add("quorumlite_backup_age_seconds", "Age of the last full backup.", seconds(base_age));
+        add("quorumlite_backup_lag_seconds", "Age of the oldest unarchived write.", seconds(lag));
+    }
     add("quorumlite_leader", "1 on the leader.", flag(status.state == "leader"));
     add("quorumlite_diverged", "1 if replicas have diverged.", flag(status.divergence.is_some()));
     add("quorumlite_damaged", "1 if this replica is quarantined.", flag(status.damage.is_some()));

@@ -1,15 +1,14 @@
 //! [`Catalog`]: plans restores and retention from object names alone, without I/O.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{HashMap, HashSet};
+use std::ops::RangeInclusive;
 use std::time::SystemTime;
 
 use quorumlite_base::error::{Error, Result};
 
+use super::marker::Marker;
 use super::name::{Kind, Name, Point, system_time, timestamp};
 use super::options::not_restored;
-
-/// A restored cluster shares this many leading bytes of its ID with the original.
-pub(super) const FAMILY: usize = 8;
 
 /// A full backup in a store, and the extent of the log archived after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,13 +68,49 @@ type Reached<'a> = HashMap<Point, &'a Object>;
 #[derive(Debug)]
 pub struct Catalog {
     /// Bases first, then segments by where they begin.
-    objects: Vec<Object>,
+    pub(super) objects: Vec<Object>,
+    pub(crate) markers: Vec<Marker>,
+    /// For the time of each write, the lowest index at which it is an object's last write.
+    writes: HashMap<u64, u64>,
 }
 
 impl Catalog {
-    pub(super) fn new(mut objects: Vec<Object>) -> Catalog {
-        objects.sort_by_key(|object| (object.name.start(), object.name.rank()));
-        Catalog { objects }
+    pub(super) fn new(mut objects: Vec<Object>, markers: Vec<Marker>) -> Catalog {
+        let mut writes: HashMap<u64, u64> = HashMap::new();
+        for point in objects.iter().flat_map(|o| o.name.start().into_iter().chain([o.name.to])) {
+            let index = writes.entry(point.time).or_insert(point.index);
+            *index = point.index.min(*index);
+        }
+        let catalog = Catalog { objects: Vec::new(), markers, writes };
+        objects.sort_by_cached_key(|o| (o.name.start(), catalog.progress(o), o.name.rank()));
+        Catalog { objects, ..catalog }
+    }
+
+    /// Orders objects by their last write, so that elections and scrubs never outrank a write.
+    fn progress(&self, object: &Object) -> (u64, u64) {
+        let Point { index, time, .. } = object.name.to;
+        // Earlier builds wrote the time 0 after a scrub, which hides the last write.
+        (self.writes.get(&time).copied().filter(|_| time != 0).unwrap_or(index), time)
+    }
+
+    fn most_recent<'a>(&self, objects: impl Iterator<Item = &'a Object>) -> Option<&'a Object> {
+        objects
+            .max_by_key(|object| (self.progress(object), object.name.to.index, object.name.rank()))
+    }
+
+    /// The end of the most recent object, even if it cannot be restored.
+    pub(crate) fn end_point(&self) -> Point {
+        self.most_recent(self.objects.iter()).map(|last| last.name.to).unwrap_or_default()
+    }
+
+    /// The indexes among which the write with this time is. `None` if the time is not a write's: a
+    /// base whose log was purged uses its own time instead.
+    pub(crate) fn indexes_of(&self, time: u64) -> Option<RangeInclusive<u64>> {
+        if time == 0 || self.bases().any(|base| base.name.made() == Some(time)) {
+            return None;
+        }
+        let adding = self.segments().rfind(|(from, o)| from.time != time && o.name.to.time == time);
+        Some(adding.map_or(0, |(from, _)| from.index + 1)..=*self.writes.get(&time)?)
     }
 
     /// Whether no backup was ever completed. A segment that is not early proves that a base
@@ -84,11 +119,11 @@ impl Catalog {
         let is_early = |object: &Object| {
             matches!(object.name.kind, super::Kind::Segment { is_early: true, .. })
         };
-        self.objects.iter().all(is_early)
+        self.markers.is_empty() && self.objects.iter().all(is_early)
     }
 
     /// The oldest first.
-    fn bases(&self) -> impl DoubleEndedIterator<Item = &Object> {
+    pub(super) fn bases(&self) -> impl DoubleEndedIterator<Item = &Object> {
         self.objects.iter().filter(|object| object.name.start().is_none())
     }
 
@@ -120,16 +155,46 @@ impl Catalog {
     /// The base and segments that restore the latest state. The catalog must hold only one cluster.
     pub(crate) fn latest(&self) -> Vec<&Object> {
         let (usable, reached) = self.follow(self.bases());
-        let last = most_recent(usable.into_iter());
+        let last = self.most_recent(usable.into_iter());
         chain(last.and_then(|last| reached.get(&last.name.to).copied()), &reached)
     }
 
-    /// Whether an object was deleted, so that the newest segments are unreachable.
-    fn has_gap(&self) -> bool {
-        let reached = most_recent(self.follow(self.bases()).0.into_iter()).map(|o| o.name.rank());
+    /// The base and segments that lead to `end`. Empty if one is missing.
+    pub(crate) fn chain_to(&self, end: Point) -> Vec<&Object> {
+        let (_, reached) = self.follow(self.bases());
+        chain(reached.get(&end).copied(), &reached)
+    }
+
+    /// Whether an object was deleted, so that the newest writes are unreachable.
+    pub(crate) fn has_gap(&self) -> bool {
+        let reached = self.latest().pop().map(|last| self.progress(last));
         self.objects.iter().any(|object| {
             matches!(object.name.kind, Kind::Segment { is_early: false, .. })
-                && Some(object.name.rank()) > reached
+                && Some(self.progress(object)) > reached
+        })
+    }
+
+    /// Whether a second history ends with a write that the longest one lacks. Members also upload
+    /// overlapping parts of one history, but then the shorter part ends with an earlier write.
+    pub(super) fn has_branches(&self) -> bool {
+        let latest = self.latest();
+        let Some(&best) = latest.last() else { return false };
+        let (usable, reached) = self.follow(self.bases());
+        let continued: HashSet<Point> = self.segments().map(|(from, _)| from).collect();
+        let (index, time) = self.progress(best);
+        usable.into_iter().filter(|o| !continued.contains(&o.name.to)).any(|other| {
+            let to = other.name.to;
+            let clock_went_back = || {
+                self.segments()
+                    .any(|(from, o)| o.name.to.index > to.index && o.name.to.time < from.time)
+            };
+            let is_concurrent = || {
+                other.name.epoch > best.name.epoch
+                    || chain(Some(other), &reached).first() == latest.first()
+            };
+            let is_later = to.time > time && is_concurrent() && !clock_went_back();
+            (is_later || (to.time != time && self.progress(other).0 == index))
+                && self.indexes_of(to.time).and(self.indexes_of(time)).is_some()
         })
     }
 
@@ -138,6 +203,11 @@ impl Catalog {
     /// # Errors
     /// `CONFIG_RESTORE` if the backups do not cover `goal`.
     pub(super) fn plan(&self, goal: Goal) -> Result<Vec<&Object>> {
+        if !matches!(goal, Goal::Index(_)) && self.has_branches() {
+            return Err(not_restored(
+                "two directories have written different histories to these backups: set to_index",
+            ));
+        }
         let chain = match goal {
             Goal::Latest if self.has_gap() => Vec::new(),
             Goal::Latest => self.latest(),
@@ -145,13 +215,15 @@ impl Catalog {
                 let (usable, reached) = self.follow(self.bases());
                 let first = |o: &Object| o.name.start().map_or(o.name.to.index, |p| p.index + 1);
                 let has = |o: &&Object| (first(o)..=o.name.to.index).contains(&index);
-                chain(most_recent(usable.into_iter().filter(has)), &reached)
+                // Prefer a base, which every build can restore.
+                let order = |o: &&Object| (o.name.made().is_some(), o.name.to.time, o.name.rank());
+                chain(usable.into_iter().filter(has).max_by_key(order), &reached)
             }
             Goal::Time(time) => {
                 let before = self.bases().filter(|base| base.name.made() <= Some(time));
                 let (usable, reached) = self.follow(before);
                 let begun = |o: &&Object| o.name.start().is_none_or(|from| from.time <= time);
-                let last = most_recent(usable.into_iter().filter(begun));
+                let last = self.most_recent(usable.into_iter().filter(begun));
                 // Otherwise a gap follows, which may contain writes from before the target time.
                 let is_sure = |last: &&Object| {
                     let to = last.name.to;
@@ -223,61 +295,15 @@ impl Catalog {
     /// The keys to delete in order to keep the last `keep` bases of one cluster. Bases come first,
     /// so that an interruption leaves none without its log.
     pub(crate) fn surplus(&self, keep: usize) -> Vec<String> {
+        if self.has_branches() {
+            return Vec::new();
+        }
         let gone = self.bases().count().saturating_sub(keep);
         let (_, reached) = self.follow(self.bases().skip(gone));
         let useless = self.segments().filter(|(from, _)| !reached.contains_key(from));
         let all = self.bases().take(gone).chain(useless.map(|(_, segment)| segment));
         all.map(|object| object.key.clone()).collect()
     }
-
-    /// Selects one cluster: the named one, the only one, or, among clusters restored from each
-    /// other, the one that was active at `goal`.
-    ///
-    /// # Errors
-    /// `CONFIG_RESTORE` if the choice is ambiguous.
-    pub(super) fn of_cluster(self, named: Option<&str>, goal: Goal) -> Result<Catalog> {
-        // The times of each cluster's first and last write.
-        let mut clusters: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
-        for (base, end) in self.reaches() {
-            let made = base.name.made().unwrap_or(0);
-            let (first, last) = clusters.entry(&base.name.cluster).or_insert((made, made));
-            (*first, *last) = (made.min(*first), made.max(end.time).max(*last));
-        }
-        let mut lifetimes: Vec<_> = clusters.into_iter().collect();
-        lifetimes.sort_by_key(|(_, times)| *times);
-        let sequential = lifetimes.windows(2).all(|pair| {
-            let [(one, (_, last)), (next, (first, _))] = pair else { return false };
-            one[..2 * FAMILY] == next[..2 * FAMILY] && last < first
-        });
-        if lifetimes.is_empty() {
-            return Err(not_restored("the store has a log, but no full backup at which it begins"));
-        }
-        let chosen = match (named, goal) {
-            (Some(named), _) => lifetimes.iter().find(|(id, _)| *id == named),
-            (None, _) if lifetimes.len() == 1 => lifetimes.first(),
-            (None, Goal::Latest) if sequential => lifetimes.last(),
-            (None, Goal::Time(time)) if sequential => {
-                lifetimes.iter().rfind(|(_, (first, _))| *first <= time).or(lifetimes.first())
-            }
-            // The same index can exist in every cluster.
-            _ => None,
-        };
-        let Some(chosen) = chosen.map(|(id, _)| id.to_string()) else {
-            let all = lifetimes.iter().map(|(id, (first, last))| {
-                format!("{id} ({} to {})", timestamp(*first), timestamp(*last))
-            });
-            return Err(not_restored(format_args!(
-                "several clusters have backups there; choose one with the cluster option: {}",
-                all.collect::<Vec<_>>().join(", ")
-            )));
-        };
-        let objects = self.objects.into_iter().filter(|object| object.name.cluster == chosen);
-        Ok(Catalog { objects: objects.collect() })
-    }
-}
-
-fn most_recent<'a>(objects: impl Iterator<Item = &'a Object>) -> Option<&'a Object> {
-    objects.max_by_key(|object| object.name.rank())
 }
 
 /// The chain of objects that ends with `last`, in order.

@@ -1,35 +1,31 @@
-//! Restore: downloads a base, and replays the archived log with the writer that replicas use.
+//! Restore: finds the backups, and downloads a base and the archived log.
 
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use prost::Message;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env::threads;
+use quorumlite_base::env::{self, threads};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::files::File;
-use quorumlite_sqlite::{DEEP_STACK, Database, Writer, check_free_space, verify_image};
+use quorumlite_base::host::files::{self, File};
+use quorumlite_sqlite::DEEP_STACK;
 use tokio::sync::{mpsc, oneshot};
 
-use super::catalog::{Catalog, FAMILY, Goal, Object, StoredBackup};
-use super::format::{Decoder, Header, MAGIC, MAX_HEADER, damaged};
+use super::catalog::{Catalog, Goal, Object, StoredBackup};
+use super::format::{Header, MAGIC, MAX_HEADER, TRUNCATED};
 use super::io::{PART, run_blocking};
+use super::marker::{Marker, Reason, related_id};
 use super::name::{Point, microseconds, system_time};
 use super::options::{Restore, is_path, not_restored};
+use super::replay::Replay;
 use super::upload::Archive;
-use crate::consensus::TRANSACTION_ENTRIES;
-use crate::proto::Segment;
-use crate::random::random_id;
+use crate::directory::hex;
 
-/// The number of concurrent requests, each for at most one part.
+/// The number of objects that are requested at once.
 const PREFETCH: usize = 4;
-/// The size at which SQLite's write-ahead log is truncated.
-const MAX_WAL_BYTES: u64 = 16 << 20;
 
 /// What a directory was restored to: see `Node::restored`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,16 +37,6 @@ pub struct Restored {
     pub index: u64,
     /// The time of the last restored write.
     pub time: SystemTime,
-}
-
-impl Restored {
-    /// An ID for the restored cluster that identifies it as a successor of the original.
-    pub(crate) fn successor(&self) -> Result<[u8; 16]> {
-        let before = u128::from_str_radix(&self.cluster_id, 16).unwrap_or(0).to_be_bytes();
-        let mut id = random_id()?;
-        id[..FAMILY].copy_from_slice(&before[..FAMILY]);
-        Ok(id)
-    }
 }
 
 /// What [`Restore::url`] points to.
@@ -101,7 +87,7 @@ impl Source {
         };
         let archive = Archive::open(&format!("{folder}/"), options, key.as_deref()).await?;
         let object = Object { name, key: file.to_owned(), bytes };
-        Ok(Source::Backups(archive.into(), Catalog::new(vec![object])))
+        Ok(Source::Backups(archive.into(), Catalog::new(vec![object], Vec::new())))
     }
 }
 
@@ -130,27 +116,72 @@ impl Restore {
 }
 
 /// Creates a durable replica database in `dir`, which must have none. The database is closed on
-/// return, also after an error.
+/// return, also after an error. The marker begins the restored cluster's timeline.
 ///
 /// # Errors
 /// `CONFIG_RESTORE`, `CONFIG_BACKUP_KEY`, `CORRUPTION_BACKUP`; store and disk errors; cancellation.
-pub async fn fetch(
+pub(crate) async fn fetch(
     archive: &Archive,
     catalog: Catalog,
     restore: &Restore,
     dir: &Path,
     cancel: &Cancel,
-) -> Result<Restored> {
-    let goal = restore.goal();
-    let catalog = catalog.of_cluster(restore.cluster.as_deref(), goal)?;
-    let plan: Vec<Object> = catalog.plan(goal)?.into_iter().cloned().collect();
-    let mut reads = Vec::new();
-    for object in &plan {
-        // Read an empty object too, so that it is rejected.
-        for at in (0..object.bytes.max(1)).step_by(PART) {
-            reads.push((object.key.clone(), at..object.bytes.min(at + PART as u64)));
-        }
-    }
+) -> Result<(Restored, Marker)> {
+    let supersedes = catalog.last_activity();
+    let (mut catalog, goal) = catalog.select(restore.cluster.as_deref(), restore.goal())?;
+    let mut plan: Vec<Object> = catalog.plan(goal)?.into_iter().cloned().collect();
+    let Point { index, time, .. } = loop {
+        let error = match download(archive, plan.clone(), goal, dir, cancel).await {
+            Ok(end) => break end,
+            Err(error) => error,
+        };
+        let Some(other) = plan_around(&error, &mut catalog, &plan, goal) else { return Err(error) };
+        tracing::warn!(error = error.message(), "restoring without a damaged object");
+        plan = other;
+        let dir = dir.to_owned();
+        run_blocking(move || {
+            files::remove_dir_all(&dir).map_err(|e| backup_failed("remove", &dir, e))
+        })
+        .await?;
+    };
+    let cluster_id = plan.first().map(|base| base.name.cluster.clone()).unwrap_or_default();
+    let marker = Marker {
+        timeline: hex(&related_id(&cluster_id)?),
+        reason: Reason::Restore,
+        other: cluster_id.clone(),
+        index,
+        supersedes,
+        time: microseconds(env::wall_clock()),
+    };
+    Ok((Restored { cluster_id, index, time: system_time(time) }, marker))
+}
+
+/// Removes the damaged object that `error` names, and plans again. The new plan must reach the same
+/// point, unless the object was the newest one and its upload did not finish.
+fn plan_around(
+    error: &Error,
+    catalog: &mut Catalog,
+    plan: &[Object],
+    goal: Goal,
+) -> Option<Vec<Object>> {
+    let message = (error.code() == "CORRUPTION_BACKUP").then_some(error.message())?;
+    let (damaged, last) = (plan.iter().find(|o| message.starts_with(&o.key))?, plan.last()?);
+    catalog.objects.retain(|object| object != damaged);
+    let other = catalog.plan(goal).ok()?;
+    let is_unfinished = goal == Goal::Latest && damaged == last && message.contains(TRUNCATED);
+    let is_usable = is_unfinished || other.last()?.name.to == last.name.to;
+    is_usable.then(|| other.into_iter().cloned().collect())
+}
+
+/// Restores `plan` into `dir`, and returns the point reached.
+async fn download(
+    archive: &Archive,
+    plan: Vec<Object>,
+    goal: Goal,
+    dir: &Path,
+    cancel: &Cancel,
+) -> Result<Point> {
+    let keys: Vec<String> = plan.iter().map(|object| object.key.clone()).collect();
     let (sender, parts) = mpsc::channel(1);
     let (done, outcome) = oneshot::channel();
     let replay = Replay { parts, secret: archive.secret.clone(), goal, cancel: cancel.clone() };
@@ -160,13 +191,23 @@ pub async fn fetch(
     let thread = threads::spawn_with_stack("quorumlite-restore", DEEP_STACK, work)
         .map_err(threads::spawn_error)?;
     let fetched = cancel.unless(async move {
-        let read = |(key, range): (String, _)| async move {
-            archive.store.read_with_retries(&key, range).await
+        let begin = |key: String| async move {
+            let mut download = archive.store.read(&key, true);
+            let first = download.next(PART).await;
+            (download, first)
         };
-        let mut fetched = stream::iter(reads).map(read).buffered(PREFETCH);
-        while let Some(part) = fetched.next().await {
-            if sender.send(part?).await.is_err() {
-                break;
+        let mut begun = stream::iter(keys).map(begin).buffered(PREFETCH);
+        while let Some((mut download, first)) = begun.next().await {
+            let mut part = first?;
+            loop {
+                let is_end = part.is_empty();
+                if sender.send(part).await.is_err() {
+                    return Ok(());
+                }
+                if is_end {
+                    break;
+                }
+                part = download.next(PART).await?;
             }
         }
         Ok(())
@@ -182,106 +223,4 @@ pub async fn fetch(
             "the restore thread failed unexpectedly",
         ))
     })
-}
-
-/// The blocking half of a restore.
-struct Replay {
-    /// The parts of all objects, in order.
-    parts: mpsc::Receiver<Bytes>,
-    secret: Option<String>,
-    goal: Goal,
-    cancel: Cancel,
-}
-
-impl Replay {
-    fn run(mut self, plan: &[Object], dir: &Path) -> Result<Restored> {
-        let Some((base, segments)) = plan.split_first() else { return Err(Error::closed()) };
-        let path = Database::prepare_path(dir)?;
-        let failed = |e| backup_failed("write", &path, e);
-        let mut file = File::create(&path).map_err(failed)?;
-        self.open(base, |bytes| {
-            check_free_space(&file, bytes.len() as u64)
-                .and_then(|()| file.write_all(bytes))
-                .map_err(failed)
-        })?;
-        file.on_disk().map_or(Ok(()), |file| file.sync_all()).map_err(failed)?;
-        drop(file);
-        match verify_image(&path) {
-            Ok(applied) if applied.index() == base.name.to.index => {}
-            Err(e) if e.kind() != ErrorKind::Corruption => return Err(e),
-            _ => return Err(damaged(&base.key, "the database does not match its name")),
-        }
-        let (database, mut writer) = Database::open(dir)?;
-        let applied = self.apply(segments, base.name.to, &database, &mut writer);
-        drop(writer);
-        let applied = applied.and_then(|at| database.barrier().map(|_| at));
-        database.close();
-        let Point { index, time, .. } = applied?;
-        Ok(Restored { cluster_id: base.name.cluster.clone(), index, time: system_time(time) })
-    }
-
-    fn apply(
-        &mut self,
-        segments: &[Object],
-        mut at: Point,
-        database: &Database,
-        writer: &mut Writer,
-    ) -> Result<Point> {
-        for (number, segment) in segments.iter().enumerate() {
-            let mut plain = Vec::new();
-            self.open(segment, |bytes| {
-                plain.extend_from_slice(bytes);
-                Ok(())
-            })?;
-            let wrong = || damaged(&segment.key, "its entries do not match its name");
-            let mut entries = Segment::decode(Bytes::from(plain)).map_err(|_| wrong())?.entries;
-            let follows = entries.iter().zip(at.index + 1..).all(|(e, index)| e.index == index);
-            if !follows || at.after(&entries) != segment.name.to {
-                return Err(wrong());
-            }
-            if number + 1 == segments.len() {
-                let beyond = entries.iter().position(|entry| match self.goal {
-                    Goal::Latest => false,
-                    Goal::Index(index) => entry.index > index,
-                    Goal::Time(time) => entry.time() > Some(time),
-                });
-                entries.truncate(beyond.unwrap_or(entries.len()));
-            }
-            at = at.after(&entries);
-            for some in entries.chunks(TRANSACTION_ENTRIES) {
-                if let Some(reason) = self.cancel.reason() {
-                    return Err(reason);
-                }
-                some.iter().filter(|entry| entry.voided).for_each(|e| writer.void(e.index));
-                writer.apply(some.iter().map(|entry| entry.to_apply()).collect::<Result<_>>()?)?;
-                if database.wal_bytes() > MAX_WAL_BYTES {
-                    database.checkpoint_truncate(Duration::from_secs(1))?;
-                }
-            }
-        }
-        Ok(at)
-    }
-
-    /// Passes the decoded content of the next object to `each`.
-    fn open(&mut self, object: &Object, mut each: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
-        let Object { name, key, bytes } = object;
-        let mut next = || self.parts.blocking_recv().ok_or_else(Error::closed);
-        let first = next()?;
-        let header = Header::parse(&first, key)?;
-        let mut decoder = Decoder::new(&header, name, key, self.secret.as_deref())?;
-        decoder.take(&first, &mut each)?;
-        if let Some(from) = name.start()
-            && !header.is_of_this_build()
-        {
-            return Err(not_restored(format_args!(
-                "the log after index {} was written by a build that computes differently (see fingerprint in the \
-                 status). Restore with that version, or with to_index of a full backup",
-                from.index
-            )));
-        }
-        for _ in 1..bytes.div_ceil(PART as u64) {
-            decoder.take(&next()?, &mut each)?;
-        }
-        decoder.finish()
-    }
 }

@@ -32,6 +32,8 @@ const HEAD: usize = 5;
 const TAG: usize = 16;
 const LAST: u8 = 1;
 const COMPRESSED: u8 = 2;
+/// The reason given for an object that may be an interrupted upload.
+pub(super) const TRUNCATED: &str = "it is truncated";
 
 /// An object's header. It is unauthenticated until a frame has been verified.
 pub(super) struct Header<'a>(&'a [u8]);
@@ -46,6 +48,7 @@ impl Header<'_> {
                 "FORMAT_TOO_NEW",
                 format!("{key} was written by a newer version of quorumlite: upgrade this one"),
             )),
+            None if bytes.iter().zip(MAGIC).all(|(a, b)| a == b) => Err(damaged(key, TRUNCATED)),
             None => Err(damaged(key, "it has no backup header")),
         }
     }
@@ -230,7 +233,7 @@ impl Decoder {
         if self.has_ended && self.waiting.is_empty() {
             return Ok(());
         }
-        Err(damaged(&self.key, "it is truncated or has trailing data"))
+        Err(damaged(&self.key, if self.has_ended { "it has trailing data" } else { TRUNCATED }))
     }
 }
 

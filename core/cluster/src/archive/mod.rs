@@ -1,10 +1,10 @@
 //! Continuous backup to an object store, and point-in-time recovery.
 //!
-//! Each cluster has a folder named after its ID. The folder holds **bases** (a replica's database,
-//! including the internal tables) and **segments** of the log. There is no manifest: each object is
-//! written atomically, and its name states the [`Point`]s of the history that it covers. A crash or
-//! a deposed leader therefore cannot leave the store inconsistent. A restore follows a base and the
-//! segments that connect to it.
+//! Each **timeline**, the history of one cluster or copied directory, has a folder. It holds
+//! **bases** (a replica's database, including the internal tables), **segments** of the log, and
+//! **markers**. There is no manifest: an object's name states the [`Point`]s of the history that it
+//! covers. A crash or a deposed leader therefore cannot leave the store inconsistent. A restore
+//! follows a base and the segments that connect to it.
 //!
 //! `maintenance/shipper.rs` decides when objects are written.
 
@@ -18,16 +18,23 @@ mod format;
 #[cfg(feature = "object-store")]
 mod http;
 mod io;
+mod marker;
 mod name;
 mod options;
+mod replay;
 #[cfg(feature = "object-store")]
 mod secrets;
 #[cfg_attr(not(feature = "object-store"), path = "no_store.rs")]
 mod store;
+mod timeline_file;
+mod timelines;
 mod upload;
 
-pub use catalog::StoredBackup;
-pub use fetch::{Restored, Source, fetch};
+pub use catalog::{Catalog, StoredBackup};
+pub(crate) use fetch::fetch;
+pub use fetch::{Restored, Source};
+pub(crate) use marker::{Marker, Reason, related_id};
 pub use name::{Kind, Name, Point};
 pub use options::{Backups, Restore};
+pub(crate) use timeline_file::TimelineFile;
 pub use upload::Archive;

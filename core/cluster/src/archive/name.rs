@@ -57,7 +57,7 @@ impl fmt::Display for Point {
 }
 
 /// The type of an object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// The database, as it was at this time, in microseconds since 1970.
     Base { made: u64 },
@@ -67,11 +67,11 @@ pub enum Kind {
 }
 
 /// The metadata needed to plan a restore.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Name {
-    /// The id of the cluster, in hexadecimal.
+    /// The ID of the timeline, in hexadecimal.
     pub cluster: String,
-    /// Increases each time a leader lists the store. It orders objects independently of clocks.
+    /// Increases each time a leader lists the store. It keeps the names of two writers apart.
     pub epoch: u64,
     pub kind: Kind,
     /// The position after this object is applied.

@@ -1,7 +1,6 @@
 //! Replaces `store.rs` in builds without the `object-store` feature. Opening always fails.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use bytes::Bytes;
 use quorumlite_base::error::Result;
@@ -29,7 +28,11 @@ impl Store {
         match *self {}
     }
 
-    pub(super) async fn read_with_retries(&self, _: &str, _: Range<u64>) -> Result<Bytes> {
+    pub(super) fn overwrites_atomically(&self) -> bool {
+        match *self {}
+    }
+
+    pub(super) fn read(&self, _: &str, _: bool) -> Box<Store> {
         match *self {}
     }
 
@@ -37,7 +40,7 @@ impl Store {
         match *self {}
     }
 
-    pub(super) async fn read(&self, _: &str, _: Range<u64>) -> Result<Bytes> {
+    pub(super) async fn next(&mut self, _: usize) -> Result<Bytes> {
         match *self {}
     }
 

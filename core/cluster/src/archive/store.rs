@@ -1,14 +1,13 @@
 //! [`Store`]: wraps `object_store` and translates its errors.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::str::FromStr;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
@@ -23,7 +22,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use url::Url;
 
 use super::http::Connector;
-use super::io::{PART, run_blocking};
+use super::io::run_blocking;
 use super::name::{EXTENSION, is_cluster};
 use super::options::{invalid_store, is_path};
 use super::secrets::Secrets;
@@ -34,8 +33,6 @@ const RETRIES: usize = 4;
 const RETRY_TIME: Duration = Duration::from_secs(45);
 /// The delays of a restore after consecutive failures. Giving up would lose its progress.
 const BACKOFF_SECONDS: [u64; 6] = [1, 2, 4, 8, 16, 32];
-/// The smallest read, however slow the network is.
-const MIN_READ: u64 = 64 << 10;
 /// The HTTP client's message for a timeout.
 const TOO_SLOW: &str = "timed out";
 
@@ -45,13 +42,22 @@ pub(super) struct Store {
     prefix: Path,
     /// The prefix as a path, for a local store.
     folder: Option<PathBuf>,
-    /// The size of a restore's reads in bytes.
-    read_size: AtomicU64,
     url: String,
     secrets: Secrets,
 }
 
-/// A multipart upload. The object is invisible until it is complete.
+/// An object being read with a plain GET, because some stores answer ranges incorrectly.
+pub(super) struct Download<'a> {
+    store: &'a Store,
+    key: String,
+    retries: bool,
+    /// The bytes received so far, and those of them that the current response has yet to repeat.
+    received: u64,
+    repeated: u64,
+    body: Option<BoxStream<'static, object_store::Result<Bytes>>>,
+}
+
+/// A multipart upload.
 pub(super) struct Parts<'a> {
     store: &'a Store,
     upload: Box<dyn MultipartUpload>,
@@ -131,8 +137,7 @@ impl Store {
             _ => return Err(unknown()),
         };
         let folder = parsed.to_file_path().ok().filter(|_| scheme == ObjectStoreScheme::Local);
-        let read_size = AtomicU64::new(PART as u64);
-        Ok(Store { objects, prefix, folder, read_size, url: url.to_owned(), secrets })
+        Ok(Store { objects, prefix, folder, url: url.to_owned(), secrets })
     }
 
     /// If the prefix ends with a cluster ID, removes that ID and returns it.
@@ -171,11 +176,12 @@ impl Store {
                 .map(|(name, file)| (format!("{cluster}/{name}"), file.len()))
                 .collect());
         }
-        let found = self.objects.list(Some(&self.path(cluster))).map_ok(|object| {
-            let key = object.location.prefix_match(&self.prefix).map(Path::from_iter);
-            (key.unwrap_or_default().to_string(), object.size)
+        let path = self.path(cluster);
+        let found = self.listed(self.objects.list_with_delimiter(Some(&path))).await?.objects;
+        let keys = found.iter().filter_map(|object| {
+            Some((format!("{cluster}/{}", object.location.filename()?), object.size))
         });
-        self.listed(found.try_collect()).await
+        Ok(keys.collect())
     }
 
     async fn listed<T>(&self, listing: impl Future<Output = object_store::Result<T>>) -> Result<T> {
@@ -209,51 +215,16 @@ impl Store {
         }
     }
 
-    pub(super) async fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
-        if range.is_empty() {
-            return Ok(Bytes::new());
-        }
-        if let Some(file) = self.folder.as_ref().map(|folder| folder.join(key)) {
-            return self
-                .in_folder("read", move || folder::read(&file, range))
-                .await
-                .map(Bytes::from);
-        }
-        self.objects.get_range(&self.path(key), range).await.map_err(|e| self.failed("read", &e))
+    /// Sends no request yet. With `retries`, the download outlasts an outage of about a minute.
+    pub(super) fn read(&self, key: &str, retries: bool) -> Download<'_> {
+        Download { store: self, key: key.to_owned(), retries, received: 0, repeated: 0, body: None }
     }
 
-    /// Like [`Store::read`], but retries for about a minute and uses smaller requests after a
-    /// timeout.
-    pub(super) async fn read_with_retries(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
-        if self.folder.is_some() {
-            return self.read(key, range).await;
-        }
-        let (mut bytes, mut at, mut pauses) = (Vec::new(), range.start, BACKOFF_SECONDS.iter());
-        while at < range.end {
-            let read_size = self.read_size.load(Ordering::Relaxed);
-            let end = range.end.min(at + read_size);
-            let cause = match self.objects.get_range(&self.path(key), at..end).await {
-                Ok(part) => {
-                    bytes.extend_from_slice(&part);
-                    (at, pauses) = (end, BACKOFF_SECONDS.iter());
-                    continue;
-                }
-                Err(cause) => cause,
-            };
-            let error = self.failed("read", &cause);
-            // Missing objects and denied access are permanent errors.
-            let is_transient = matches!(cause, object_store::Error::Generic { .. });
-            let Some(&again) = pauses.next().filter(|_| is_transient) else { return Err(error) };
-            if error.message().contains(TOO_SLOW) {
-                self.read_size.fetch_min(MIN_READ.max(read_size / 4), Ordering::Relaxed);
-            }
-            tracing::warn!(error = error.message(), again, "a part of a backup was not fetched");
-            env::sleep(Duration::from_secs(again)).await;
-        }
-        Ok(bytes.into())
+    /// Whether a failed write is known to leave the previous object intact.
+    pub(super) fn overwrites_atomically(&self) -> bool {
+        self.folder.is_some()
     }
 
-    /// Writes a whole object, or nothing.
     pub(super) async fn write(&self, key: &str, bytes: Vec<u8>) -> Result<()> {
         let written = self.objects.put(&self.path(key), bytes.into()).await;
         written.map(drop).map_err(|e| self.failed("written", &e))
@@ -299,6 +270,51 @@ impl Store {
             false => "check that the bucket or folder exists, has free space and is reachable",
         };
         Error::new(ErrorKind::Unavailable, "STORE_FAILED", text).with_advice(advice)
+    }
+}
+
+impl Download<'_> {
+    /// Returns at least `size` further bytes, or all that are left. Empty at the end.
+    pub(super) async fn next(&mut self, size: usize) -> Result<Bytes> {
+        let store = self.store;
+        if let Some(folder) = &store.folder {
+            let (file, range) =
+                (folder.join(&self.key), self.received..self.received + size as u64);
+            let part = store.in_folder("read", move || folder::read(&file, range)).await?;
+            self.received += part.len() as u64;
+            return Ok(part.into());
+        }
+        let (mut part, mut pauses) = (Vec::new(), BACKOFF_SECONDS.iter());
+        while let Err(cause) = self.fill(&mut part, size).await {
+            let error = store.failed("read", &cause);
+            // Missing objects and denied access are permanent errors.
+            let retries = self.retries && matches!(cause, object_store::Error::Generic { .. });
+            let Some(&again) = pauses.next().filter(|_| retries) else { return Err(error) };
+            tracing::warn!(error = error.message(), again, "a part of a backup was not fetched");
+            env::sleep(Duration::from_secs(again)).await;
+        }
+        Ok(part.into())
+    }
+
+    async fn fill(&mut self, part: &mut Vec<u8>, size: usize) -> object_store::Result<()> {
+        let mut body = match self.body.take() {
+            Some(body) => body,
+            None => {
+                self.repeated = self.received;
+                let path = self.store.path(&self.key);
+                self.store.objects.get(&path).await?.into_stream().fuse().boxed()
+            }
+        };
+        while part.len() < size
+            && let Some(bytes) = body.try_next().await?
+        {
+            let skipped = self.repeated.min(bytes.len() as u64);
+            self.repeated -= skipped;
+            self.received += bytes.len() as u64 - skipped;
+            part.extend_from_slice(&bytes[skipped as usize..]);
+        }
+        self.body = Some(body);
+        Ok(())
     }
 }
 

@@ -1,20 +1,23 @@
-//! [`Archive`]: lists and uploads backups.
+//! [`Archive`]: lists, uploads and verifies backups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::Read;
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files::File;
+use quorumlite_base::sync::Mutex;
 
 use super::catalog::{Catalog, Object};
-use super::format::{Encoder, FRAME, Header, MAX_HEADER};
+use super::format::{Decoder, Encoder, FRAME, Header, MAX_HEADER, damaged};
 use super::io::{PART, run_blocking};
+use super::marker::{Marker, are_related};
 use super::name::{LATEST, Name, is_cluster};
 use super::options::Backups;
 use super::store::Store;
@@ -29,6 +32,8 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Archive {
     pub(super) store: Store,
     pub(super) secret: Option<String>,
+    /// The sizes of the objects that this process has written or verified.
+    sizes: Mutex<HashMap<Name, u64>>,
 }
 
 impl Archive {
@@ -43,63 +48,124 @@ impl Archive {
     ) -> Result<Archive> {
         let (url, options) = (url.to_owned(), options.clone());
         let store = run_blocking(move || Store::open(&url, &options)).await?;
-        Ok(Archive { store, secret: secret.map(str::to_owned) })
+        Ok(Archive { store, secret: secret.map(str::to_owned), sizes: Mutex::default() })
     }
 
-    /// The objects of one cluster.
-    pub(crate) async fn catalog(&self, cluster: &str) -> Result<Catalog> {
-        self.objects(cluster).await.map(Catalog::new)
+    /// The objects of one timeline.
+    pub(crate) async fn catalog(&self, timeline: &str) -> Result<Catalog> {
+        self.list(vec![timeline.to_owned()]).await
     }
 
-    /// The objects of `cluster`, or of all clusters if it has none.
-    pub(super) async fn search(&mut self, cluster: Option<&str>) -> Result<Catalog> {
-        let mut objects = match cluster.filter(|named| is_cluster(named)) {
-            Some(named) => self.objects(named).await?,
-            None => Vec::new(),
-        };
-        if objects.is_empty() {
-            for cluster in self.store.clusters().await? {
-                objects.extend(self.objects(&cluster).await?);
-            }
+    /// The objects of `timeline` and of all timelines related to it.
+    pub(crate) async fn family(&self, timeline: &str) -> Result<Catalog> {
+        let mut ids = self.store.clusters().await?;
+        ids.retain(|id| id != timeline && are_related(id, timeline));
+        ids.push(timeline.to_owned());
+        self.list(ids).await
+    }
+
+    /// The objects of the family of `named`, or of all timelines if it has none.
+    pub(super) async fn search(&mut self, named: Option<&str>) -> Result<Catalog> {
+        let mut ids = self.store.clusters().await?;
+        if let Some(named) = named.filter(|named| ids.iter().any(|id| id == named)) {
+            ids.retain(|id| are_related(id, named));
         }
-        if objects.is_empty() {
+        let catalog = self.list(ids).await?;
+        if catalog.is_empty() {
             self.store.verify_endpoint().await?;
-            // The URL may point to a cluster's folder instead of its parent.
-            if let Some(cluster) = self.store.strip_cluster_suffix() {
-                objects = self.objects(&cluster).await?;
+            // The URL may point to a timeline's folder instead of its parent.
+            if let Some(timeline) = self.store.strip_cluster_suffix() {
+                return self.catalog(&timeline).await;
             }
         }
-        Ok(Catalog::new(objects))
+        Ok(catalog)
     }
 
-    async fn objects(&self, cluster: &str) -> Result<Vec<Object>> {
-        let mut objects = Vec::new();
-        for (key, bytes) in self.store.list(cluster).await? {
-            let name = match key.split_once('/') {
-                Some((folder, LATEST)) if is_cluster(folder) => {
-                    let head = self.store.read(&key, 0..bytes.min(MAX_HEADER)).await?;
-                    let name = Header::parse(&head, &key).ok().and_then(|header| header.name());
-                    name.filter(|name| name.cluster == folder)
-                }
-                _ => Name::parse(&key),
-            };
-            objects.extend(name.map(|name| Object { name, key, bytes }));
+    async fn list(&self, timelines: Vec<String>) -> Result<Catalog> {
+        let (mut objects, mut markers) = (Vec::new(), Vec::new());
+        for timeline in timelines {
+            for (key, bytes) in self.store.list(&timeline).await? {
+                let name = match key.split_once('/') {
+                    Some((folder, LATEST)) if is_cluster(folder) => {
+                        let head = self.head(&key).await?;
+                        let name = Header::parse(&head, &key).ok().and_then(|header| header.name());
+                        name.filter(|name| name.cluster == folder)
+                    }
+                    _ => Name::parse(&key),
+                };
+                markers.extend(Marker::parse(&key));
+                objects.extend(name.map(|name| Object { name, key, bytes }));
+            }
         }
-        Ok(objects)
+        Ok(Catalog::new(objects, markers))
+    }
+
+    async fn head(&self, key: &str) -> Result<Bytes> {
+        self.store.read(key, false).next(MAX_HEADER as usize).await
     }
 
     /// Whether `object` has this node's key and build fingerprint, so that new segments can follow
     /// it.
     pub(crate) async fn is_compatible(&self, object: &Object) -> Result<bool> {
-        let head = self.store.read(&object.key, 0..object.bytes.min(MAX_HEADER)).await?;
+        let head = self.head(&object.key).await?;
         Ok(Header::parse(&head, &object.key).is_ok_and(|header| {
             header.is_of_this_build() && header.frames(self.secret.as_deref(), &object.key).is_ok()
         }))
     }
 
-    /// Whether an object can be read under its own name.
-    pub(crate) async fn has(&self, name: &Name) -> bool {
-        self.store.read(&name.to_string(), 0..1).await.is_ok()
+    /// Reads the objects of `chain` whose size is unknown or has changed.
+    ///
+    /// # Errors
+    /// `CORRUPTION_BACKUP` if one is damaged or an entry fails `agrees`; store errors.
+    pub(crate) async fn verify(
+        &self,
+        chain: Vec<&Object>,
+        agrees: &(dyn Fn(&ArchivedEntry) -> bool + Sync),
+    ) -> Result<()> {
+        let first = chain.first().map_or(0, |base| base.name.to.index);
+        let made = chain.first().and_then(|base| base.name.made());
+        self.sizes.lock().retain(|name, _| (name.to.index, name.made()) >= (first, made));
+        for Object { name, key, bytes } in chain {
+            if self.sizes.lock().get(name) == Some(bytes) {
+                continue;
+            }
+            if !self.read_back(name, key).await?.iter().all(agrees) {
+                return Err(damaged(key, "its results differ from this replica's"));
+            }
+            self.sizes.lock().insert(name.clone(), *bytes);
+        }
+        Ok(())
+    }
+
+    /// Checks every frame of an object. Returns its entries if it is a segment.
+    async fn read_back(&self, name: &Name, key: &str) -> Result<Vec<ArchivedEntry>> {
+        let mut download = self.store.read(key, false);
+        let mut part = download.next(PART).await?;
+        let mut decoder =
+            Decoder::new(&Header::parse(&part, key)?, name, key, self.secret.as_deref())?;
+        let (mut plain, is_segment) = (Vec::<u8>::new(), name.start().is_some());
+        while !part.is_empty() {
+            let decoded = run_blocking(move || {
+                decoder.take(&part, |bytes| {
+                    if is_segment {
+                        plain.extend_from_slice(bytes);
+                    }
+                    Ok(())
+                })?;
+                Ok((decoder, plain))
+            });
+            (decoder, plain) = decoded.await?;
+            part = download.next(PART).await?;
+        }
+        decoder.finish()?;
+        let segment = Segment::decode(Bytes::from(plain));
+        Ok(segment.map_err(|_| damaged(key, "its entries cannot be decoded"))?.entries)
+    }
+
+    pub(crate) async fn write_marker(&self, marker: &Marker) -> Result<()> {
+        let key = marker.to_string();
+        // Some stores treat empty objects as folders.
+        self.store.write(&key, key.clone().into_bytes()).await
     }
 
     pub(crate) async fn write_segment(
@@ -117,11 +183,14 @@ impl Archive {
             }
             Ok(encoder.made)
         });
-        self.store.write(&name.to_string(), sealed.await?).await
+        let sealed = sealed.await?;
+        let bytes = sealed.len() as u64;
+        self.store.write(&name.to_string(), sealed).await?;
+        self.sizes.lock().insert(name.clone(), bytes);
+        Ok(())
     }
 
-    /// Uploads the database `file` part by part. The object becomes visible only after `may_appear`
-    /// succeeds.
+    /// Uploads the database `file`. The object appears only after `may_appear` succeeds.
     pub(crate) async fn write_base(
         &self,
         name: &Name,
@@ -134,18 +203,49 @@ impl Archive {
             true => name.to_string(),
             false => format!("{}/{LATEST}", name.cluster),
         };
+        // An interrupted overwrite could destroy the only backup.
+        let needs_spare = !options.timestamped && !self.store.overwrites_atomically();
+        let spare = name.to_string();
+        if needs_spare {
+            self.write_file(&spare, name, file, options, cancel, async { Ok(()) }).await?;
+        }
+        let bytes = self.write_file(&key, name, file, options, cancel, may_appear).await?;
+        // Reading the first base proves that a restore can use this store.
+        let is_first = self.sizes.lock().keys().all(|known| known.made().is_none());
+        if is_first {
+            cancel.unless(self.read_back(name, &key)).await?;
+        }
+        self.sizes.lock().insert(name.clone(), bytes);
+        if needs_spare {
+            cancel.unless(self.store.remove(&[spare])).await?;
+        }
+        Ok(())
+    }
+
+    /// Uploads part by part, and returns the stored size.
+    async fn write_file(
+        &self,
+        key: &str,
+        name: &Name,
+        file: &Path,
+        options: &Backups,
+        cancel: &Cancel,
+        may_appear: impl Future<Output = Result<()>>,
+    ) -> Result<u64> {
         let encoder = Encoder::new(name, self.secret.as_deref(), options.compress)?;
         let (mut reader, mut part) = PartReader::open(file, encoder)?.next().await?;
+        let mut bytes = part.len() as u64;
         if reader.is_done() {
             cancel.unless(may_appear).await?;
-            return cancel.unless(self.store.write(&key, part)).await;
+            return cancel.unless(self.store.write(key, part)).await.map(|()| bytes);
         }
-        let mut parts = cancel.unless(self.store.begin(&key)).await?;
+        let mut parts = cancel.unless(self.store.begin(key)).await?;
         let written = cancel.unless(async {
             while !reader.is_done() {
                 let (next, added) = tokio::join!(reader.next(), parts.add(part));
                 added?;
                 (reader, part) = next?;
+                bytes += part.len() as u64;
             }
             parts.add(part).await?;
             may_appear.await?;
@@ -157,7 +257,7 @@ impl Archive {
         {
             tracing::warn!(key, "parts of a backup may be left in the store");
         }
-        written
+        written.map(|()| bytes)
     }
 
     pub async fn remove(&self, keys: &[String]) -> Result<()> {

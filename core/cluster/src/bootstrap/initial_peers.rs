@@ -16,6 +16,7 @@ use quorumlite_transport::{Local, Peer};
 use sha2::{Digest, Sha256};
 
 use super::context::{Bootstrap, JoinOptions};
+use crate::config::Config;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
@@ -38,20 +39,24 @@ impl Bootstrap {
     ///
     /// # Errors
     /// `Config` (`CONFIG_PEERS`) if the list names no other node, `Forbidden` if a peer rejects
-    /// this node permanently, `Unavailable` (`PEERS_MISSING`) at the deadline.
+    /// this node permanently, `Unavailable` (`PEERS_MISSING`) at the deadline. `CONFIG_RESTORE`
+    /// tells the caller to restore this directory and start again.
     pub(super) async fn bootstrap_or_join(
         &self,
-        peers: &[String],
+        config: &Config,
         wanted: &JoinOptions,
         deadline: Instant,
     ) -> Result<()> {
-        let mut pause = MIN_BACKOFF;
+        let (peers, mut pause) = (&config.peers, MIN_BACKOFF);
         loop {
             let missing = match self.discover(peers).await? {
                 Discovery::Cluster => {
                     self.join(wanted, deadline).await?;
                     self.wait_for_all(peers, deadline).await;
                     return Ok(());
+                }
+                Discovery::Complete { first: true } if config.restore.is_some() => {
+                    return Err(Error::config("CONFIG_RESTORE", "this peer must restore first"));
                 }
                 Discovery::Complete { first: true } => {
                     self.bootstrap(wanted, deadline).await?;

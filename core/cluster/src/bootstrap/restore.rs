@@ -2,6 +2,9 @@
 //!
 //! The database is built in a subfolder and then installed like a `boot` file. An interruption
 //! leaves the directory either empty or marked as incomplete.
+//!
+//! With `peers`, every node first starts empty. The one that would create the cluster stops,
+//! restores, and starts again. The others cannot create a cluster without it.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,9 +14,9 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 
 use super::boot::{self, FOLDER};
-use crate::archive::{Restored, Source, fetch};
+use crate::archive::{Archive, Restored, Source, TimelineFile, fetch};
 use crate::config::Config;
-use crate::directory::DataDirectory;
+use crate::directory::{DataDirectory, StoredIdentity, hex, unhex};
 
 /// Initializes an empty `directory` from the `restore` option, if set. All background work has
 /// ended on return.
@@ -58,11 +61,15 @@ async fn fill(
     let (directory, config) = (directory.clone(), config.clone());
     let begun = blocking::run(move || {
         let fetched = file.map_or(Ok(()), |file| boot::adopt(&made, &file)).and(fetched);
-        let restored = match fetched {
-            Ok(restored) => restored,
+        let (restored, origin) = match fetched {
+            Ok(fetched) => fetched.unzip(),
             Err(e) => return boot::remove(&made).and(Err(e)),
         };
-        let cluster = restored.as_ref().map(Restored::successor).transpose()?;
+        let cluster = origin.as_ref().and_then(|origin| unhex(&origin.timeline));
+        if let Some(cluster) = &cluster {
+            let file = TimelineFile { cluster: hex(cluster), writer: String::new(), origin };
+            directory.save_file(TimelineFile::NAME, &file.to_string(), true)?;
+        }
         boot::begin(&directory, &config, stored, cluster)?;
         if let Some(Restored { cluster_id, index, .. }) = &restored {
             tracing::info!(cluster_id, index, "a backup was restored");
@@ -70,4 +77,62 @@ async fn fill(
         Ok(restored)
     });
     begun.await.map_err(|e| Error::closed().with_source(e))?
+}
+
+/// Empties the directory if its restore was interrupted, so that it can look for its peers again.
+pub(crate) async fn clear_interrupted(directory: &Arc<DataDirectory>) -> Result<()> {
+    in_directory(directory, |directory| {
+        let unused = directory.identity()?.filter(|stored| stored.booting);
+        let Some(StoredIdentity { node_id, directory_id, .. }) = unused else { return Ok(()) };
+        boot::remove(&directory.path().join("state"))?;
+        boot::remove(&directory.path().join("log"))?;
+        directory.save_identity(&StoredIdentity { node_id, directory_id, ..Default::default() })
+    })
+    .await
+}
+
+/// Empties the directory of the peer that must restore. Its log has just been found empty.
+pub(crate) async fn clear_first_peer(directory: &Arc<DataDirectory>) -> Result<()> {
+    let mark = |directory: &DataDirectory| match directory.identity()? {
+        Some(stored) if stored.cluster_id.is_none() => {
+            directory.save_identity(&StoredIdentity { booting: true, ..stored })
+        }
+        _ => Ok(()),
+    };
+    in_directory(directory, mark).await?;
+    clear_interrupted(directory).await
+}
+
+/// Stores the marker of a restored directory when it is first opened with backups. Without the
+/// marker, a restore to a later time would return the parent's state.
+///
+/// # Errors
+/// Store and disk errors. The next open tries again.
+pub(crate) async fn begin_timeline(
+    directory: &Arc<DataDirectory>,
+    archive: &Archive,
+) -> Result<()> {
+    let load = |directory: &DataDirectory| {
+        let cluster = directory.identity()?.filter(|s| !s.booting).and_then(|s| s.cluster_id);
+        cluster.map(|id| TimelineFile::load(directory.path(), hex(&id))).transpose()
+    };
+    let Some(mut file) = in_directory(directory, load).await? else { return Ok(()) };
+    let Some(origin) = file.origin.as_ref().filter(|_| file.writer.is_empty()) else {
+        return Ok(());
+    };
+    let stored = archive.write_marker(origin).await;
+    stored.map_err(|e| e.context("cannot record the restore in the backups"))?;
+    in_directory(directory, move |directory| {
+        file.writer = TimelineFile::identity_of(directory.path());
+        directory.save_file(TimelineFile::NAME, &file.to_string(), true)
+    })
+    .await
+}
+
+async fn in_directory<T: Send + 'static>(
+    directory: &Arc<DataDirectory>,
+    work: impl FnOnce(&DataDirectory) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let directory = directory.clone();
+    blocking::run(move || work(&directory)).await.map_err(|e| Error::closed().with_source(e))?
 }

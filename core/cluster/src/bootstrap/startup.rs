@@ -49,7 +49,7 @@ impl Bootstrap {
             && wanted.role == Role::Voter
         {
             initial_peers::refuse_shared_names(&config.peers).await?;
-            let entered = self.bootstrap_or_join(&config.peers, &wanted, deadline).await;
+            let entered = self.bootstrap_or_join(config, &wanted, deadline).await;
             self.replica.identity.set_peers_digest(None);
             return entered;
         }

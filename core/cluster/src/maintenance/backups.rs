@@ -8,6 +8,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::events::{Event, EventKind, Events};
+use quorumlite_base::metrics::BackupHealth;
 use quorumlite_base::sync::Mutex;
 use tokio_util::task::TaskTracker;
 
@@ -27,7 +28,7 @@ pub struct BackupService {
     pub(super) events: Events,
     /// The store, from the start of automatic backups until shutdown.
     pub(super) archive: Mutex<Option<Arc<Archive>>>,
-    progress: Mutex<Progress>,
+    pub(super) progress: Mutex<Progress>,
     /// Requests a final upload.
     pub(super) closing: Cancel,
     /// Aborts all backup work.
@@ -37,11 +38,20 @@ pub struct BackupService {
 }
 
 #[derive(Default)]
-struct Progress {
-    index: u64,
+pub(super) struct Progress {
+    /// The folder in the store, once the leader has chosen it.
+    pub timeline: Option<String>,
+    pub index: u64,
+    /// The time of the last base, or else of the start of backups, in microseconds since 1970.
+    pub base_time: u64,
+    /// The index and time of the oldest write that the store lacks.
+    pub unarchived: Option<(u64, u64)>,
     /// The last error of each kind of [`Work`].
-    errors: [Option<String>; 2],
+    errors: [Option<String>; 3],
 }
+
+/// The store and the options of automatic backups.
+pub(crate) type Destination = (Arc<Archive>, Arc<Backups>);
 
 /// These fail and retry independently, so the log is still uploaded when the disk has no space for
 /// a base.
@@ -49,6 +59,7 @@ struct Progress {
 pub(super) enum Work {
     Log,
     Base,
+    Check,
 }
 
 /// Exponential backoff.
@@ -79,7 +90,7 @@ impl Backoff {
             .send(Event::new(EventKind::BackupFailed, message).about(backups.replica.node_id()));
         self.until = env::now() + self.pause;
         let longest = match self.work {
-            Work::Log => Duration::from_secs(60),
+            Work::Log | Work::Check => Duration::from_secs(60),
             // Each try copies the database.
             Work::Base => Duration::from_secs(600),
         };
@@ -115,12 +126,51 @@ impl BackupService {
     /// See `Node::stored_backups`.
     pub async fn list(&self) -> Result<Option<Vec<StoredBackup>>> {
         let Some(archive) = self.archive.lock().clone() else { return Ok(None) };
-        let catalog = archive.catalog(&self.replica.identity.cluster_hex()).await?;
+        let catalog = archive.catalog(&self.timeline()).await?;
         Ok(Some(catalog.describe()))
     }
 
+    pub(super) fn timeline(&self) -> String {
+        let chosen = self.progress.lock().timeline.clone();
+        chosen.unwrap_or_else(|| self.replica.identity.cluster_hex())
+    }
+
+    pub(super) fn is_standalone(&self) -> bool {
+        self.consensus.membership.others().next().is_none()
+    }
+
+    /// The cluster's time in microseconds since 1970.
+    pub(super) fn now(&self) -> u64 {
+        let recorded = self.consensus.database().applied().timestamp_us;
+        self.consensus.clock().stamp_us(recorded).max(0).cast_unsigned()
+    }
+
+    /// `None` without automatic backups. Only the leader knows the ages; others report zero.
+    pub(super) fn health(&self) -> Option<BackupHealth> {
+        self.archive.lock().as_ref()?;
+        let now = if self.consensus.leadership.is_leader() { self.now() } else { 0 };
+        let age = |time: u64| Duration::from_micros(now.saturating_sub(time));
+        let progress = self.progress.lock();
+        let lag = age(progress.unarchived.map_or(now, |(_, time)| time));
+        Some(BackupHealth { base_age: age(progress.base_time), lag })
+    }
+
     pub(super) fn reaches(&self, index: u64) {
-        self.progress.lock().index = index;
+        let mut progress = self.progress.lock();
+        progress.index = index;
+        progress.unarchived.take_if(|(first, _)| *first <= index);
+    }
+
+    /// Sets or clears a problem without delaying any work. A new problem causes an event.
+    pub(super) fn report(&self, work: Work, problem: Option<Error>) {
+        let text = problem.map(|error| format!("{}: {}", error.code(), error.message()));
+        let before =
+            std::mem::replace(&mut self.progress.lock().errors[work as usize], text.clone());
+        if let Some(text) = text.filter(|text| Some(text) != before.as_ref()) {
+            tracing::warn!(error = text, "the backups need attention");
+            self.events
+                .send(Event::new(EventKind::BackupFailed, text).about(self.replica.node_id()));
+        }
     }
 
     /// Attempts a final upload within a timeout, then stops all tasks.
@@ -137,8 +187,8 @@ impl BackupService {
 }
 
 /// Validates the options before the node opens. Sends no request.
-pub(crate) async fn prepare(options: Option<&Backups>) -> Result<Option<(Archive, Backups)>> {
+pub(crate) async fn prepare(options: Option<&Backups>) -> Result<Option<Destination>> {
     let Some(options) = options else { return Ok(None) };
     let archive = Archive::open(&options.url, &options.options, options.key.as_deref()).await?;
-    Ok(Some((archive, options.clone())))
+    Ok(Some((Arc::new(archive), Arc::new(options.clone()))))
 }

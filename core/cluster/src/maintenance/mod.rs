@@ -1,6 +1,9 @@
 //! Background work and operator actions: backups, events, metrics, replica checks, loads, and
 //! recovery from stuck commands.
 
+mod backup_check;
+mod backup_timeline;
+mod backup_writer;
 pub(super) mod backups;
 pub(super) mod engine_switch;
 pub(super) mod load;

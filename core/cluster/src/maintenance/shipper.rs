@@ -5,47 +5,28 @@
 //! store if its log contains that point, and otherwise uploads a new base. Only applied entries are
 //! uploaded, because only then is it known whether they were voided.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::events::{Event, EventKind};
-use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::files;
-use quorumlite_sqlite::check_copy;
 use tokio::task::JoinHandle;
 use tracing::Instrument;
 
-use super::backups::{Backoff, BackupService, Work};
+use super::backup_check::Check;
+use super::backup_writer::{BackupWriter, task_failed};
+use super::backups::{Backoff, BackupService, Destination, Work};
 use crate::archive::{Archive, Backups, Kind, Name, Point};
 use crate::random::random_u64;
 
-/// The maximum size of a segment, unless one entry is larger.
-const SEGMENT: usize = 4 << 20;
 /// The longest interval between checks for leadership and for a due base.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The shortest interval of routine resyncs, which detect deleted objects.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
-/// Also check that the base exists after this many segment intervals.
-const SEGMENTS_PER_CHECK: u32 = 60;
+/// For this long after it led, a closing member continues from its own tip without a listing.
+const TIP_LIFETIME: Duration = Duration::from_secs(10);
 /// How long a base waits for open transactions, which copying would abort.
 const MAX_BASE_DELAY: Duration = Duration::from_secs(60);
-/// How long it may take to make sure that this node leads.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The context of a leader's uploads between two resyncs.
-#[derive(Clone)]
-struct LeaderTerm {
-    backups: Arc<BackupService>,
-    archive: Arc<Archive>,
-    options: Arc<Backups>,
-    term: u64,
-    epoch: u64,
-}
 
 /// A base being uploaded.
 struct Upload {
@@ -56,7 +37,7 @@ struct Upload {
 
 /// The state of the backup task.
 pub(super) struct Shipper {
-    leader: LeaderTerm,
+    leader: BackupWriter,
     /// The end of the archived log, if this node can continue from it.
     tip: Option<Point>,
     /// Whether a base that leads there is in the store.
@@ -64,6 +45,15 @@ pub(super) struct Shipper {
     /// The last base, unless a new one is needed at once.
     base: Option<Name>,
     upload: Option<Upload>,
+    /// The tip at the last resync. Another node may have uploaded the entries up to it.
+    inherited: u64,
+    /// The replica was quarantined since the last base, so earlier uploads may be wrong.
+    was_damaged: bool,
+    /// The applied index when the node opened.
+    opened_at: u64,
+    /// The log up to this index was searched for unarchived writes.
+    searched: u64,
+    last_led: Instant,
     logs: Backoff,
     bases: Backoff,
 }
@@ -73,13 +63,26 @@ impl Shipper {
         backups: Arc<BackupService>,
         archive: Arc<Archive>,
         options: Arc<Backups>,
+        opened_at: u64,
     ) -> Shipper {
         Shipper {
-            leader: LeaderTerm { backups, archive, options, term: 0, epoch: 0 },
+            leader: BackupWriter {
+                timeline: backups.timeline(),
+                backups,
+                archive,
+                options,
+                term: 0,
+                epoch: 0,
+            },
             tip: None,
             has_base: false,
             base: None,
             upload: None,
+            inherited: 0,
+            was_damaged: false,
+            opened_at,
+            searched: 0,
+            last_led: env::now(),
             logs: Backoff::new(Work::Log),
             bases: Backoff::new(Work::Base),
         }
@@ -91,39 +94,66 @@ impl Shipper {
         // Check only for failure: a closing node still makes a final upload.
         while backups.consensus.failure().is_none() {
             let is_last = backups.closing.ended();
+            self.was_damaged |= self.leader.check_sound().is_err();
             if !backups.consensus.leadership.is_leader() {
                 backups.consensus.export.keep_log_from(None);
                 self.logs.succeeded(&backups);
                 self.bases.succeeded(&backups);
+                backups.report(Work::Check, None);
             } else if is_last || env::now() >= self.logs.until {
                 let led = backups.cancel.unless(self.lead()).await;
                 if let Some(upload) = self.upload.take() {
                     upload.cancel.close();
+                    self.base = None;
                 }
                 match led {
-                    Ok(true) => return,
+                    Ok(true) => break,
                     Ok(false) => continue,
                     Err(e) => self.logs.failed(&backups, &e),
                 }
             }
             if is_last {
-                return;
+                break;
             }
             self.pause(POLL_INTERVAL).await;
         }
+        if backups.consensus.failure().is_none() && !backups.is_standalone() {
+            let is_recent = self.has_base && env::since(self.last_led) < TIP_LIFETIME;
+            let flushed = self.leader.flush(self.tip.filter(|_| is_recent));
+            if let Err(error) = backups.cancel.unless(flushed).await {
+                tracing::warn!(%error, "the closing node did not upload its last writes");
+            }
+        }
     }
 
-    /// Uploads until the next resync is due. Returns true if the node is closing.
+    /// Uploads until a resync is needed. Returns true if the node is closing.
     async fn lead(&mut self) -> Result<bool> {
         let (backups, options) = (self.leader.backups.clone(), self.leader.options.clone());
-        self.resync().await?;
-        let (resynced, mut shipped) = (env::now(), None::<Instant>);
-        let (mut checked, mut due) = (resynced, None::<Instant>);
+        self.note_unarchived().await?;
+        // A resync needs a quorum, which a closing cluster may have lost.
+        let is_standalone = backups.is_standalone();
+        let limit = if is_standalone { &backups.cancel } else { &backups.closing };
+        let (was_closing, applied) =
+            (backups.closing.ended(), backups.consensus.database().applied_index());
+        match limit.unless(self.resync()).await {
+            Ok(true) => {}
+            Ok(false) => {
+                let mut index = backups.consensus.apply.applied();
+                let changed = async { Ok(index.wait_for(|index| *index > applied).await.is_ok()) };
+                _ = env::timeout(Check::interval(&options), backups.closing.unless(changed)).await;
+                return Ok(was_closing);
+            }
+            Err(_) if limit.ended() => return Ok(true),
+            Err(e) => return Err(e),
+        }
+        let (mut shipped, mut due) = (None::<Instant>, None::<Instant>);
+        let mut check = Check::default();
         let pause = if options.is_continuous() { options.continuous } else { POLL_INTERVAL };
-        let check_interval =
-            if options.is_continuous() { pause * SEGMENTS_PER_CHECK } else { RESYNC_INTERVAL };
         let pause = pause.min(options.interval).min(POLL_INTERVAL);
         while self.leader.is_current() {
+            self.last_led = env::now();
+            self.note_unarchived().await?;
+            self.leader.check_sound()?;
             let is_last = backups.closing.ended();
             if self.upload.is_none() && env::now() >= self.bases.until && self.is_due().await? {
                 let is_late = env::since(*due.get_or_insert_with(env::now)) >= MAX_BASE_DELAY;
@@ -150,22 +180,54 @@ impl Shipper {
             if self.upload.as_ref().is_some_and(|upload| upload.task.is_finished()) {
                 self.end_base().await;
             }
-            if self.upload.is_none()
-                && env::since(resynced) >= options.interval.max(RESYNC_INTERVAL)
+            // Members share the cluster's folder.
+            if self.leader.timeline != backups.replica.identity.cluster_hex()
+                && !backups.is_standalone()
             {
                 break;
             }
-            // Without its base the log restores nothing.
-            if let Some(base) = self.base.as_ref().filter(|_| self.upload.is_none())
-                && env::since(checked) >= check_interval.min(RESYNC_INTERVAL)
-            {
-                checked = env::now();
-                if !self.leader.archive.has(base).await {
-                    break;
+            if self.upload.is_none() {
+                match check.poll(&self.leader, self.base.as_ref(), self.restorable()).await {
+                    Ok(true) => {}
+                    Ok(false) => break,
+                    Err(damage) => self.start_over(damage),
                 }
             }
         }
         Ok(false)
+    }
+
+    /// The point up to which this node believes that the store can restore.
+    fn restorable(&self) -> Option<Point> {
+        match self.leader.options.is_continuous() {
+            true => self.tip.filter(|_| self.has_base),
+            false => self.base.as_ref().map(|base| base.to),
+        }
+    }
+
+    /// Reports `problem` until a new base is stored.
+    fn start_over(&mut self, problem: Error) {
+        (self.tip, self.base, self.has_base) = (None, None, false);
+        self.leader.backups.reaches(0);
+        self.leader.backups.report(Work::Base, Some(problem.context("a new full backup follows")));
+    }
+
+    /// Finds the oldest write that the store lacks, for the metrics.
+    async fn note_unarchived(&mut self) -> Result<()> {
+        let backups = &self.leader.backups;
+        let applied = backups.consensus.database().applied_index();
+        let after = self.searched.max(backups.progress.lock().index);
+        if after >= applied || backups.progress.lock().unarchived.is_some() {
+            return Ok(());
+        }
+        match self.leader.write_after(after).await? {
+            Some((index, time)) => {
+                let time = time.unwrap_or_else(|| backups.now());
+                backups.progress.lock().unarchived = Some((index, time));
+            }
+            None => self.searched = applied,
+        }
+        Ok(())
     }
 
     async fn pause(&self, time: Duration) {
@@ -176,21 +238,36 @@ impl Shipper {
         _ = self.leader.backups.closing.unless(sleep).await;
     }
 
-    async fn resync(&mut self) -> Result<()> {
-        let LeaderTerm { backups, archive, options, .. } = self.leader.clone();
+    /// Returns false for a copied directory that has nothing of its own to upload.
+    async fn resync(&mut self) -> Result<bool> {
+        let BackupWriter { backups, archive, options, .. } = self.leader.clone();
         if options.is_continuous() {
             backups.consensus.export.keep_log_from(Some(0));
         }
-        self.leader.term = backups.consensus.leadership.term();
-        let catalog = archive.catalog(&backups.replica.identity.cluster_hex()).await?;
-        self.leader.confirm().await?;
-        self.leader.epoch = catalog.next_epoch();
-        let latest = catalog.latest();
+        let before = (self.leader.term, self.leader.timeline.clone());
+        self.leader.check_sound()?;
+        let mut leader =
+            BackupWriter { term: backups.consensus.leadership.term(), ..self.leader.clone() };
+        let Some(catalog) = leader.enter_timeline(self.opened_at).await? else { return Ok(false) };
+        self.leader = BackupWriter { epoch: catalog.next_epoch(), ..leader };
+        // Another leader may have pruned what this node uploaded.
+        if before != (self.leader.term, self.leader.timeline.clone()) {
+            (self.base, self.has_base) = (None, false);
+        }
+        let expected = self.restorable();
+        let latest = expected.map_or_else(|| catalog.latest(), |end| catalog.chain_to(end));
+        if catalog.has_gap() || (expected.is_some() && latest.is_empty()) {
+            let message = "a part of the latest backup is missing from the store";
+            self.start_over(Error::new(ErrorKind::Unavailable, "STORE_FAILED", message));
+            return Ok(true);
+        }
         let (mut base, mut tip) = (None, None);
         if let (Some(first), Some(last)) = (latest.first(), latest.last())
+            && !self.was_damaged
             && archive.is_compatible(first).await?
         {
             let end = last.name.to;
+            backups.progress.lock().base_time = first.name.made().unwrap_or(0);
             let is_ours = self.tip == Some(end) || self.leader.point(end.index).await? == Some(end);
             if is_ours {
                 backups.reaches(end.index);
@@ -199,14 +276,15 @@ impl Shipper {
             base = (is_ours || !options.is_continuous()).then(|| first.name.clone());
         }
         (self.base, self.tip, self.has_base) = (base, tip, tip.is_some());
-        Ok(())
+        self.inherited = tip.map_or(0, |tip| tip.index);
+        Ok(true)
     }
 
     async fn is_due(&self) -> Result<bool> {
-        let LeaderTerm { backups, options, .. } = &self.leader;
+        let BackupWriter { backups, options, .. } = &self.leader;
         let Some(base) = &self.base else { return Ok(true) };
         // The absolute difference also handles a base dated in the future.
-        let age = Duration::from_micros(self.leader.now().abs_diff(base.made().unwrap_or(0)));
+        let age = Duration::from_micros(backups.now().abs_diff(base.made().unwrap_or(0)));
         if age < options.interval || !options.only_if_changed {
             return Ok(age >= options.interval);
         }
@@ -216,38 +294,42 @@ impl Shipper {
             None if applied == base.to.index => Some(base.to),
             None => self.leader.point(applied).await?,
         };
-        // Elections and changes of the members change nothing that is restored.
-        Ok(now.is_none_or(|now| now.time != base.to.time))
+        // Elections, scrubs and membership changes alter nothing that is restored.
+        match now {
+            Some(now) if now.time == base.to.time => Ok(false),
+            None if applied > base.to.index => {
+                Ok(self.leader.write_after(base.to.index).await?.is_some())
+            }
+            _ => Ok(true),
+        }
     }
 
     /// Sends the log up to `last`, which is applied.
     async fn ship(&mut self, last: u64) -> Result<()> {
         while let Some(from) = self.tip.filter(|tip| tip.index < last) {
-            let (backups, first) = (self.leader.backups.clone(), from.index + 1);
-            let read = self.leader.run_blocking(move || {
-                let entries = backups.consensus.export.to_ship(first, last, SEGMENT)?;
-                Ok((from.after(&entries), entries))
-            });
-            let (to, entries) = read.await?;
+            let (to, entries) = self.leader.read_segment(from, last).await?;
             // A follower that received a snapshot may have uncommitted entries in its log.
             if !self.leader.is_current() {
                 return Ok(());
             }
             if entries.is_empty() {
                 tracing::warn!(
-                    first,
+                    first = from.index + 1,
                     "the log was purged before it was backed up: a full backup follows"
                 );
                 (self.tip, self.base, self.has_base) = (None, None, false);
                 break;
             }
             // A forced void can cancel an entry that an earlier leader already uploaded as applied.
-            let voids = entries.iter().any(|entry| entry.voids());
-            let LeaderTerm { backups, archive, options, .. } = &self.leader;
+            // After an engine switch, a restore should not depend on the previous release.
+            let needs_base = entries.iter().any(|entry| {
+                entry.voids().is_some_and(|index| index <= self.inherited) || entry.sets_version()
+            });
+            let BackupWriter { backups, archive, options, .. } = &self.leader;
             let name = self.leader.name(Kind::Segment { from, is_early: !self.has_base }, to);
             archive.write_segment(&name, entries, options).await?;
             self.tip = Some(to);
-            self.base.take_if(|_| voids);
+            self.base.take_if(|_| needs_base);
             backups.consensus.export.keep_log_from(Some(to.index));
             if self.has_base {
                 backups.reaches(to.index);
@@ -273,7 +355,7 @@ impl Shipper {
                 return Ok(());
             }
         };
-        let made = self.leader.now();
+        let made = backups.now();
         self.ship(index).await?;
         let to = match self.tip.filter(|tip| tip.index == index) {
             Some(tip) => tip,
@@ -306,6 +388,8 @@ impl Shipper {
             return self.bases.failed(&backups, &e);
         }
         self.has_base = self.tip.is_some();
+        self.was_damaged = false;
+        backups.progress.lock().base_time = name.made().unwrap_or(0);
         backups.reaches(self.tip.unwrap_or(name.to).index);
         let message = format!("the database at log index {} is backed up as {name}", name.to.index);
         tracing::info!(index = name.to.index, %name, "the database is backed up");
@@ -321,155 +405,19 @@ impl Shipper {
     }
 }
 
-impl LeaderTerm {
-    fn is_current(&self) -> bool {
-        let consensus = &self.backups.consensus;
-        consensus.leadership.is_leader()
-            && consensus.leadership.term() == self.term
-            && consensus.failure().is_none()
-    }
-
-    /// Confirms that this node still leads in this term and has applied everything that earlier
-    /// leaders uploaded.
-    async fn confirm(&self) -> Result<()> {
-        let consensus = &self.backups.consensus;
-        let confirmed = env::timeout(CONFIRM_TIMEOUT, async {
-            let index = consensus.reads.read_index().await?;
-            let applied =
-                consensus.apply.applied().wait_for(|applied| *applied >= index).await.is_ok();
-            Ok::<_, Error>(applied && self.is_current())
-        });
-        if confirmed.await.unwrap_or(Ok(false))? {
-            return Ok(());
-        }
-        let message = "this node does not lead any more, or has not applied what is committed";
-        Err(Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message))
-    }
-
-    fn now(&self) -> u64 {
-        let recorded = self.backups.consensus.database().applied().timestamp_us;
-        self.backups.consensus.clock().stamp_us(recorded).max(0).cast_unsigned()
-    }
-
-    fn name(&self, kind: Kind, to: Point) -> Name {
-        Name { cluster: self.backups.replica.identity.cluster_hex(), epoch: self.epoch, kind, to }
-    }
-
-    /// Runs `work` on the blocking pool. Shutdown waits for it even if this future is dropped.
-    async fn run_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let kept = self.backups.tasks.token();
-        let done = blocking::run(move || (work(), kept)).await;
-        done.map_or_else(|_| Err(task_failed()), |(done, _)| done)
-    }
-
-    /// The point at `index`, or `None` if that entry is unapplied or purged.
-    async fn point(&self, index: u64) -> Result<Option<Point>> {
-        let backups = self.backups.clone();
-        self.run_blocking(move || {
-            if index > backups.consensus.database().applied_index() {
-                return Ok(None);
-            }
-            let mut entries = Vec::new();
-            for at in (0..=index).rev() {
-                let Some(entry) = backups.consensus.export.to_ship(at, at, 0)?.pop() else {
-                    return Ok(None);
-                };
-                let is_first = entry.time().is_some();
-                entries.push(entry);
-                if is_first {
-                    break;
-                }
-            }
-            entries.reverse();
-            Ok(Some(Point::default().after(&entries)))
-        })
-        .await
-    }
-
-    async fn copy(&self, cancel: &Cancel) -> Result<(TempCopy, u64)> {
-        let folder =
-            self.backups.replica.identity.staging_dir()?.join(format!("{:016x}", random_u64()?));
-        let (database, cancel) = (self.backups.consensus.database().clone(), cancel.clone());
-        self.run_blocking(move || {
-            files::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
-            let copy = TempCopy(folder);
-            let index = database.copy_replica_to(&copy.file(), &cancel)?;
-            Ok((copy, index))
-        })
-        .await
-    }
-
-    async fn upload(self, name: Name, copy: TempCopy, cancel: Cancel) -> Result<()> {
-        let (file, ends) = (copy.file(), cancel.clone());
-        let uploaded = async {
-            self.run_blocking(move || check_copy(&file, &ends)).await?;
-            // A deposed leader must not overwrite a newer base.
-            self.archive
-                .write_base(&name, &copy.file(), &self.options, &cancel, self.confirm())
-                .await
-        };
-        let uploaded = uploaded.await;
-        let removed = self.run_blocking(move || {
-            drop(copy);
-            Ok(())
-        });
-        removed.await.and(uploaded)
-    }
-
-    async fn prune(&self) -> Result<()> {
-        // Keep objects written before `timestamped` was turned off.
-        if !self.options.timestamped {
-            return Ok(());
-        }
-        let catalog = self.archive.catalog(&self.backups.replica.identity.cluster_hex()).await?;
-        let surplus = catalog.surplus(self.options.keep as usize);
-        if surplus.is_empty() {
-            return Ok(());
-        }
-        // A newer leader may depend on objects that this node considers expired.
-        self.confirm().await?;
-        self.archive.remove(&surplus).await
-    }
-}
-
-/// A copy of the database, deleted on drop.
-struct TempCopy(PathBuf);
-
-impl TempCopy {
-    fn file(&self) -> PathBuf {
-        self.0.join("base")
-    }
-}
-
-impl Drop for TempCopy {
-    fn drop(&mut self) {
-        if let Err(e) = files::remove_dir_all(&self.0) {
-            tracing::warn!(path = %self.0.display(), error = %e, "cannot remove a temporary backup copy");
-        }
-    }
-}
-
-/// Omits the panic message, which may contain secrets.
-pub(super) fn task_failed() -> Error {
-    let message =
-        "a backup task failed unexpectedly: check the credentials and the options of the store";
-    Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message)
-}
-
 /// Starts the task of one node; it ends with [`BackupService::stop`].
-pub(crate) fn start(backups: &Arc<BackupService>, prepared: Option<(Archive, Backups)>) {
+pub(crate) fn start(backups: &Arc<BackupService>, prepared: Option<Destination>) {
     let Some((archive, options)) = prepared else { return };
-    let (backups, archive, options) = (backups.clone(), Arc::new(archive), Arc::new(options));
+    let (backups, opened_at) = (backups.clone(), backups.consensus.database().applied_index());
+    backups.progress.lock().base_time = backups.now();
     *backups.archive.lock() = Some(archive.clone());
     let tasks = backups.tasks.clone();
     let task = async move {
         let mut panics = Backoff::new(Work::Log);
         // A panic in the store's client must not stop backups silently.
         loop {
-            let shipper = Shipper::new(backups.clone(), archive.clone(), options.clone());
+            let shipper =
+                Shipper::new(backups.clone(), archive.clone(), options.clone(), opened_at);
             if env::spawn_tracked(&backups.tasks, shipper.run().in_current_span()).await.is_ok() {
                 return;
             }

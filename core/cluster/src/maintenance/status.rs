@@ -218,6 +218,7 @@ impl Reporter {
             counters: &self.counters,
             disk_free_bytes: usage.disk.map(|disk| disk.free),
             database_used_bytes: usage.used,
+            backups: self.backups.health(),
             sent_bytes: traffic.sent(),
             received_bytes: traffic.received(),
             snapshots_sent: transfers.sent(),

@@ -1,5 +1,6 @@
 //! [`LogExport`]: applied log entries for continuous backups.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -16,12 +17,24 @@ use crate::proto::ArchivedEntry;
 impl ArchivedEntry {
     /// The proposal time in microseconds since 1970. Every entry that changes data has one.
     pub fn time(&self) -> Option<u64> {
-        codec::time_of(&self.payload).map(|time| time.max(0).cast_unsigned())
+        let time = codec::time_of(&self.payload).filter(|time| *time != 0 || !self.is_scrub())?;
+        Some(time.max(0).cast_unsigned())
     }
 
-    /// Whether it voids another entry.
-    pub(crate) fn voids(&self) -> bool {
-        matches!(codec::voided_by(&EntryData(self.payload.clone())), Ok(Some(1..)))
+    /// Whether it only makes the replicas hash their content.
+    pub(crate) fn is_scrub(&self) -> bool {
+        codec::batch_from_entry(EntryData(self.payload.clone()))
+            .is_ok_and(|batch| batch.check_replicas && batch.commands.is_empty())
+    }
+
+    /// Whether it sets the engine or the feature version.
+    pub(crate) fn sets_version(&self) -> bool {
+        codec::raised_by(&EntryData(self.payload.clone())).is_some()
+    }
+
+    /// The index of the entry that it voids.
+    pub(crate) fn voids(&self) -> Option<u64> {
+        codec::voided_by(&EntryData(self.payload.clone())).ok()?.filter(|index| *index != 0)
     }
 
     /// Decodes the entry for the SQLite writer.
@@ -63,8 +76,48 @@ impl LogExport {
             index,
             payload: record.payload,
             voided: voided.contains(&index),
+            digest: self.database.digest_at(index).unwrap_or(0),
+            content_hash: String::new(),
         });
         Ok(shipped.collect())
+    }
+
+    /// The index and time of the first applied write after `index`. A purged entry counts as a
+    /// write of unknown time. Blocks.
+    pub(crate) fn write_after(&self, index: u64) -> Result<Option<(u64, Option<u64>)>> {
+        for at in index + 1..=self.database.applied_index() {
+            let time = self.to_ship(at, at, 0)?.pop().map(|entry| entry.time());
+            if time != Some(None) {
+                return Ok(Some((at, time.flatten())));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The index of the applied write with this time, or `None` if it is not among `indexes`. A
+    /// purged entry is assumed to match. Blocks.
+    pub(crate) fn find_write(
+        &self,
+        time: u64,
+        indexes: RangeInclusive<u64>,
+    ) -> Result<Option<u64>> {
+        let ((first, last), applied) = (indexes.into_inner(), self.database.applied_index());
+        for at in (first..=last.min(applied)).rev() {
+            let Some(entry) = self.to_ship(at, at, 0)?.pop() else {
+                return Ok((last <= applied).then_some(at));
+            };
+            if let Some(found) = entry.time().filter(|found| *found <= time) {
+                return Ok((found == time).then_some(at));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the log has the last applied entry, so that all entries up to it are committed. Just
+    /// after a snapshot it may still hold others. Blocks.
+    pub(crate) fn matches_database(&self) -> Result<bool> {
+        let Some(at) = self.database.applied().position else { return Ok(false) };
+        Ok(self.to_ship(at.index, at.index, 0)?.pop().is_some_and(|entry| entry.term == at.term))
     }
 
     /// Retains the log from `index`, up to a size limit. `None` ends the retention.

@@ -1,0 +1,91 @@
+//! [`Marker`]: an object that relates two timelines. Its name holds all its data, so a partial
+//! upload is as good as a complete one.
+
+use std::fmt;
+
+use quorumlite_base::error::Result;
+
+use super::name::{EXTENSION, is_cluster};
+use crate::random::random_id;
+
+/// Timelines that descend from one cluster share this many leading bytes of their IDs.
+const FAMILY: usize = 8;
+
+/// How a timeline relates to [`Marker::other`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reason {
+    /// It was restored from the other.
+    Restore,
+    /// Its directory is a copy of the other's.
+    Copy,
+    /// It was still running after the other was copied from it.
+    Original,
+}
+
+/// Times are microseconds since 1970.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Marker {
+    pub timeline: String,
+    pub reason: Reason,
+    pub other: String,
+    /// The last log index that both share.
+    pub index: u64,
+    /// The timeline supersedes the writes of others up to this time, by their clocks.
+    pub supersedes: u64,
+    /// When the timeline began, by its own clock.
+    pub time: u64,
+}
+
+impl Marker {
+    /// Returns `None` for any other object.
+    pub(super) fn parse(key: &str) -> Option<Marker> {
+        let (timeline, file) = key.split_once('/')?;
+        let parts: Vec<_> = file.strip_suffix(EXTENSION)?.split('-').collect();
+        let ["timeline", reason, other, index, supersedes, time] = parts[..] else { return None };
+        let reasons = [Reason::Restore, Reason::Copy, Reason::Original];
+        let marker = Marker {
+            timeline: timeline.to_owned(),
+            reason: reasons.into_iter().find(|known| known.as_str() == reason)?,
+            other: other.to_owned(),
+            index: index.parse().ok()?,
+            supersedes: supersedes.parse().ok()?,
+            time: time.parse().ok()?,
+        };
+        (is_cluster(timeline) && is_cluster(other)).then_some(marker)
+    }
+
+    /// Its time, but later than all that it supersedes even if the clocks disagree.
+    pub(super) fn order(&self) -> u64 {
+        self.time.max(self.supersedes.saturating_add(1))
+    }
+}
+
+impl Reason {
+    fn as_str(self) -> &'static str {
+        match self {
+            Reason::Restore => "restore",
+            Reason::Copy => "copy",
+            Reason::Original => "original",
+        }
+    }
+}
+
+impl fmt::Display for Marker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Marker { timeline, reason, other, index, supersedes, time } = self;
+        let reason = reason.as_str();
+        write!(f, "{timeline}/timeline-{reason}-{other}-{index}-{supersedes}-{time}{EXTENSION}")
+    }
+}
+
+/// A new ID in the family of `parent`.
+pub(crate) fn related_id(parent: &str) -> Result<[u8; 16]> {
+    let parent = u128::from_str_radix(parent, 16).unwrap_or(0).to_be_bytes();
+    let mut id = random_id()?;
+    id[..FAMILY].copy_from_slice(&parent[..FAMILY]);
+    Ok(id)
+}
+
+pub(super) fn are_related(one: &str, other: &str) -> bool {
+    one.get(..2 * FAMILY) == other.get(..2 * FAMILY)
+}

@@ -1,0 +1,172 @@
+//! Chooses the timeline that a restore reads.
+//!
+//! The timeline that was restored last wins, unless an earlier one wrote later than everything in
+//! it. A copy continues its parent only if the parent has been inactive since the fork, as it is
+//! when a directory was moved.
+
+use std::collections::BTreeSet;
+
+use quorumlite_base::error::{Error, Result};
+
+use super::catalog::{Catalog, Goal};
+use super::marker::{Marker, Reason, are_related};
+use super::name::{Name, timestamp};
+use super::options::not_restored;
+
+impl Catalog {
+    /// The objects of one timeline.
+    pub(crate) fn only(&self, id: &str) -> Catalog {
+        let objects = self.objects.iter().filter(|object| object.name.cluster == id);
+        let markers = self.markers.iter().filter(|marker| marker.timeline == id);
+        Catalog::new(objects.cloned().collect(), markers.cloned().collect())
+    }
+
+    /// The objects that serve `goal`, and the goal within them.
+    ///
+    /// # Errors
+    /// `CONFIG_RESTORE` if the choice is ambiguous, or the timeline has no base.
+    pub(super) fn select(&self, named: Option<&str>, goal: Goal) -> Result<(Catalog, Goal)> {
+        let id = self.choose(named, goal)?;
+        if self.names(id).any(|name| name.made().is_some()) {
+            return Ok((self.only(id), goal));
+        }
+        let has_writes = self.names(id).any(|n| n.start().is_some_and(|p| p.time != n.to.time));
+        match self.origin(id).filter(|origin| self.ids().contains(origin.other.as_str())) {
+            // The latest archived state of this timeline is the one with which it began.
+            Some(origin) if goal == Goal::Latest && !has_writes => {
+                Ok((self.only(&origin.other), Goal::Index(origin.index)))
+            }
+            _ => Err(not_restored(format_args!(
+                "{id} began at {} and has no full backup: set to_time to an earlier time",
+                timestamp(self.start(id))
+            ))),
+        }
+    }
+
+    /// Describes another writer that affects the restores of timeline `id`.
+    pub(crate) fn clash(&self, id: &str) -> Option<String> {
+        if let Some(copy) = self.copies(id).next() {
+            return Some(format!("a copy of this directory backs up to {}", copy.timeline));
+        }
+        if self.only(id).has_branches() {
+            return Some(format!("two directories have written different histories to {id}"));
+        }
+        match self.choose(None, Goal::Latest) {
+            _ if !self.ids().contains(id) => None,
+            Ok(chosen) if chosen == id => None,
+            Ok(chosen) => Some(format!("a restore would use {chosen}, but this node writes {id}")),
+            Err(e) => Some(e.message().to_owned()),
+        }
+    }
+
+    /// The markers that `id` must write so that no copy is restored in its place.
+    pub(crate) fn missing_claims(&self, id: &str) -> Vec<Marker> {
+        self.copies(id).map(claim).filter(|claim| !self.markers.contains(claim)).collect()
+    }
+
+    /// The latest time in any timeline.
+    pub(super) fn last_activity(&self) -> u64 {
+        self.ids().into_iter().map(|id| self.end(id)).max().unwrap_or(0)
+    }
+
+    fn choose(&self, named: Option<&str>, goal: Goal) -> Result<&str> {
+        let ids = self.ids();
+        let is_root = |id: &&str| match (named, self.origin(id)) {
+            (Some(named), _) => *id == named,
+            (None, Some(m)) => m.reason != Reason::Copy || !ids.contains(m.other.as_str()),
+            (None, None) => true,
+        };
+        let mut roots: Vec<&str> = ids.iter().copied().filter(is_root).collect();
+        roots.sort_by_key(|id| (self.origin(id).map(Marker::order), self.start(id)));
+        // The same index can exist in every timeline.
+        let is_index = matches!(goal, Goal::Index(_));
+        if roots.windows(2).any(|pair| is_index || !are_related(pair[0], pair[1])) {
+            return Err(self.ambiguous());
+        }
+        if let Goal::Time(time) = goal {
+            roots.truncate(roots.iter().rposition(|id| self.start(id) <= time).unwrap_or(0) + 1);
+        }
+        let last = roots.pop().ok_or_else(|| self.ambiguous())?;
+        let mut earlier = roots.into_iter().flat_map(|id| self.after_moves(id, goal));
+        let candidates = self.after_moves(last, goal);
+        match candidates[..] {
+            [chosen] if earlier.all(|id| self.last_write(id) <= self.end(chosen)) => Ok(chosen),
+            _ => Err(self.ambiguous()),
+        }
+    }
+
+    /// The timelines that continue `id` at `goal`: itself, unless its directory was moved.
+    fn after_moves<'a>(&'a self, id: &'a str, goal: Goal) -> Vec<&'a str> {
+        let (mut pending, mut visited, mut ends) = (vec![id], BTreeSet::from([id]), Vec::new());
+        while let Some(id) = pending.pop() {
+            let before = pending.len();
+            for copy in self.copies(id) {
+                let has_begun = match goal {
+                    Goal::Latest => true,
+                    Goal::Index(index) => index > copy.index,
+                    Goal::Time(time) => time >= copy.time,
+                };
+                let is_move =
+                    self.last_write(id) == copy.supersedes && !self.markers.contains(&claim(copy));
+                if has_begun && is_move && visited.insert(copy.timeline.as_str()) {
+                    pending.push(copy.timeline.as_str());
+                }
+            }
+            if pending.len() == before {
+                ends.push(id);
+            }
+        }
+        ends
+    }
+
+    fn ambiguous(&self) -> Error {
+        let describe = |id: &str| {
+            format!("{id} ({} to {})", timestamp(self.start(id)), timestamp(self.end(id)))
+        };
+        let all: Vec<_> = self.ids().into_iter().map(describe).collect();
+        if all.is_empty() {
+            return not_restored("the store has a log, but no full backup at which it begins");
+        }
+        not_restored(format_args!(
+            "several clusters have backups there; choose one with the cluster option: {}",
+            all.join(", ")
+        ))
+    }
+
+    fn ids(&self) -> BTreeSet<&str> {
+        let marked = self.markers.iter().map(|marker| marker.timeline.as_str());
+        self.bases().map(|base| base.name.cluster.as_str()).chain(marked).collect()
+    }
+
+    fn names(&self, id: &str) -> impl Iterator<Item = &Name> {
+        self.objects.iter().map(|object| &object.name).filter(move |name| name.cluster == id)
+    }
+
+    fn origin(&self, id: &str) -> Option<&Marker> {
+        self.markers.iter().find(|m| m.timeline == id && m.reason != Reason::Original)
+    }
+
+    fn copies(&self, id: &str) -> impl Iterator<Item = &Marker> {
+        self.markers.iter().filter(move |m| m.other == id && m.reason == Reason::Copy)
+    }
+
+    fn start(&self, id: &str) -> u64 {
+        let first_base = self.names(id).filter_map(Name::made).min();
+        self.origin(id).map(|origin| origin.time).or(first_base).unwrap_or(0)
+    }
+
+    fn last_write(&self, id: &str) -> u64 {
+        self.only(id).end_point().time
+    }
+
+    fn end(&self, id: &str) -> u64 {
+        let times = self.names(id).filter_map(Name::made).chain(self.origin(id).map(Marker::order));
+        times.fold(self.last_write(id), u64::max)
+    }
+}
+
+/// The marker with which the original answers the marker of a `copy`.
+fn claim(copy: &Marker) -> Marker {
+    let (timeline, other) = (copy.other.clone(), copy.timeline.clone());
+    Marker { timeline, other, reason: Reason::Original, ..*copy }
+}

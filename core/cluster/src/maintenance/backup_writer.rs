@@ -1,0 +1,254 @@
+//! [`BackupWriter`]: copies the database and the log to the store, and deletes expired backups.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::host::files;
+use quorumlite_sqlite::check_copy;
+
+use super::backups::BackupService;
+use crate::archive::{Archive, Backups, Catalog, Kind, Name, Point};
+use crate::proto::ArchivedEntry;
+use crate::random::random_u64;
+
+/// The maximum size of a segment, unless one entry is larger.
+const SEGMENT: usize = 4 << 20;
+/// How long it may take to make sure that this node leads.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The context of a node's uploads between two resyncs.
+#[derive(Clone)]
+pub(super) struct BackupWriter {
+    pub backups: Arc<BackupService>,
+    pub archive: Arc<Archive>,
+    pub options: Arc<Backups>,
+    /// The folder in the store.
+    pub timeline: String,
+    pub term: u64,
+    pub epoch: u64,
+}
+
+impl BackupWriter {
+    pub(super) fn is_current(&self) -> bool {
+        let consensus = &self.backups.consensus;
+        consensus.leadership.is_leader()
+            && consensus.leadership.term() == self.term
+            && consensus.failure().is_none()
+    }
+
+    /// Confirms that this node still leads in this term and has applied everything that earlier
+    /// leaders uploaded.
+    pub(super) async fn confirm(&self) -> Result<()> {
+        let consensus = &self.backups.consensus;
+        let confirmed = env::timeout(CONFIRM_TIMEOUT, async {
+            let index = consensus.reads.read_index().await?;
+            let applied =
+                consensus.apply.applied().wait_for(|applied| *applied >= index).await.is_ok();
+            Ok::<_, Error>(applied && self.is_current())
+        });
+        if confirmed.await.unwrap_or(Ok(false))? {
+            return self.check_sound();
+        }
+        let message = "this node does not lead any more, or has not applied what is committed";
+        Err(Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message))
+    }
+
+    pub(super) fn check_sound(&self) -> Result<()> {
+        self.backups.consensus.database().health().check_sound()
+    }
+
+    pub(super) fn name(&self, kind: Kind, to: Point) -> Name {
+        Name { cluster: self.timeline.clone(), epoch: self.epoch, kind, to }
+    }
+
+    /// Runs `work` on the blocking pool. Shutdown waits for it even if this future is dropped.
+    pub(super) async fn run_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let kept = self.backups.tasks.token();
+        let done = blocking::run(move || (work(), kept)).await;
+        done.map_or_else(|_| Err(task_failed()), |(done, _)| done)
+    }
+
+    /// The point at `index`, or `None` if that entry is unapplied or purged.
+    pub(super) async fn point(&self, index: u64) -> Result<Option<Point>> {
+        let backups = self.backups.clone();
+        self.run_blocking(move || {
+            if index > backups.consensus.database().applied_index() {
+                return Ok(None);
+            }
+            let mut entries = Vec::new();
+            for at in (0..=index).rev() {
+                let Some(entry) = backups.consensus.export.to_ship(at, at, 0)?.pop() else {
+                    return Ok(None);
+                };
+                let is_first = entry.time().is_some();
+                entries.push(entry);
+                if is_first {
+                    break;
+                }
+            }
+            entries.reverse();
+            Ok(Some(Point::default().after(&entries)))
+        })
+        .await
+    }
+
+    /// See `LogExport::write_after`.
+    pub(super) async fn write_after(&self, index: u64) -> Result<Option<(u64, Option<u64>)>> {
+        let consensus = self.backups.consensus.clone();
+        self.run_blocking(move || consensus.export.write_after(index)).await
+    }
+
+    /// The index of the last write in `catalog`, or `None` if this node's log lacks that write.
+    pub(super) async fn last_shared_write(&self, catalog: &Catalog) -> Result<Option<u64>> {
+        let (consensus, end) = (self.backups.consensus.clone(), catalog.end_point());
+        let Some(indexes) = catalog.indexes_of(end.time) else { return Ok(Some(end.index)) };
+        self.run_blocking(move || consensus.export.find_write(end.time, indexes)).await
+    }
+
+    /// The next segment after `from`, up to `last`, and its end. Empty if the log was purged.
+    pub(super) async fn read_segment(
+        &self,
+        from: Point,
+        last: u64,
+    ) -> Result<(Point, Vec<ArchivedEntry>)> {
+        let consensus = self.backups.consensus.clone();
+        let read = self.run_blocking(move || {
+            let mut entries = consensus.export.to_ship(from.index + 1, last, SEGMENT)?;
+            for entry in &mut entries {
+                entry.content_hash = consensus.apply.hashes().get(entry.index).unwrap_or_default();
+            }
+            Ok((from.after(&entries), entries))
+        });
+        read.await.and_then(|segment| self.check_sound().map(|()| segment))
+    }
+
+    /// Uploads a closing member's writes after `tip`, or after the end of the store. They are
+    /// committed, so this needs no quorum, and overlapping uploads of other members agree.
+    pub(super) async fn flush(&mut self, tip: Option<Point>) -> Result<()> {
+        if !self.options.is_continuous() {
+            return Ok(());
+        }
+        let tip = if tip.is_some() { tip } else { self.find_tip().await? };
+        let Some(mut from) = tip else { return Ok(()) };
+        let consensus = self.backups.consensus.clone();
+        let last = consensus.database().applied_index();
+        if !self.run_blocking(move || consensus.export.matches_database()).await? {
+            return Ok(());
+        }
+        while from.index < last && self.write_after(from.index).await?.is_some() {
+            let (to, entries) = self.read_segment(from, last).await?;
+            if entries.is_empty() {
+                break;
+            }
+            let name = self.name(Kind::Segment { from, is_early: false }, to);
+            self.archive.write_segment(&name, entries, &self.options).await?;
+            from = to;
+        }
+        Ok(())
+    }
+
+    /// The end of the cluster's folder, if this member can continue from it.
+    async fn find_tip(&mut self) -> Result<Option<Point>> {
+        self.timeline = self.backups.replica.identity.cluster_hex();
+        let catalog = self.archive.catalog(&self.timeline).await?;
+        // Members that close together must not write to the same name.
+        let me = self.backups.replica.node_id();
+        let before =
+            self.backups.consensus.membership.others().filter(|m| m.node_id.as_str() < me).count();
+        self.epoch = catalog.next_epoch().saturating_add(1 + before as u64);
+        let Some(last) = catalog.latest().pop() else { return Ok(None) };
+        let end = last.name.to;
+        let is_ours = self.point(end.index).await?.is_none_or(|point| point == end);
+        Ok((is_ours && self.archive.is_compatible(last).await?).then_some(end))
+    }
+
+    pub(super) async fn copy(&self, cancel: &Cancel) -> Result<(TempCopy, u64)> {
+        let bytes = self.backups.consensus.database().usage().size;
+        let folder = self
+            .backups
+            .replica
+            .identity
+            .staging_dir_for(bytes)?
+            .join(format!("{:016x}", random_u64()?));
+        let (database, cancel) = (self.backups.consensus.database().clone(), cancel.clone());
+        self.run_blocking(move || {
+            files::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
+            let copy = TempCopy(folder);
+            let index = database.copy_replica_to(&copy.file(), &cancel)?;
+            Ok((copy, index))
+        })
+        .await
+    }
+
+    pub(super) async fn upload(self, name: Name, copy: TempCopy, cancel: Cancel) -> Result<()> {
+        let (file, ends) = (copy.file(), cancel.clone());
+        let uploaded = async {
+            self.run_blocking(move || check_copy(&file, &ends)).await?;
+            // A deposed leader must not overwrite a newer base.
+            self.archive
+                .write_base(&name, &copy.file(), &self.options, &cancel, self.confirm())
+                .await
+        };
+        let uploaded = uploaded.await;
+        let removed = self.run_blocking(move || {
+            drop(copy);
+            Ok(())
+        });
+        removed.await.and(uploaded)
+    }
+
+    pub(super) async fn prune(&self) -> Result<()> {
+        // Keep objects written before `timestamped` was turned off.
+        if !self.options.timestamped {
+            return Ok(());
+        }
+        let catalog = self.archive.catalog(&self.timeline).await?;
+        let surplus = catalog.surplus(self.options.keep as usize);
+        if surplus.is_empty() || self.last_shared_write(&catalog).await?.is_none() {
+            return Ok(());
+        }
+        // A newer leader may depend on objects that this node considers expired.
+        self.confirm().await?;
+        self.archive.remove(&surplus).await
+    }
+}
+
+/// A copy of the database, deleted on drop.
+pub(super) struct TempCopy(PathBuf);
+
+impl TempCopy {
+    fn file(&self) -> PathBuf {
+        self.0.join("base")
+    }
+}
+
+impl Drop for TempCopy {
+    fn drop(&mut self) {
+        if let Err(e) = files::remove_dir_all(&self.0) {
+            tracing::warn!(path = %self.0.display(), error = %e, "cannot remove a temporary backup copy");
+        }
+    }
+}
+
+/// The error for a second writer under the same prefix.
+pub(super) fn clash(description: String) -> Error {
+    Error::config("CONFIG_BACKUP_CLASH", description).with_advice(
+        "stop the unwanted node or give it another url, then remove its backups from the store",
+    )
+}
+
+/// Omits the panic message, which may contain secrets.
+pub(super) fn task_failed() -> Error {
+    let message =
+        "a backup task failed unexpectedly: check the credentials and the options of the store";
+    Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message)
+}
