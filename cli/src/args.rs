@@ -110,6 +110,10 @@ Examples:
   quorumlite restore s3://bucket/app data/n1
   quorumlite restore s3://bucket/app data/n1 --to-time 2027-03-01T12:00:00Z")]
     Restore(crate::restore::RestoreArgs),
+    /// Restore the latest backup into a temporary folder, and check it.
+    ///
+    /// Nothing is written to the store. The folder is in TMPDIR and needs room for the database.
+    Verify(crate::restore::VerifyArgs),
     /// Print changes as they are committed, one JSON object per line.
     ///
     /// Without --feed, this creates a temporary feed and drops it on exit. See docs/feeds.md.

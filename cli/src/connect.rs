@@ -54,7 +54,7 @@ impl NodeConnection {
         NodeConnection::open(options.config(dir)?.client_only(true))
     }
 
-    fn open(config: Config) -> Result<NodeConnection, Failure> {
+    pub fn open(config: Config) -> Result<NodeConnection, Failure> {
         let threads = threads()?;
         let node = threads.block_on(unless_interrupted(async { Ok(Node::open(config).await?) }))?;
         Ok(NodeConnection { node, threads })

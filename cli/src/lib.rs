@@ -86,6 +86,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Dump(dump) => data::dump(dump, json),
         Command::Load(load) => data::load(load, json),
         Command::Restore(restore) => restore::restore(restore, json),
+        Command::Verify(verify) => restore::verify(verify, json),
         Command::Changes(changes) => changes::changes(changes),
         Command::Feeds(feeds) => feeds::feeds(feeds, json),
         Command::Status(status) => overview::status(status, json),

@@ -1,4 +1,4 @@
-//! `quorumlite restore`.
+//! `quorumlite restore` and `quorumlite verify`.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -6,13 +6,15 @@ use std::time::SystemTime;
 
 use clap::Args;
 use jiff::Timestamp;
-use quorumlite::{Node, Restore, StoredBackup};
+use quorumlite::{Config, Node, Restore, StoredBackup};
 use serde_json::json;
 
+use crate::check::write_report;
 use crate::connect::NodeConnection;
-use crate::failure::Failure;
+use crate::failure::{DAMAGED, Failure};
 use crate::node_options::NodeOptions;
 use crate::run::threads;
+use crate::stores::StoreOptions;
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
@@ -31,6 +33,44 @@ pub struct RestoreArgs {
     cluster: Option<String>,
     #[command(flatten)]
     node: NodeOptions,
+}
+
+#[derive(Debug, Args)]
+pub struct VerifyArgs {
+    /// The backup store, or a single backup file.
+    url: String,
+    /// The cluster ID, if the store has backups of several clusters.
+    #[arg(long, value_name = "ID")]
+    cluster: Option<String>,
+    #[command(flatten)]
+    stores: StoreOptions,
+}
+
+/// Restores into a temporary directory, and checks that directory.
+pub fn verify(args: VerifyArgs, json: bool) -> Result<(), Failure> {
+    let restore = Restore { cluster: args.cluster, ..args.stores.latest(&args.url)? };
+    let temporary = tempfile::tempdir()?;
+    // The node creates this folder with private permissions.
+    let dir = temporary.path().join("node");
+    let connection = NodeConnection::open(Config::new(&dir).exclusive(true).restore(restore))?;
+    let Some(restored) = connection.once(async |node: &Node| Ok(node.restored()?))? else {
+        return Err(Failure::usage(format!("{} is not an automatic backup", args.url)));
+    };
+    let (report, mut out) = (quorumlite::check(&dir)?, io::stdout());
+    if !report.ok {
+        write_report(&report, json, &mut out)?;
+        return Err(Failure::Ended(DAMAGED));
+    }
+    let (id, index, time) = (&restored.cluster_id, restored.index, shown(restored.time));
+    let age = restored.time.elapsed().unwrap_or_default().as_secs();
+    if json {
+        let result = json!({ "ok": true, "cluster_id": id, "index": index, "time": time, "age_seconds": age });
+        return Ok(writeln!(out, "{result}")?);
+    }
+    Ok(writeln!(
+        out,
+        "ok: {id} restores to index {index}; its last write was {age} s ago ({time})"
+    )?)
 }
 
 /// Restores into a directory, or lists the backups.

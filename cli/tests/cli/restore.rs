@@ -33,7 +33,10 @@ fn automatic_backups_can_be_listed_and_restored() {
     assert_eq!(say("restore store", "").1, "There is no backup.\n");
     write("CREATE TABLE t(a);");
     let first = write("INSERT INTO t VALUES (1);");
-    write("INSERT INTO t VALUES (2);");
+    let last = write("INSERT INTO t VALUES (2);");
+    let listed = json("restore --json store");
+    assert_eq!(json("verify --json store")["index"], last["last_index"]);
+    assert_eq!(json("restore --json store"), listed);
     assert!(say("restore store", "").1.starts_with("cluster "));
 
     let time = first["last_time"].as_str().expect("a time");
@@ -49,6 +52,7 @@ fn automatic_backups_can_be_listed_and_restored() {
     }
     assert_eq!(say("shell d --restore store", "SELECT sum(a) FROM t;").1, "3\n");
     for (refused, why) in [
+        ("verify nowhere", "there is no backup"),
         ("restore store c", "has a database already"),
         ("restore store e --to-index 9999", "do not reach index 9999"),
         ("restore store e --to-time 2027-03-01T12:00:00", "--to-time"),
