@@ -108,7 +108,7 @@ fmt: tools
 
 tools: cargo-nextest $(STAMPS)/python-tools $(call with,NODE,$(STAMPS)/node-tools)
 
-cargo-nextest cargo-deny:
+cargo-nextest cargo-deny rclone weed:
 	@.ci/install-tool $@ $(TARGET)/tools
 
 missing-%:
@@ -158,7 +158,7 @@ rust-lint: rust-build
 rust-test: rust-build cargo-nextest
 	$(NEXTEST) $(NEXTEST_FLAGS)
 
-rust-slow-test: rust-build cargo-nextest
+rust-slow-test: rust-build cargo-nextest rclone weed
 	$(NEXTEST) --ignore-default-filter -E 'not default()' $(NEXTEST_FLAGS)
 
 upgrade-fixtures: rust-build cargo-nextest

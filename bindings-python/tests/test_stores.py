@@ -204,8 +204,9 @@ def test_restore_survives_network_failures(s3: Child) -> None:
         node.execute("CREATE TABLE t AS SELECT random()")
         content, cluster = node.content_hash(), node.status().cluster_id
         until(lambda: node.status().backup_index >= content.index)
-    # The library cannot list such a name.
-    s3.ask("s3.put_object('far', 'app/photos//a', b'') and None")
+    # The library cannot list such names.
+    for name in ["photos//a", "/a", "Icon\t", f"{cluster}//a", f"{cluster}/a\t.qlb"]:
+        s3.ask(f"s3.put_object('far', {'app/' + name!r}, b'') and None")
     # More often than one request is repeated.
     breaks = iter(range(6))
 

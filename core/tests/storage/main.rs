@@ -19,6 +19,8 @@ mod standalone;
 mod startup_errors;
 mod stores;
 mod stores_failing;
+mod stores_servers;
+mod stores_timelines;
 #[path = "../support/mod.rs"]
 mod support;
 mod vacuum;

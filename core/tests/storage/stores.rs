@@ -210,19 +210,21 @@ async fn a_copied_directory_does_not_continue_the_archived_log_of_the_original()
     node.close().await.unwrap();
     copy_directory(&dir.join("node"), &dir.join("twin"));
     // Both write the same index in the same term.
-    let mut indexes = Vec::new();
+    let mut contents = Vec::new();
     for config in [patient(dir.join("node")).backups(quick(dir)), patient(dir.join("twin"))] {
         let node = Node::open(config).await.unwrap();
         run(&node, "INSERT INTO t VALUES (random())").await;
-        indexes.push(node.status().unwrap().applied_index);
+        contents.push(node.content_hash().await.unwrap());
         node.close().await.unwrap();
     }
-    assert_eq!(indexes[0], indexes[1]);
+    assert_eq!(contents[0].index, contents[1].index);
     let twin = Node::open(patient(dir.join("twin")).backups(quick(dir))).await.unwrap();
     run(&twin, "INSERT INTO t VALUES (2)").await;
     let content = backed_up(&twin).await;
     twin.close().await.unwrap();
-    assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
+    let cluster = listed(dir).await.pop().map(|backup| backup.cluster_id);
+    assert_eq!(restored(Restore { cluster, ..Restore::new(url(dir)) }).await.unwrap(), content);
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), contents[0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -326,4 +328,78 @@ async fn a_single_name_backup_is_rewritten_only_after_a_change() {
         node.backup(&plain, BackupOptions { overwrite: true, ..Default::default() }).await.unwrap();
         node.close().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_is_not_a_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = Node::open(patient(dir.join("node"))).await.unwrap();
+    run(&node, "CREATE TABLE t(a)").await;
+    node.close().await.unwrap();
+    let node = open(dir, quick(dir)).await;
+    let content = backed_up(&node).await;
+    node.close().await.unwrap();
+    let interval = Duration::from_millis(20);
+    let config = patient(dir.join("node")).backups(Backups { interval, ..quick(dir) });
+    let node = Node::open(config.check_interval(Duration::from_millis(100))).await.unwrap();
+    let scrubbed =
+        || async { (node.status().ok()?.backup_index > content.index + 2).then_some(()) };
+    eventually("archived scrubs", scrubbed).await;
+    let metrics = node.metrics_text().unwrap();
+    let value = |name: &str| {
+        metrics.lines().find(|line| line.starts_with(name))?.rsplit(' ').next()?.parse::<f64>().ok()
+    };
+    assert_eq!(value("quorumlite_backup_lag_seconds"), Some(0.0));
+    assert_eq!(value("quorumlite_backup_healthy"), Some(1.0));
+    assert!(value("quorumlite_backup_age_seconds") > Some(0.0));
+    node.close().await.unwrap();
+    assert_eq!(listed(dir).await.len(), 1);
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap().hash, content.hash);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_of_another_engine_is_restored_while_its_results_match() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = Node::open(patient(dir.join("node")).backups(quick(dir)).pretended_engine(1))
+        .await
+        .unwrap();
+    backed_up(&node).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    let good = backed_up(&node).await;
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), good);
+    run(&node, "INSERT INTO t VALUES (unixepoch()) RETURNING a AS engine_dependent").await;
+    backed_up(&node).await;
+    node.close().await.unwrap();
+    let error = restored(Restore::new(url(dir))).await.unwrap_err();
+    let advice = format!("engine 1, or with to_index {}", good.index);
+    assert!(error.code() == "CONFIG_RESTORE" && error.message().contains(&advice), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_peers_upload_their_last_write_and_one_restores_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let addresses = [free_address(), free_address(), free_address()];
+    let start = async |folder: &str| {
+        let peer = |i: usize| {
+            let config =
+                member(&dir.join(folder), &format!("n{i}"), &addresses[i], &[]).peers(&addresses);
+            let config = config.restore(Restore { or_empty: true, ..Restore::new(url(dir)) });
+            // Only closing uploads the log.
+            Node::open(config.backups(Backups { continuous: TEST_TIMEOUT, ..quick(dir) }))
+        };
+        tokio::try_join!(peer(0), peer(1), peer(2)).unwrap()
+    };
+    let (a, b, c) = start("old").await;
+    eventually("a base", || async { listed(dir).await.pop() }).await;
+    run(&b, "CREATE TABLE t AS SELECT random()").await;
+    let content = equal_content(&[&a, &b, &c]).await;
+    tokio::try_join!(a.close(), b.close(), c.close()).unwrap();
+
+    let (a, b, c) = start("new").await;
+    assert_eq!(equal_content(&[&a, &b, &c]).await.hash, content.hash);
+    assert_eq!([&a, &b, &c].map(|node| node.restored().unwrap().is_some()), [true, false, false]);
+    tokio::try_join!(a.close(), b.close(), c.close()).unwrap();
 }

@@ -10,10 +10,10 @@ use crate::stores::{backed_up, listed, objects, open, patient, quick, restored, 
 use crate::support::{TEST_TIMEOUT, eventually};
 
 /// More than two parts of an upload.
-const LARGE: &str = "CREATE TABLE big AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 11) \
+pub const LARGE: &str = "CREATE TABLE big AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 11) \
                      SELECT zeroblob(1000000) FROM n";
 
-async fn failure(node: &Node) -> String {
+pub async fn failure(node: &Node) -> String {
     eventually("a failure", || async { node.status().unwrap().backup_error }).await
 }
 
@@ -65,6 +65,32 @@ async fn a_lost_base_is_detected_and_recreated() {
     let content = backed_up(&node).await;
     node.close().await.unwrap();
     assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_or_truncated_segment_is_reported_and_replaced_by_a_base() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, quick(dir)).await;
+    backed_up(&node).await;
+    for truncates in [false, true] {
+        run(&node, &format!("CREATE TABLE a_{truncates}(a)")).await;
+        backed_up(&node).await;
+        let segment = objects(dir, "log-").pop().unwrap();
+        run(&node, &format!("CREATE TABLE b_{truncates}(a)")).await;
+        let (content, events) = (backed_up(&node).await, node.events().unwrap());
+        match truncates {
+            true => std::fs::write(segment, "QLBACKUP").unwrap(),
+            false => std::fs::remove_file(segment).unwrap(),
+        }
+        for kind in [EventKind::BackupFailed, EventKind::BackupMade] {
+            let seen = async { while events.next().await.unwrap().kind != kind {} };
+            tokio::time::timeout(TEST_TIMEOUT, seen).await.unwrap();
+        }
+        wait_for_recovery(&node).await;
+        assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
+    }
+    node.close().await.unwrap();
 }
 
 #[cfg(unix)]
@@ -186,8 +212,11 @@ async fn damage_is_seen_and_leaves_the_directory_empty() {
     let node = open(dir, quick(dir)).await;
     backed_up(&node).await;
     run(&node, "CREATE TABLE t(a)").await;
+    let previous = backed_up(&node).await;
+    run(&node, "INSERT INTO t VALUES (1)").await;
     let content = backed_up(&node).await;
     node.close().await.unwrap();
+    let newest = objects(dir, "log-").pop().unwrap();
     let config = patient(dir.join("again")).restore(Restore::new(url(dir)));
     for object in objects(dir, "") {
         let whole = std::fs::read(&object).unwrap();
@@ -195,6 +224,11 @@ async fn damage_is_seen_and_leaves_the_directory_empty() {
         changed[whole.len() - 20] ^= 1;
         for damaged in [&changed[..], &whole[..whole.len() - 1], &[]] {
             std::fs::write(&object, damaged).unwrap();
+            // An interrupted upload leaves the same bytes.
+            if object == newest && damaged.len() < whole.len() {
+                assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), previous);
+                continue;
+            }
             assert_eq!(Node::open(config.clone()).await.unwrap_err().code(), "CORRUPTION_BACKUP");
             assert_eq!(std::fs::read_dir(dir.join("again")).unwrap().count(), 1, "only the lock");
         }

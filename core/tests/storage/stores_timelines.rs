@@ -1,0 +1,98 @@
+//! Copied, moved and restored directories that back up to one prefix.
+
+use std::path::Path;
+use std::time::SystemTime;
+
+use quorumlite::{ContentHash, Node, Restore};
+
+use crate::stores::{backed_up, objects, open, patient, quick, restored, run, url};
+use crate::stores_failing::failure;
+use crate::support::copy_directory;
+
+async fn original(dir: &Path) -> Node {
+    let node = open(dir, quick(dir)).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    backed_up(&node).await;
+    node
+}
+
+async fn write(node: &Node) -> ContentHash {
+    run(node, "INSERT INTO t VALUES (random())").await;
+    backed_up(node).await
+}
+
+async fn latest(dir: &Path) -> ContentHash {
+    restored(Restore::new(url(dir))).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_does_not_hide_the_backups_of_the_original() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    original(dir).await.close().await.unwrap();
+    copy_directory(&dir.join("node"), &dir.join("copy"));
+    let (config, before) = (patient(dir.join("copy")).backups(quick(dir)), objects(dir, ""));
+    Node::open(config.clone()).await.unwrap().close().await.unwrap();
+    assert_eq!(objects(dir, ""), before, "a copy without writes uploads nothing");
+
+    // While the original is closed, the copy looks like a moved directory.
+    let copy = Node::open(config).await.unwrap();
+    assert_eq!(write(&copy).await, latest(dir).await);
+    assert_eq!(copy.status().unwrap().backup_error, None);
+
+    let node = open(dir, quick(dir)).await;
+    for either in [&node, &copy] {
+        assert!(failure(either).await.starts_with("CONFIG_BACKUP_CLASH"));
+    }
+    let content = write(&node).await;
+    write(&copy).await;
+    tokio::try_join!(node.close(), copy.close()).unwrap();
+    assert_eq!(latest(dir).await, content);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_node_stores_its_marker_before_it_accepts_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    original(dir).await.close().await.unwrap();
+    let (old, config) =
+        (objects(dir, "base-"), patient(dir.join("new")).restore(Restore::new(url(dir))));
+    std::fs::write(dir.join("file"), "").unwrap();
+    let unusable = config.clone().backups(quick(&dir.join("file")));
+    assert_eq!(Node::open(unusable).await.unwrap_err().code(), "STORE_FAILED");
+    let node = Node::open(config.backups(quick(dir))).await.unwrap();
+    assert_eq!(objects(dir, "timeline-").len(), 1);
+    let content = write(&node).await;
+    node.close().await.unwrap();
+    let now = Restore { to_time: Some(SystemTime::now()), ..Restore::new(url(dir)) };
+    assert_eq!(restored(now.clone()).await.unwrap(), content);
+    // The store looks like this before the first full backup arrives.
+    for base in objects(dir, "base-").iter().filter(|base| !old.contains(base)) {
+        std::fs::remove_file(base).unwrap();
+    }
+    assert_eq!(restored(now).await.unwrap_err().code(), "CONFIG_RESTORE");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_write_of_the_replaced_node_is_settled_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let replace = |name: &str, cluster: Option<String>| {
+        let restore = Restore { cluster, ..Restore::new(url(dir)) };
+        Node::open(patient(dir.join(name)).restore(restore).backups(quick(dir)))
+    };
+    let old = original(dir).await;
+    let new = replace("second", None).await.unwrap();
+    backed_up(&new).await;
+    write(&old).await;
+    assert!(failure(&old).await.starts_with("CONFIG_BACKUP_CLASH"));
+    let content = write(&new).await;
+    assert_eq!(latest(dir).await, content);
+
+    write(&old).await;
+    let cluster = new.status().unwrap().cluster_id;
+    tokio::try_join!(old.close(), new.close()).unwrap();
+    assert_eq!(replace("third", None).await.unwrap_err().code(), "CONFIG_RESTORE");
+    replace("third", Some(cluster)).await.unwrap().close().await.unwrap();
+    assert_eq!(latest(dir).await.hash, content.hash);
+}
