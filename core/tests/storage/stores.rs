@@ -342,10 +342,10 @@ async fn a_scrub_is_not_a_write() {
     node.close().await.unwrap();
     let interval = Duration::from_millis(20);
     let config = patient(dir.join("node")).backups(Backups { interval, ..quick(dir) });
-    let node = Node::open(config.check_interval(Duration::from_millis(100))).await.unwrap();
-    let scrubbed =
-        || async { (node.status().ok()?.backup_index > content.index + 2).then_some(()) };
-    eventually("archived scrubs", scrubbed).await;
+    let node = Node::open(config.check_interval(Duration::from_secs(1))).await.unwrap();
+    let opened = node.status().unwrap().applied_index;
+    let scrubbed = || async { (node.status().ok()?.backup_index > opened).then_some(()) };
+    eventually("an archived scrub", scrubbed).await;
     let metrics = node.metrics_text().unwrap();
     let value = |name: &str| {
         metrics.lines().find(|line| line.starts_with(name))?.rsplit(' ').next()?.parse::<f64>().ok()

@@ -138,6 +138,7 @@ impl Shipper {
         match limit.unless(self.resync()).await {
             Ok(true) => {}
             Ok(false) => {
+                self.logs.succeeded(&backups);
                 let mut index = backups.consensus.apply.applied();
                 let changed = async { Ok(index.wait_for(|index| *index > applied).await.is_ok()) };
                 _ = env::timeout(Check::interval(&options), backups.closing.unless(changed)).await;
