@@ -429,8 +429,14 @@ export const ErrorCode = {
   /** The URL, a store option, the key or a number in `backups` or `restore` is invalid. */
   CONFIG_STORE: "CONFIG_STORE",
   /**
+   * In `backup_error`: a copy, a predecessor or a replacement of this database backs up to the
+   * same prefix.
+   */
+  CONFIG_BACKUP_CLASH: "CONFIG_BACKUP_CLASH",
+  /**
    * The store has no backup, none for that index or time, or backups of several clusters; or
-   * `restore` is combined with `boot`, `join`, `peers` or the learner role.
+   * `restore` is combined with `boot`, `join` or the learner role; or the archived log needs
+   * another release.
    */
   CONFIG_RESTORE: "CONFIG_RESTORE",
   /** A backup was encrypted with another key, or with none. */

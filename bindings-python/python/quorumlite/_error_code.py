@@ -346,9 +346,13 @@ class ErrorCode:
     """The backup format is unknown, or tables were selected for the ``sqlite`` format."""
     CONFIG_STORE: Final = "CONFIG_STORE"
     """The URL, a store option, the key or a number in ``backups`` or ``restore`` is invalid."""
+    CONFIG_BACKUP_CLASH: Final = "CONFIG_BACKUP_CLASH"
+    """In ``backup_error``: a copy, a predecessor or a replacement of this database backs up to
+    the same prefix."""
     CONFIG_RESTORE: Final = "CONFIG_RESTORE"
     """The store has no backup, none for that index or time, or backups of several clusters; or
-    ``restore`` is combined with ``boot``, ``join``, ``peers`` or the learner role."""
+    ``restore`` is combined with ``boot``, ``join`` or the learner role; or the archived log
+    needs another release."""
     CONFIG_BACKUP_KEY: Final = "CONFIG_BACKUP_KEY"
     """A backup was encrypted with another key, or with none."""
     CONFIG_LOAD: Final = "CONFIG_LOAD"

@@ -13,6 +13,12 @@ pub struct ArchivedEntry {
     /// A later entry voided it before it was applied.
     #[prost(bool, tag = "4")]
     pub voided: bool,
+    /// The result digest after this entry; 0 if unknown.
+    #[prost(fixed64, tag = "5")]
+    pub digest: u64,
+    /// The content hash after this entry, if a scrub had computed it before the upload.
+    #[prost(string, tag = "6")]
+    pub content_hash: ::prost::alloc::string::String,
 }
 /// The content of an archived log segment.
 #[derive(Clone, PartialEq, ::prost::Message)]

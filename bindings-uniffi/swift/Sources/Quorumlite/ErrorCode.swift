@@ -332,8 +332,12 @@ public enum ErrorCode {
     public static let `configBackupFormat` = "CONFIG_BACKUP_FORMAT"
     /// The URL, a store option, the key or a number in `backups` or `restore` is invalid.
     public static let `configStore` = "CONFIG_STORE"
+    /// In `backup_error`: a copy, a predecessor or a replacement of this database backs up to
+    /// the same prefix.
+    public static let `configBackupClash` = "CONFIG_BACKUP_CLASH"
     /// The store has no backup, none for that index or time, or backups of several clusters; or
-    /// `restore` is combined with `boot`, `join`, `peers` or the learner role.
+    /// `restore` is combined with `boot`, `join` or the learner role; or the archived log needs
+    /// another release.
     public static let `configRestore` = "CONFIG_RESTORE"
     /// A backup was encrypted with another key, or with none.
     public static let `configBackupKey` = "CONFIG_BACKUP_KEY"
