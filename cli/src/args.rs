@@ -113,6 +113,7 @@ Examples:
     /// Restore the latest backup into a temporary folder, and check it.
     ///
     /// Nothing is written to the store. The folder is in TMPDIR and needs room for the database.
+    #[command(after_help = "Example:\n  quorumlite verify s3://bucket/app")]
     Verify(crate::restore::VerifyArgs),
     /// Print changes as they are committed, one JSON object per line.
     ///

@@ -105,7 +105,7 @@ async fn every_index_and_time_is_restored_as_it_was() {
     INSERT INTO t(a) SELECT sum(quorumlite_fault('spin')) FROM n";
     let voided = node.execute(runaway, ()).await;
     assert_eq!(voided.unwrap_err().code(), "COMMAND_VOIDED");
-    node.execute_with(insert(), WriteOptions::default()).await.unwrap();
+    node.execute_with(insert(), keyed("after the load")).await.unwrap();
     note().await;
     node.close().await.unwrap();
     // Closing does not wait for ever.
@@ -133,7 +133,7 @@ async fn every_index_and_time_is_restored_as_it_was() {
     }
 
     let again = Node::open(patient(dir.join("again")).restore(latest)).await.unwrap();
-    again.execute_with(insert(), keyed("after it")).await.unwrap();
+    again.execute_with(insert(), keyed("after the load")).await.unwrap();
     assert_eq!(again.content_hash().await.unwrap().hash, last.hash, "the key is still known");
     again.close().await.unwrap();
     assert_eq!(quorumlite::check(dir.join("again")).unwrap().findings, []);

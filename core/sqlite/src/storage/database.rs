@@ -22,7 +22,7 @@ use crate::runtime::limits::MIN_FREE_BYTES;
 use crate::speculative::read_set::ReadSet;
 use crate::speculative::write_history::WriteHistory;
 use crate::state::meta::{Applied, Position};
-use crate::storage::checkpointer::{CheckpointHints, Checkpointer};
+use crate::storage::checkpointer::{CheckpointHints, Checkpointer, Mode};
 use crate::storage::content_hash;
 use crate::storage::digests::Digests;
 use crate::storage::health::Health;
@@ -346,7 +346,13 @@ impl Database {
     pub fn close(&self) {
         self.shared.readers.close();
         drop(self.shared.preflight.close());
-        self.shared.checkpointer.lock().close();
+        let mut checkpointer = self.shared.checkpointer.lock();
+        if self.shared.names.lost_only_wal() {
+            // Its pages are readable only until it is closed. The next open reports a failure.
+            _ = checkpointer.run(Mode::Truncate);
+        }
+        checkpointer.close();
+        drop(checkpointer);
         *self.shared.lock.lock() = None;
     }
 }

@@ -13,7 +13,7 @@ use quorumlite_base::host::folder::TrackedPath;
 use quorumlite_base::host::system::FileExt;
 use rusqlite::{Connection, ffi};
 
-use crate::runtime::internal::reload_schema;
+use crate::runtime::internal::{self, reload_schema};
 use crate::storage::database::{Database, Shared};
 use crate::storage::image_file::{main_size, read_file, read_pages, verify_trailers};
 use crate::vfs::checksums::Checksums;
@@ -28,6 +28,8 @@ use crate::vfs::wal_index::WalState;
 /// The pages of each file that one step verifies, and the pause after it: at most 100 MB/s.
 const STEP_PAGES: u32 = 256;
 const PAUSE: Duration = Duration::from_millis(10);
+/// SQLite never writes this page (<https://www.sqlite.org/fileformat2.html#the_lock_byte_page>).
+const LOCK_PAGE: u64 = (1 << 30) / PAGE as u64 + 1;
 
 impl Database {
     /// Whether the pages of the main file are verified. They are not in memory, nor in a file that
@@ -106,7 +108,8 @@ impl Shared {
     }
 }
 
-/// Checks that the first connection has recovered every synced frame. `None` in memory.
+/// Checks that the first connection has recovered every synced frame, and that no page is missing.
+/// `None` in memory.
 ///
 /// # Errors
 /// `Corruption` otherwise.
@@ -120,6 +123,13 @@ pub(crate) fn check_recovery(conn: &Connection, files: &Files) -> Result<Option<
     if found.frames < synced.frames && (found.frames == 0 || found.salt == synced.salt) {
         let (wal, found, synced) = (files.wal.display(), found.frames, synced.frames);
         let message = format!("{wal} is damaged: {found} of its {synced} synced frames are valid");
+        return Err(Error::new(ErrorKind::Corruption, "CORRUPTION_DATABASE", message));
+    }
+    let in_wal = checksums.wal.pages(0..found.frames);
+    let pages: u32 = internal::with(conn, "PRAGMA page_count", |s| s.query_row([], |r| r.get(0)))?;
+    let mut past_end = main_size(conn)? / PAGE as u64 + 1..=pages.into();
+    if let Some(page) = past_end.find(|page| *page != LOCK_PAGE && !in_wal.contains(page)) {
+        let message = format!("{} is truncated: page {page} is missing", files.main.display());
         return Err(Error::new(ErrorKind::Corruption, "CORRUPTION_DATABASE", message));
     }
     Ok(Some(checksums))
@@ -151,7 +161,7 @@ pub(crate) fn verify_step(conn: &Connection, checksums: &Checksums, step: u32) -
         let mut bytes = vec![0; (pages.min(end.into()) - u64::from(first)) as usize * PAGE];
         read_pages(conn, offset, &mut bytes)?;
         // A crash may tear a page that the next checkpoint writes again.
-        let is_pending = |page| checksums.wal.has_page(pending.clone(), page);
+        let is_pending = |page| checksums.wal.pages(pending.clone()).contains(&page);
         verify_trailers(checksums, offset, &bytes, is_pending)?;
     }
     Ok(u64::from(end) < pages.max(pending.end.into()))

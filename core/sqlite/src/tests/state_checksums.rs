@@ -80,6 +80,16 @@ fn a_zeroed_page_is_not_a_command_result() {
 }
 
 #[test]
+fn a_truncated_file_is_damage_even_if_the_wal_gives_its_size() {
+    let (mut r, files) = replica(true);
+    r.execute(&["CREATE TABLE u(v)"]).unwrap();
+    let dir = close(r);
+    let length = needle(&files.main) / 4096 * 4096;
+    fs::File::options().write(true).open(&files.main).unwrap().set_len(length).unwrap();
+    assert_eq!(Database::open(dir.path()).err().unwrap().code(), "CORRUPTION_DATABASE");
+}
+
+#[test]
 fn a_flip_in_the_header_or_marker_does_not_disable_checksums() {
     for at in [16, 20, 4087] {
         let (r, files) = replica(true);

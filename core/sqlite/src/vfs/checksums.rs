@@ -61,11 +61,14 @@ impl Checksums {
     }
 
     /// Whether SQLite may use `bytes`, which it has read from the main file.
-    pub(super) fn accepts(&self, bytes: &[u8]) -> bool {
+    ///
+    /// SQLite reads past the end for a page that it has only just allocated, for example when
+    /// `auto_vacuum` makes room for a root page. A truncated file is detected when it is opened.
+    pub(super) fn accepts(&self, bytes: &[u8], is_past_end: bool) -> bool {
         // SQLite also reads parts of the header, but relies only on the whole of page 1.
         if bytes.len() < 512 || !self.has_trailers() || context::with(|c| c.raw_reads.get()) {
             true
-        } else if self.is_live.load(Ordering::Acquire) {
+        } else if self.is_live.load(Ordering::Acquire) && !is_past_end {
             // SQLite skips no free page in WAL mode or with `secure_delete`, and replicas are
             // written in no other way. Zeros would otherwise pass for the end of a long value.
             page_trailer::is_valid(bytes)

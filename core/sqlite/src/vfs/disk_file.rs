@@ -95,7 +95,7 @@ impl DiskFile {
         for _ in 0..3 {
             let code = self.inner.read(buffer, offset);
             if !matches!(code, ffi::SQLITE_OK | ffi::SQLITE_IOERR_SHORT_READ)
-                || !is_wal && checksums.accepts(buffer)
+                || !is_wal && checksums.accepts(buffer, code != ffi::SQLITE_OK)
             {
                 return code;
             }

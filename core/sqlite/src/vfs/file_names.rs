@@ -4,7 +4,6 @@
 //! durable before this check. It uses only paths, because opening and closing the file would drop
 //! SQLite's locks.
 
-use std::io;
 use std::path::Path;
 
 use quorumlite_base::error::Result;
@@ -37,18 +36,24 @@ impl FileNames {
     /// # Errors
     /// `STORAGE_REPLACED` if one was removed, moved away or replaced.
     pub(crate) fn check(&self) -> Result<()> {
-        let failed = |e: io::Error| {
-            as_replaced(&e).unwrap_or_else(|| disk_error("find", Path::new("the database"), e))
-        };
-        self.0.lock().iter().try_for_each(|tracked| {
-            tracked.check().map_err(failed)?;
-            #[cfg(unix)]
-            if !descriptors::are_ours(tracked.id()) {
-                return Err(descriptor_lost(tracked.path()));
-            }
-            Ok(())
-        })
+        self.0.lock().iter().try_for_each(check)
     }
+
+    /// Whether the WAL was removed, while the main file is in place.
+    pub(crate) fn lost_only_wal(&self) -> bool {
+        matches!(&self.0.lock()[..], [main, wal] if check(main).is_ok() && !wal.path().exists())
+    }
+}
+
+fn check(tracked: &TrackedPath) -> Result<()> {
+    tracked.check().map_err(|e| {
+        as_replaced(&e).unwrap_or_else(|| disk_error("find", Path::new("the database"), e))
+    })?;
+    #[cfg(unix)]
+    if !descriptors::are_ours(tracked.id()) {
+        return Err(descriptor_lost(tracked.path()));
+    }
+    Ok(())
 }
 
 fn track_paths(main: &Path, wal: &Path) -> Result<Vec<TrackedPath>> {

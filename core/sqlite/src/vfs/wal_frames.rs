@@ -3,6 +3,7 @@
 //! SQLite verifies frames only during recovery. Their pages cannot have trailers, because SQLite
 //! computes a frame's checksum before it calls the VFS. So each page's CRC is kept in memory.
 
+use std::collections::BTreeSet;
 use std::ffi::c_int;
 use std::ops::Range;
 
@@ -72,11 +73,11 @@ impl WalFrames {
         *self.synced.lock() = Some((file, wal));
     }
 
-    /// Whether one of `frames` holds `page`, which counts from 1.
-    pub(crate) fn has_page(&self, frames: Range<u32>, page: u64) -> bool {
+    /// The pages that `frames` hold, counting from 1.
+    pub(crate) fn pages(&self, frames: Range<u32>) -> BTreeSet<u64> {
         let current = self.current.read();
         let frames = current.frames.get(frames.start as usize..frames.end as usize);
-        frames.unwrap_or_default().iter().any(|frame| u64::from(frame.page) == page)
+        frames.unwrap_or_default().iter().map(|frame| frame.page.into()).collect()
     }
 
     pub(super) fn committed(&self) -> SyncedFrames {
