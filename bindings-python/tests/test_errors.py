@@ -125,7 +125,7 @@ def test_directory_without_permission(run_python: RunPython) -> None:
         )
     )
     assert printed.startswith("ConfigError CONFIG_PERMISSION")
-    assert "/closed/n; choose" in printed
+    assert "/closed/n; run as" in printed
 
 
 # SQL that fails: the statement and its parameters, the exception, its code and SQLite's.

@@ -28,7 +28,8 @@ export const ErrorCode = {
   SQL_TOO_COMPLEX: "SQL_TOO_COMPLEX",
   /**
    * The write was not applied: the disks lack room, `max_database_bytes` is reached, or a table
-   * has no AUTOINCREMENT rowids left.
+   * has no AUTOINCREMENT rowids left. Its kind is `Unavailable` if this node lacks space to
+   * open or for a temporary file, or if the leader is waiting for space.
    */
   SQLITE_FULL: "SQLITE_FULL",
   /** The write was voided before any node applied it, and has no effect. */
@@ -83,10 +84,6 @@ export const ErrorCode = {
    * every acknowledged write.
    */
   STORAGE_REPLACED: "STORAGE_REPLACED",
-  /**
-   * This node lacks space to open or for a temporary file, or the leader is waiting for space.
-   */
-  SQLITE_FULL: "SQLITE_FULL",
   /**
    * This node was removed from its cluster, or has not joined it yet; reads at `none` still
    * work.

@@ -30,7 +30,8 @@ class ErrorCode:
     """Compiling the statement takes too much work, usually because of deeply nested views."""
     SQLITE_FULL: Final = "SQLITE_FULL"
     """The write was not applied: the disks lack room, ``max_database_bytes`` is reached, or a
-    table has no AUTOINCREMENT rowids left."""
+    table has no AUTOINCREMENT rowids left. Its kind is ``Unavailable`` if this node lacks space
+    to open or for a temporary file, or if the leader is waiting for space."""
     COMMAND_VOIDED: Final = "COMMAND_VOIDED"
     """The write was voided before any node applied it, and has no effect."""
     SQL_TOO_LONG: Final = "SQL_TOO_LONG"
@@ -72,9 +73,6 @@ class ErrorCode:
     """The data directory or one of its files was removed, moved or replaced while the node was
     open, or other code closed one of the node's file descriptors; files that still exist have
     every acknowledged write."""
-    SQLITE_FULL: Final = "SQLITE_FULL"
-    """This node lacks space to open or for a temporary file, or the leader is waiting for
-    space."""
     NOT_A_MEMBER: Final = "NOT_A_MEMBER"
     """This node was removed from its cluster, or has not joined it yet; reads at ``none`` still
     work."""

@@ -24,7 +24,8 @@ public enum ErrorCode {
     /// Compiling the statement takes too much work, usually because of deeply nested views.
     public static let `sqlTooComplex` = "SQL_TOO_COMPLEX"
     /// The write was not applied: the disks lack room, `max_database_bytes` is reached, or a
-    /// table has no AUTOINCREMENT rowids left.
+    /// table has no AUTOINCREMENT rowids left. Its kind is `Unavailable` if this node lacks
+    /// space to open or for a temporary file, or if the leader is waiting for space.
     public static let `sqliteFull` = "SQLITE_FULL"
     /// The write was voided before any node applied it, and has no effect.
     public static let `commandVoided` = "COMMAND_VOIDED"
@@ -67,9 +68,6 @@ public enum ErrorCode {
     /// open, or other code closed one of the node's file descriptors; files that still exist
     /// have every acknowledged write.
     public static let `storageReplaced` = "STORAGE_REPLACED"
-    /// This node lacks space to open or for a temporary file, or the leader is waiting for
-    /// space.
-    public static let `sqliteFull` = "SQLITE_FULL"
     /// This node was removed from its cluster, or has not joined it yet; reads at `none` still
     /// work.
     public static let `notAMember` = "NOT_A_MEMBER"

@@ -39,7 +39,6 @@ impl TrackedPath {
         self.id
     }
 
-    #[cfg(unix)]
     pub fn path(&self) -> &Path {
         &self.path
     }

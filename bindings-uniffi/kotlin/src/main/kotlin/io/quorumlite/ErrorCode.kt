@@ -30,7 +30,8 @@ public object ErrorCode {
     public const val SQL_TOO_COMPLEX: String = "SQL_TOO_COMPLEX"
     /**
      * The write was not applied: the disks lack room, `max_database_bytes` is reached, or a
-     * table has no AUTOINCREMENT rowids left.
+     * table has no AUTOINCREMENT rowids left. Its kind is `Unavailable` if this node lacks
+     * space to open or for a temporary file, or if the leader is waiting for space.
      */
     public const val SQLITE_FULL: String = "SQLITE_FULL"
     /** The write was voided before any node applied it, and has no effect. */
@@ -86,11 +87,6 @@ public object ErrorCode {
      * have every acknowledged write.
      */
     public const val STORAGE_REPLACED: String = "STORAGE_REPLACED"
-    /**
-     * This node lacks space to open or for a temporary file, or the leader is waiting for
-     * space.
-     */
-    public const val SQLITE_FULL: String = "SQLITE_FULL"
     /**
      * This node was removed from its cluster, or has not joined it yet; reads at `none` still
      * work.
