@@ -72,10 +72,10 @@ async fn idle_nodes_seldom_wake_up() {
     cluster.close().await;
 }
 
-/// The resident memory of this process, in KiB.
+/// The resident memory of this process in KiB, without the program's code.
 fn resident() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
     line.split_whitespace().next().unwrap().parse().unwrap()
 }
 
@@ -90,6 +90,6 @@ async fn an_idle_node_takes_little_memory() {
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let taken = resident() - before;
     // Without our patch, base2histogram's tables would take 26 MB.
-    assert!(taken < 32_000, "{taken} KiB");
+    assert!(taken < 16_000, "{taken} KiB");
     node.close().await.unwrap();
 }
