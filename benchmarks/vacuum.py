@@ -42,8 +42,9 @@ def main():
         file = Path(home, "plain.db")
         with contextlib.closing(sqlite3.connect(file, isolation_level=None)) as plain:
             plain.executescript(FILL.format(rows=options.rows))
-            with quorumlite.open(Path(home, "node"), boot=file, timeout=600) as node:
-                ours = measure(node)
+        with quorumlite.open(Path(home, "node"), boot=file, timeout=600) as node:
+            ours = measure(node)
+        with contextlib.closing(sqlite3.connect(file, isolation_level=None)) as plain:
             theirs = measure(plain)
     passed = ours <= LIMIT * theirs
     print(f"{'pass' if passed else 'fail'}: {ours:.2f} s, and {theirs:.2f} s in SQLite")

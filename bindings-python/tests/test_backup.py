@@ -29,6 +29,15 @@ def test_a_backup_is_a_standard_sqlite_file(node: quorumlite.Node, tmp_path: Pat
         assert copy.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
 
 
+def test_loading_changes_no_file_of_an_open_database(node: quorumlite.Node, tmp_path: Path) -> None:
+    with contextlib.closing(sqlite3.connect(tmp_path / "plain.db")) as plain:
+        plain.executescript("PRAGMA journal_mode = WAL; CREATE TABLE u AS SELECT 7")
+        before = {path: path.read_bytes() for path in tmp_path.glob("plain.db*")}
+        node.load(tmp_path / "plain.db")
+        assert [path for path in before if path.read_bytes() != before[path]] == []
+    assert node.query("SELECT * FROM u")[0][0] == 7
+
+
 def test_a_dump_is_loaded_by_sqlite3_and_by_a_node(node: quorumlite.Node, tmp_path: Path) -> None:
     node.execute("INSERT INTO t(v) VALUES (?)", ["it's\r\n"])
     path = tmp_path / "dump.sql"

@@ -36,7 +36,7 @@ use crate::storage::copy::{
     INSTRUCTIONS, check_free_space, on_copy, set_journal_mode, vacuum_replica_into, with_copy,
 };
 use crate::storage::database::Database;
-use crate::storage::image::{open_immutable, open_immutable_for, open_to_read};
+use crate::storage::image::{file_uri, open_immutable, open_immutable_for, open_to_read};
 use crate::vfs::paths::{Files, beside, disk_error};
 
 /// The log position of an imported database. No node has this entry, so joining members receive a
@@ -228,7 +228,10 @@ fn tables_with_rowids(conn: &Connection) -> Result<Vec<(String, &'static str)>> 
 /// update them.
 fn open(file: &Path, main: &Path) -> Result<Connection> {
     let path = std::path::absolute(file).map_err(|e| disk_error("find", file, e))?;
-    let opened = open_to_read(&path, OpenFlags::empty(), main).and_then(|conn| {
+    // SQLite resets a WAL index that no other process has locked, but another copy of SQLite in
+    // this process may be using it.
+    let uri = file_uri(&path, &format!("readonly_shm={}", beside(&path, "-shm").exists()))?;
+    let opened = open_to_read(Path::new(&uri), OpenFlags::SQLITE_OPEN_URI, main).and_then(|conn| {
         let read = conn.query_row("SELECT count(*) FROM sqlite_schema", [], |_| Ok(()));
         read.map(|()| conn).map_err(error::internal)
     });
