@@ -12,7 +12,7 @@ use quorumlite_base::value::Value;
 use quorumlite_cluster::random::random_u64;
 use quorumlite_cluster::{ExternalId, WaitLimits};
 use quorumlite_sqlite::{
-    CommandResult, LoadAction, LoadStep, Maintenance, NEXT_AUTO_VACUUM, sqlite_error,
+    CommandResult, LoadAction, LoadStep, Maintenance, NEXT_AUTO_VACUUM, no_space, sqlite_error,
 };
 
 use crate::backup::{BackupOptions, backup};
@@ -61,11 +61,23 @@ struct Call<'a> {
 impl Call<'_> {
     async fn vacuum(&self) -> Result<()> {
         let (core, mut limits) = (self.node.core()?, self.limits);
+        // A member without room would pause until its disk grows, since no DELETE could pass this.
+        let room = core.loader.check_free_space(self.used_bytes().await?).await;
+        room.map_err(|error| no_space(error.message()))?;
         let _turn = core.writes.turn(&mut limits).await?;
         let time = Duration::from_secs(core.consensus.database().file_bytes() / MIN_RATE);
         let step = LoadStep { load: random_u64()?, act: LoadAction::Vacuum };
         self.node.advance_to(core.loader.load_on_leader(&step, limits.deadline + time).await?);
         Ok(())
+    }
+
+    async fn used_bytes(&self) -> Result<u64> {
+        let query = "SELECT (page_count - freelist_count) * page_size \
+                     FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
+        Ok(match self.read(query.into(), Consistency::Acknowledged).await? {
+            Some(Value::Integer(bytes)) => bytes.unsigned_abs(),
+            _ => 0,
+        })
     }
 
     async fn vacuum_into(&self, expression: &str) -> Result<()> {

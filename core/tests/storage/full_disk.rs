@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::Path;
 
-use quorumlite::{BackupOptions, Config, Consistency, Error, Node, params};
+use quorumlite::{BackupOptions, Config, Consistency, Error, Node, SessionOptions, params};
 
 use crate::support::small_disk::SmallDisk;
 use crate::support::{equal_content, eventually, free_address, integer, member, query};
@@ -64,6 +64,8 @@ async fn the_quota_refuses_growth_but_not_deletion() {
     assert!((9..=16).contains(&rows), "{rows}");
     assert!(node.status().unwrap().space_warning.unwrap().contains("max_database_bytes"));
     node.execute(CREATE, ()).await.unwrap();
+    let copy = node.execute("CREATE TABLE IF NOT EXISTS u AS SELECT * FROM t", ()).await;
+    assert_full(&copy.unwrap_err());
     assert_rows(&node, rows).await;
     assert_recovers(&node).await;
     assert_eq!(node.status().unwrap().space_warning, None);
@@ -173,7 +175,18 @@ mod slow {
         let stale = query(&nodes[0], "SELECT count(*) FROM t", Consistency::None).await;
         assert_eq!(integer(&stale.unwrap()), 0);
 
-        disks[0].set("size=200m", 0).unwrap();
+        assert_full(&nodes[1].execute("VACUUM", ()).await.unwrap_err());
+
+        // A transaction on the paused node waits without blocking the other writers.
+        let session = nodes[0].session(SessionOptions::default()).unwrap();
+        let others = async {
+            for node in nodes.iter().cycle().take(30) {
+                node.execute("DELETE FROM t WHERE id = 0", ()).await.unwrap();
+            }
+            disks[0].set("size=200m", 0).unwrap();
+        };
+        tokio::join!(session.execute("BEGIN IMMEDIATE", ()), others).0.unwrap();
+        session.execute("ROLLBACK", ()).await.unwrap();
         assert_rows(&nodes[0], 151).await;
         assert_eq!(nodes[0].status().unwrap().not_serving, None);
         close(&nodes).await;

@@ -401,5 +401,9 @@ async fn closing_peers_upload_their_last_write_and_one_restores_it() {
     let (a, b, c) = start("new").await;
     assert_eq!(equal_content(&[&a, &b, &c]).await.hash, content.hash);
     assert_eq!([&a, &b, &c].map(|node| node.restored().unwrap().is_some()), [true, false, false]);
+    // Usually the new cluster has no base yet.
+    run(&b, "INSERT INTO t VALUES (1)").await;
+    let content = equal_content(&[&a, &b, &c]).await;
     tokio::try_join!(a.close(), b.close(), c.close()).unwrap();
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap().hash, content.hash);
 }

@@ -134,16 +134,15 @@ impl BackupWriter {
     /// Uploads a closing member's writes after `tip`, or after the end of the store. They are
     /// committed, so this needs no quorum, and overlapping uploads of other members agree.
     pub(super) async fn flush(&mut self, tip: Option<Point>) -> Result<()> {
-        if !self.options.is_continuous() {
+        let consensus = self.backups.consensus.clone();
+        let last = consensus.database().applied_index();
+        if !self.options.is_continuous()
+            || !self.run_blocking(move || consensus.export.matches_database()).await?
+        {
             return Ok(());
         }
         let tip = if tip.is_some() { tip } else { self.find_tip().await? };
         let Some(mut from) = tip else { return Ok(()) };
-        let consensus = self.backups.consensus.clone();
-        let last = consensus.database().applied_index();
-        if !self.run_blocking(move || consensus.export.matches_database()).await? {
-            return Ok(());
-        }
         while from.index < last && self.write_after(from.index).await?.is_some() {
             let (to, entries) = self.read_segment(from, last).await?;
             if entries.is_empty() {
@@ -165,10 +164,21 @@ impl BackupWriter {
         let before =
             self.backups.consensus.membership.others().filter(|m| m.node_id.as_str() < me).count();
         self.epoch = catalog.next_epoch().saturating_add(1 + before as u64);
-        let Some(last) = catalog.latest().pop() else { return Ok(None) };
+        let Some(last) = catalog.latest().pop() else { return self.first_base().await };
         let end = last.name.to;
         let is_ours = self.point(end.index).await?.is_none_or(|point| point == end);
         Ok((is_ours && self.archive.is_compatible(last).await?).then_some(end))
+    }
+
+    /// Uploads a base to a folder that has none, unless the log has no write. Its name is new, so
+    /// this needs no leadership.
+    async fn first_base(&self) -> Result<Option<Point>> {
+        let cancel = &self.backups.cancel;
+        let (copy, index) = self.copy(cancel).await?;
+        let Some(to) = self.point(index).await?.filter(|to| to.time != 0) else { return Ok(None) };
+        let name = self.name(Kind::Base { made: self.backups.now() }, to);
+        self.upload(&name, copy, cancel, async { self.check_sound() }).await?;
+        Ok(Some(to))
     }
 
     pub(super) async fn copy(&self, cancel: &Cancel) -> Result<(TempCopy, u64)> {
@@ -189,14 +199,18 @@ impl BackupWriter {
         .await
     }
 
-    pub(super) async fn upload(self, name: Name, copy: TempCopy, cancel: Cancel) -> Result<()> {
+    /// Uploads a base, which becomes visible only if `confirm` succeeds.
+    pub(super) async fn upload(
+        &self,
+        name: &Name,
+        copy: TempCopy,
+        cancel: &Cancel,
+        confirm: impl Future<Output = Result<()>> + Send,
+    ) -> Result<()> {
         let (file, ends) = (copy.file(), cancel.clone());
         let uploaded = async {
             self.run_blocking(move || check_copy(&file, &ends)).await?;
-            // A deposed leader must not overwrite a newer base.
-            self.archive
-                .write_base(&name, &copy.file(), &self.options, &cancel, self.confirm())
-                .await
+            self.archive.write_base(name, &copy.file(), &self.options, cancel, confirm).await
         };
         let uploaded = uploaded.await;
         let removed = self.run_blocking(move || {

@@ -92,8 +92,8 @@ fn check(node: &str, free: Option<u64>, needed: u64) -> Result<()> {
             ErrorKind::Busy,
             "BUSY_DISK",
             format!(
-                "the disk of node {node} has {free} bytes free, but loading the file temporarily \
-                 needs {needed}"
+                "the disk of node {node} has {free} bytes free, but replacing its database \
+                 temporarily needs {needed}"
             ),
         )
         .with_retryable(false)),

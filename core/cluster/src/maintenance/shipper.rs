@@ -370,7 +370,9 @@ impl Shipper {
             }
         };
         let name = self.leader.name(Kind::Base { made }, to);
-        let upload = self.leader.clone().upload(name.clone(), copy, cancel.clone());
+        let (leader, base, ends) = (self.leader.clone(), name.clone(), cancel.clone());
+        // A deposed leader must not overwrite a newer base.
+        let upload = async move { leader.upload(&base, copy, &ends, leader.confirm()).await };
         let task = env::spawn_tracked(&backups.tasks, upload.in_current_span());
         self.base = Some(name.clone());
         self.upload = Some(Upload { name, cancel, task });

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{Key, Locked, Snapshot, Step, WRITE_LOCK_FEATURE_VERSION};
 use tokio::sync::{OwnedRwLockWriteGuard, oneshot};
@@ -63,8 +63,37 @@ impl Writes {
     /// earlier write, so a new snapshot is current.
     ///
     /// # Errors
-    /// `Busy` (`SQLITE_BUSY`); `Unavailable` without a leader; the error that stopped this node.
+    /// `Busy` (`SQLITE_BUSY`); `Unavailable` without a leader, or if this replica is damaged or out
+    /// of space; the error that stopped this node.
     pub async fn lock(
+        self: &Arc<Self>,
+        limits: WaitLimits,
+        may_inherit: bool,
+    ) -> Result<(WriteGuard, Option<Arc<Snapshot>>)> {
+        // A paused replica cannot catch up. If it waited with the lock, no node could write.
+        let health = self.consensus.database().health();
+        let mut condition = health.watch();
+        loop {
+            if health.get().is_paused() {
+                health.check_sound()?;
+                let resumed = condition.wait_for(|now| !now.is_paused());
+                if env::timeout_at(limits.deadline, resumed).await.is_err() {
+                    let message = "this node's disk is full: free space, or use another node";
+                    return Err(match health.get().full_at {
+                        Some(_) => Error::new(ErrorKind::Unavailable, "SQLITE_FULL", message),
+                        None => self.arbiter.queue.timed_out(),
+                    });
+                }
+            }
+            tokio::select! {
+                biased;
+                acquired = self.acquire(limits, may_inherit) => return acquired,
+                _ = condition.wait_for(|now| now.is_paused()) => {}
+            }
+        }
+    }
+
+    async fn acquire(
         self: &Arc<Self>,
         mut limits: WaitLimits,
         may_inherit: bool,

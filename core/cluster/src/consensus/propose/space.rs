@@ -134,10 +134,11 @@ fn may_add_data(command: &Command) -> bool {
     command.locked.as_ref().is_some_and(|locked| locked.chunk.is_some())
         || command.statements.iter().any(|statement| {
             let sql = statement.sql.as_str();
+            let has = |word: &str| tokens(sql).any(|token| token.eq_ignore_ascii_case(word));
             match verb(sql).to_ascii_uppercase().as_str() {
                 "INSERT" | "REPLACE" | "UPDATE" => true,
-                "CREATE" => !mentions(sql, "exists"),
-                "ALTER" => !tokens(sql).any(|token| token.eq_ignore_ascii_case("DROP")),
+                "CREATE" => !mentions(sql, "exists") || (has("TABLE") && has("SELECT")),
+                "ALTER" => !has("DROP"),
                 _ => false,
             }
         })
