@@ -67,22 +67,26 @@ impl Writes {
     /// of space; the error that stopped this node.
     pub async fn lock(
         self: &Arc<Self>,
-        limits: WaitLimits,
+        mut limits: WaitLimits,
         may_inherit: bool,
     ) -> Result<(WriteGuard, Option<Arc<Snapshot>>)> {
         // A paused replica cannot catch up. If it waited with the lock, no node could write.
         let health = self.consensus.database().health();
-        let mut condition = health.watch();
+        let (mut condition, timeout) = (health.watch(), limits.deadline - env::now());
         loop {
-            if health.get().is_paused() {
+            while health.get().is_paused() {
                 health.check_sound()?;
+                self.replica.stopped().map_or(Ok(()), Err)?;
                 let resumed = condition.wait_for(|now| !now.is_paused());
-                if env::timeout_at(limits.deadline, resumed).await.is_err() {
+                let is_late = env::timeout_at(limits.deadline, resumed).await.is_err();
+                if is_late && health.get().full_at.is_some() {
                     let message = "this node's disk is full: free space, or use another node";
-                    return Err(match health.get().full_at {
-                        Some(_) => Error::new(ErrorKind::Unavailable, "SQLITE_FULL", message),
-                        None => self.arbiter.queue.timed_out(),
-                    });
+                    return Err(Error::new(ErrorKind::Unavailable, "SQLITE_FULL", message));
+                } else if limits.long_running && !timeout.is_zero() {
+                    // Fetching pages counts as applying.
+                    limits.deadline = env::now() + timeout;
+                } else if is_late {
+                    return Err(self.arbiter.queue.timed_out());
                 }
             }
             tokio::select! {
