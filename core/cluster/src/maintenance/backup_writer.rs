@@ -134,15 +134,16 @@ impl BackupWriter {
     /// Uploads a closing member's writes after `tip`, or after the end of the store. They are
     /// committed, so this needs no quorum, and overlapping uploads of other members agree.
     pub(super) async fn flush(&mut self, tip: Option<Point>) -> Result<()> {
-        let consensus = self.backups.consensus.clone();
-        let last = consensus.database().applied_index();
-        if !self.options.is_continuous()
-            || !self.run_blocking(move || consensus.export.matches_database()).await?
-        {
+        if !self.options.is_continuous() {
             return Ok(());
         }
         let tip = if tip.is_some() { tip } else { self.find_tip().await? };
         let Some(mut from) = tip else { return Ok(()) };
+        let consensus = self.backups.consensus.clone();
+        let last = consensus.database().applied_index();
+        if !self.run_blocking(move || consensus.export.matches_database()).await? {
+            return Ok(());
+        }
         while from.index < last && self.write_after(from.index).await?.is_some() {
             let (to, entries) = self.read_segment(from, last).await?;
             if entries.is_empty() {
@@ -173,7 +174,10 @@ impl BackupWriter {
     /// Uploads a base to a folder that has none, unless the log has no write. Its name is new, so
     /// this needs no leadership.
     async fn first_base(&self) -> Result<Option<Point>> {
-        let cancel = &self.backups.cancel;
+        let (consensus, cancel) = (self.backups.consensus.clone(), &self.backups.cancel);
+        if !self.run_blocking(move || consensus.export.matches_database()).await? {
+            return Ok(None);
+        }
         let (copy, index) = self.copy(cancel).await?;
         let Some(to) = self.point(index).await?.filter(|to| to.time != 0) else { return Ok(None) };
         let name = self.name(Kind::Base { made: self.backups.now() }, to);
