@@ -44,6 +44,7 @@ fn running<T>(machine: usize, look: impl FnOnce(&mut Running) -> T) -> T {
 async fn serve(machine: usize) {
     let terminate = running(machine, |running| running.terminate.clone());
     let node = loop {
+        invariants().see_opening();
         let opened = tokio::select! {
             opened = Node::open(config(machine)) => opened,
             () = terminate.notified() => return,

@@ -1,5 +1,5 @@
-//! Nothing is applied before a leader has committed it, and a process applies each entry once, in the order of the log
-//! (Ongaro's thesis, section 3.5).
+//! Nothing is applied before a leader has committed it, and an open node applies each entry once, in the
+//! order of the log (Ongaro's thesis, section 3.5).
 
 use quorumlite::simulation::Entry;
 
@@ -19,6 +19,11 @@ pub struct Applied {
 impl Applied {
     pub fn see_committed(&mut self, index: u64) {
         self.allowed = self.allowed.max(index);
+    }
+
+    /// A node that closes while applying is paused gets the deferred entries again when it reopens.
+    pub fn see_opening(&mut self) {
+        self.last.retain(|(process, _)| *process != kernel::this_process());
     }
 
     pub fn see(&mut self, entry: &Entry, committed: &Committed) {

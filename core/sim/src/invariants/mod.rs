@@ -73,6 +73,11 @@ impl Invariants {
         }
     }
 
+    /// Records that this process is about to open its node.
+    pub fn see_opening(&mut self) {
+        self.applied.see_opening();
+    }
+
     /// Checks the status of an open node.
     pub fn see_status(&mut self, status: &Status) {
         self.cluster.see(status);
