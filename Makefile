@@ -237,7 +237,7 @@ django-test: $(STAMPS)/python
 	$(or $(DJANGO_PYTHON),$(error Django 6 needs Python 3.12+: set DJANGO_PYTHON)) -m venv --clear $(TARGET)/django
 	for version in 6.0 6.1; do \
 		$(TARGET)/django/bin/python -m pip install --quiet .venv/wheels/*.whl 'pytest>=8' "django==$$version.*" && \
-		$(TARGET)/django/bin/python -m pytest bindings-python/tests/test_django*.py $(PYTEST_FLAGS) || exit; done
+		$(TARGET)/django/bin/python -m pytest bindings-python/tests/test_django*.py -m 'not release' $(PYTEST_FLAGS) || exit; done
 
 python-release-test: python-release
 	$(PYTEST)
