@@ -4,8 +4,8 @@
 # make generate    updates the @generated files (docs/contributing.md)
 # make fmt         formats all sources
 #
-# docs/testing.md describes the stages. The targets.mk files in core/, benchmarks/ and packaging/ have the
-# targets for long test runs, benchmarks and releases.
+# docs/testing.md describes the stages. The targets.mk files in apps/, core/, benchmarks/ and packaging/ have the
+# targets for real applications, long test runs, benchmarks and releases.
 #
 # Requires Rust, a C compiler and Python 3.10+ (PYTHON=python3.12 chooses one before .venv exists). The other
 # packages are tested if their tools are installed: Node.js 20+; a JDK 17+ and Maven; Swift 6.
@@ -24,7 +24,7 @@ NEXTEST := $(LINTED) cargo nextest run $(CARGO_FLAGS) --workspace
 MVN := mvn -q -B -Dstyle.color=never
 KOTLIN := bindings-uniffi/kotlin
 SWIFT := bindings-uniffi/swift
-PYTHON_FOLDERS := bindings-python examples/python examples/mixed conformance core/codegen benchmarks packaging
+PYTHON_FOLDERS := apps bindings-python examples/python examples/mixed conformance core/codegen benchmarks packaging
 
 library = $(TARGET)/debug/lib$(1).$(if $(filter Darwin,$(shell uname)),dylib,so)
 sources = $(shell find $(1) -name __pycache__ -prune -o -type f -print)
@@ -384,4 +384,4 @@ client-suites: $(call with,NODE,node-release)
 		$(patsubst %,test/%.test.mjs,conformance compat sqlite kysely drizzle))
 	$(if $(HAVE_NODE),node bindings-node/suites/run.mjs $(CLIENT_NODE_SUITES))
 
-include core/targets.mk core/http/targets.mk benchmarks/targets.mk packaging/targets.mk
+include apps/targets.mk core/targets.mk core/http/targets.mk benchmarks/targets.mk packaging/targets.mk
