@@ -37,6 +37,7 @@ class Scenario:
         self.command = [*(header("command") or [language]), self.program]
         self.env = {k: v for k, v in os.environ.items() if not re.match("QUORUMLITE_|PYTHON", k)}
         self.env["PATH"] = f"{self.home / self.BIN}{os.pathsep}{os.environ['PATH']}"
+        self.env["DO_NOT_TRACK"] = "true"
 
     def install(self, options):
         """Installs the packages unless they are cached, and the current program and Quorumlite."""
