@@ -104,7 +104,7 @@ class Run(contextlib.ExitStack):
                 time.sleep(0.01)
             output += log.read()
         kill(process)
-        check(process.returncode == 0, f"exit status {process.returncode}\n{output[-3000:]}")
+        check(process.returncode == 0, f"exit status {process.returncode}\n{output[-1500:]}")
         results = [line for line in output.splitlines() if line.startswith("result ")]
         check(len(results) == 1, "the program must print one result")
         return json.loads(results[0].removeprefix("result "))

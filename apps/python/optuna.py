@@ -25,7 +25,10 @@ def objective(trial):
 
 
 optuna.logging.set_verbosity(optuna.logging.WARNING)
-optuna.create_study(study_name="tuning", storage=STORAGE).optimize(objective, TRIALS, n_jobs=8)
+# The multivariate sampler stores attributes whose number depends on timing.
+sampler = optuna.samplers.TPESampler(multivariate=False)
+study = optuna.create_study(study_name="tuning", storage=STORAGE, sampler=sampler)
+study.optimize(objective, TRIALS, n_jobs=8)
 optuna.copy_study(
     from_study_name="tuning", from_storage=STORAGE, to_storage=STORAGE, to_study_name="copy"
 )
