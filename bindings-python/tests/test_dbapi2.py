@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import datetime
 import os
 import re
 import sqlite3
@@ -330,17 +329,6 @@ def test_rows_before_a_bad_one_are_written(connection: dbapi2.Connection) -> Non
         with pytest.raises(error):
             connection.executemany("INSERT INTO n VALUES (?)", [(3,), (bad,), (4,)])
     assert connection.execute("SELECT v FROM n").fetchall() == [(3,), (3,)]
-
-
-def test_timestamps_keep_their_offset(tmp_path: Path) -> None:
-    connection = dbapi2.connect(tmp_path / "node", detect_types=dbapi2.PARSE_DECLTYPES)
-    connection.execute("CREATE TABLE t(at timestamp)")
-    texts = ["2020-01-02 10:00:00+02:00", "2020-01-02 10:00:00.5+02:00", "2020-01-02 10:00:00"]
-    connection.executemany("INSERT INTO t VALUES (?)", [(text,) for text in texts])
-    found = [at for (at,) in connection.execute("SELECT at FROM t ORDER BY rowid")]
-    assert [at.utcoffset() is None for at in found] == [False, False, True]
-    assert found[1] - found[0] == datetime.timedelta(microseconds=500_000)
-    connection.close()
 
 
 def test_a_closed_cursor_keeps_its_rowcount(

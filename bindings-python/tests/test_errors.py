@@ -314,7 +314,7 @@ def test_hierarchy() -> None:
     }
     assert issubclass(quorumlite.Error, Exception)
     for cls, parents in tree.items():
-        assert cls.__bases__ == parents
+        assert tuple(base for base in cls.__bases__ if base.__module__ != "sqlite3") == parents
         assert cls.__module__ == "quorumlite"
 
 

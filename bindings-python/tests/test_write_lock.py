@@ -44,7 +44,8 @@ def test_only_one_connection_begins_exclusively(node: quorumlite.Node, connect: 
     assert caught.value.sqlite_errorname == "SQLITE_BUSY"
     status = node.status()
     assert status.write_lock_holder == status.node_id
-    assert status.node_id in str(caught.value)
+    assert str(caught.value) == "database is locked"
+    assert status.node_id in vars(caught.value)["__notes__"][0]
     assert not second.in_transaction
     first.commit()
     second.execute("BEGIN EXCLUSIVE")

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import builtins
 
+from ._standard import standard
 
-class Error(Exception):
+
+class Error(standard.Error):
     """The base class of all quorumlite exceptions.
 
     ``str(error)`` explains the problem and its fix, and may change between versions. Programs
-    should use the class and the attributes.
+    should use the class and the attributes. Each class of PEP 249 derives from the class of the
+    same name in ``sqlite3``.
     """
 
     kind: str
@@ -53,7 +56,7 @@ class Error(Exception):
         self.sqlite_code = sqlite_code
 
 
-class InterfaceError(Error):
+class InterfaceError(Error, standard.InterfaceError):
     """The API was misused, for example by using a node after ``os.fork()``."""
 
 
@@ -61,11 +64,11 @@ class ClosedError(InterfaceError):
     """The node is closed: open its directory again."""
 
 
-class DatabaseError(Error):
+class DatabaseError(Error, standard.DatabaseError):
     """An error of the database or its cluster."""
 
 
-class OperationalError(DatabaseError):
+class OperationalError(DatabaseError, standard.OperationalError):
     """The operation failed for reasons outside the program's control."""
 
 
@@ -85,7 +88,7 @@ class BusyError(OperationalError):
     """A limit was reached: back off, or send less at once."""
 
 
-class ProgrammingError(DatabaseError):
+class ProgrammingError(DatabaseError, standard.ProgrammingError):
     """The SQL is wrong or failed while it ran: fix the statement."""
 
 
@@ -93,15 +96,15 @@ class ConfigError(ProgrammingError, ValueError):
     """An option is wrong, or options contradict each other."""
 
 
-class IntegrityError(DatabaseError):
+class IntegrityError(DatabaseError, standard.IntegrityError):
     """A UNIQUE, NOT NULL, CHECK, FOREIGN KEY or similar constraint refused the write."""
 
 
-class DataError(DatabaseError):
+class DataError(DatabaseError, standard.DataError):
     """A value cannot be processed."""
 
 
-class InternalError(DatabaseError):
+class InternalError(DatabaseError, standard.InternalError):
     """An unexpected internal failure."""
 
 
@@ -109,7 +112,7 @@ class CorruptionError(InternalError):
     """Data on disk is damaged: restore this node from the others."""
 
 
-class NotSupportedError(DatabaseError):
+class NotSupportedError(DatabaseError, standard.NotSupportedError):
     """The operation is not supported."""
 
 

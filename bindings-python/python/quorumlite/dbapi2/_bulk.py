@@ -7,7 +7,7 @@ from sys import getsizeof
 from typing import Any
 
 from .._quorumlite import plain_size
-from ._types import adapted_plain
+from ._types import adapts_plain
 
 # The limits of one batch. A larger row is a batch by itself.
 _MAX_ROWS = 4096
@@ -17,7 +17,7 @@ _MAX_BYTES = 1 << 20
 def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[Any]]:
     """Yield batches of bound values. As in SQLite, the items before an error still run."""
     batch: list[Any] = []
-    total = 0
+    total, adapted_plain = 0, adapts_plain()
     try:
         for item in items:
             size = None if adapted_plain else plain_size(item)

@@ -23,7 +23,7 @@ from ._errors import Warning as _Warning
 from ._errors import closed, translated, unsupported
 from ._executor import LEGACY_TRANSACTION_CONTROL, Executor
 from ._statement import Statement
-from ._types import adapted_plain
+from ._types import adapts_plain
 
 if TYPE_CHECKING:
     import sqlite3
@@ -68,6 +68,7 @@ class Connection:
     """Converts the bytes of a TEXT value."""
 
     _initialized = False
+    _detect_types = 0
     _session: Session | None = None
     _node: Node | AsyncNode
     _owned: Node | None = None
@@ -176,6 +177,10 @@ class Connection:
             )
         return session
 
+    def _check_open(self) -> Session:
+        """Return the session, for the attributes that any thread may use."""
+        return self._session or self._reconnect()
+
     def _no_session(self) -> errors.ProgrammingError:
         if self._initialized:
             return closed()
@@ -193,8 +198,7 @@ class Connection:
     def _has_read(self, sql: str) -> None:
         if len(self._queries) >= _QUERIES:
             self._queries.clear()
-        if not self._detect_types:
-            self._queries.add(sql)
+        self._queries.add(sql)
 
     def _read_plain(self, sql: str, parameters: Parameters) -> Tuples | None:
         """Try the fast path for one of `_queries`. Return ``None`` if it does not apply."""
@@ -205,7 +209,7 @@ class Connection:
             or self._executor.trace is not None
             or self._executor.lost is not None
             or self._executor.autocommit is False
-            or adapted_plain
+            or adapts_plain()
         ):
             return None
         interrupts = self._executor.interrupts
@@ -243,8 +247,8 @@ class Connection:
 
     def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
         """Run one statement in a new cursor; see ``Cursor.execute``."""
-        # A subclass may have cursors of its own.
-        if type(self) is not Connection:
+        # A subclass may have cursors of its own, and only `Cursor.execute` looks up converters.
+        if type(self) is not Connection or self._detect_types:
             return self.cursor().execute(sql, parameters)
         cursor = object.__new__(Cursor)
         cursor._connection, cursor.row_factory = self, self.row_factory
@@ -277,19 +281,20 @@ class Connection:
     @property
     def in_transaction(self) -> bool:
         """Whether a transaction is open."""
-        return self._check().in_transaction
+        return self._check_open().in_transaction
 
     @property
     def isolation_level(self) -> str | None:
         """How a transaction begins before a statement that changes rows; ``None``: it does not."""
-        self._check()
+        self._check_open()
         return self._executor.isolation_level
 
     @isolation_level.setter
     def isolation_level(self, level: str | None) -> None:
-        self._check()
+        self._check_open()
         self._executor.isolation_level = _checked_level(level)
         if level is None:
+            self._check()
             with self._executor.lock:
                 self._executor.commit_for_script()
 
@@ -352,7 +357,7 @@ class Connection:
     @property
     def total_changes(self) -> int:
         """The rows that this connection has changed."""
-        return self._check().total_changes
+        return self._check_open().total_changes
 
     # The rest.
 

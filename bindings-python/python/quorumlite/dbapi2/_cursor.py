@@ -4,15 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
+from operator import attrgetter
 from threading import get_ident
 from typing import TYPE_CHECKING, Any
 
 from .._errors import ProgrammingError
 from .._quorumlite import plain_size, split_script
+from .._standard import standard
 from ._bulk import batches
 from ._frames import rows_of
-from ._result import Converters, converters_of, declared_types, described, python_row
-from ._types import adapted_plain
+from ._result import (
+    Converters,
+    converters_of,
+    declared_types,
+    described,
+    python_row,
+    standard_cursor,
+)
+from ._types import adapts_plain
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -20,6 +29,8 @@ if TYPE_CHECKING:
     from .._quorumlite import NativeStream, TransactionResult, Tuples
     from ._connection import Connection
     from ._statement import ManyParameters, Parameters
+
+_rows_affected = attrgetter("rows_affected")
 
 
 class Cursor:
@@ -47,8 +58,9 @@ class Cursor:
             raise TypeError(f"Cursor() takes a Connection, not {type(connection).__name__}")
         if self._busy:
             raise _recursive()
+        if self._connection is not None:
+            self._forget()
         self._connection = connection
-        self._forget()
 
     def _begin(self) -> Connection:
         """Check that the cursor is usable and guard it against reentrant use.
@@ -60,7 +72,8 @@ class Cursor:
         connection = self._connection
         if connection is None:
             raise ProgrammingError("Base Cursor.__init__ not called.")
-        connection._check()
+        if connection._session is None or connection._thread is not None:
+            connection._check()
         if self._closed:
             raise ProgrammingError("Cannot operate on a closed cursor.")
         self._busy = True
@@ -88,7 +101,7 @@ class Cursor:
         """The rows that an INSERT, UPDATE, DELETE or REPLACE changed; otherwise -1."""
         if self._counted is None:
             return -1
-        return sum(result.rows_affected for result in self._counted)
+        return sum(map(_rows_affected, self._counted))
 
     @property
     def lastrowid(self) -> int | None:
@@ -107,6 +120,10 @@ class Cursor:
             is_query = type(sql) is str and sql in connection._queries
             if is_query and (rows := connection._read_plain(sql, parameters)) is not None:
                 self._rows, self._last, self._has_run = rows, None, True
+                if detect_types := connection._detect_types:
+                    self._converters = converters_of(
+                        rows.declared_types, rows.columns, detect_types
+                    )
             else:
                 self._execute(connection, sql, parameters)
         finally:
@@ -118,7 +135,7 @@ class Cursor:
         statement = connection._cached(sql) if type(sql) is str else connection._statement(sql)
         if statement.is_blank:
             return
-        if adapted_plain or plain_size(values) is None:
+        if adapts_plain() or plain_size(values) is None:
             values = statement.bound(values, connection._describe)
         executor = connection._executor
         with executor.lock:
@@ -197,7 +214,13 @@ class Cursor:
         return self
 
     def _batches(self) -> Iterator[Tuples]:
-        return iter(()) if self._stream is None else self.connection._executor.batches(self._stream)
+        """Make each further batch the current one, and yield it."""
+        if self._stream is not None:
+            # The first batch has the final column names.
+            _ = self.description
+            for rows in self.connection._executor.batches(self._stream):
+                self._rows = rows
+                yield rows
 
     def _next_row(self) -> Any:
         """Fetch and convert a row, or raise `StopIteration`."""
@@ -208,14 +231,19 @@ class Cursor:
             while (values := next(self._rows, None)) is None:
                 if self._stream is None:
                     raise StopIteration
-                # The first batch has the final column names.
-                _ = self.description
-                self._rows = next(self._batches())
-            row = python_row(values, connection.text_factory, self._converters)
+                next(self._batches())
+            if connection.text_factory is not str or self._converters is not None:
+                values = python_row(values, connection.text_factory, self._converters)
             factory = self.row_factory
         finally:
             self._busy = False
-        return row if factory is None else factory(self, row)
+        return values if factory is None else factory(self._cursor_for(factory), values)
+
+    def _cursor_for(self, factory: object) -> object:
+        """Return the first argument of a row factory."""
+        if isinstance(factory, type) and issubclass(factory, standard.Row):
+            return standard_cursor(self.description or ())
+        return self
 
     def __next__(self) -> Any:
         connection, rows = self._connection, self._rows
@@ -246,39 +274,30 @@ class Cursor:
             or self._converters is not None
             or self.row_factory is not None
             or connection.text_factory is not str
+            or connection._session is None
+            or (connection._thread is not None and connection._thread != get_ident())
         ):
             return next(self, None)
-        connection._check()
         return next(rows, None)
 
     def fetchmany(self, size: int | None = None) -> list[Any]:
         """Return the next ``size`` rows, or ``arraysize``; fewer at the end."""
         most = self.arraysize if size is None else size
-        if most <= 0:
-            # As in `sqlite3`: without a bound.
-            return list(self)
-        fetched = []
-        for row in self:
-            fetched.append(row)
-            if (
-                len(fetched) < most
-                and self._converters is None
-                and self.row_factory is None
-                and self.connection.text_factory is str
-            ):
-                # No user code runs, so the checks for the first row hold for the rest of its batch.
-                fetched.extend(islice(self._rows or (), most - len(fetched)))
-            if len(fetched) >= most:
-                break
-        return fetched
+        # As in `sqlite3`, a size below 1 means no limit.
+        return self._fetch(most if most > 0 else None)
 
     def fetchall(self) -> list[Any]:
         """Return the remaining rows."""
+        return self._fetch(None)
+
+    def _fetch(self, most: int | None) -> list[Any]:
         connection = self._begin()
         try:
             rows: Iterable[tuple[Any, ...]] = self._rows or ()
             if self._stream is not None:
                 rows = chain(rows, chain.from_iterable(self._batches()))
+            if most is not None:
+                rows = islice(rows, most)
             factory, text = self.row_factory, connection.text_factory
             if text is str and self._converters is None:
                 values = list(rows)
@@ -286,7 +305,10 @@ class Cursor:
                 values = [python_row(row, text, self._converters) for row in rows]
         finally:
             self._busy = False
-        return values if factory is None else [factory(self, row) for row in values]
+        if factory is None or not values:
+            return values
+        cursor = self._cursor_for(factory)
+        return [factory(cursor, row) for row in values]
 
     def setinputsizes(self, sizes: Any, /) -> None:
         """Do nothing: PEP 249 asks for it."""
@@ -298,14 +320,9 @@ class Cursor:
         """Forget the remaining rows. Further calls do nothing."""
         if not self._closed:
             self._begin()
-            try:
-                counted = self._counted
-                self._forget()
-                # SQLAlchemy reads rowcount after closing.
-                self._counted = counted
-                self._closed = True
-            finally:
-                self._busy = False
+            # `_counted` stays, because SQLAlchemy reads rowcount after closing.
+            self._description = self._rows = self._stream = self._converters = None
+            self._closed, self._busy = True, False
 
 
 def _recursive() -> ProgrammingError:

@@ -13,10 +13,11 @@ from .._errors import (
     OperationalError,
     ProgrammingError,
 )
+from .._standard import standard
 from . import _constants as codes
 
 
-class Warning(Exception):  # noqa: A001, N818
+class Warning(standard.Warning):  # noqa: A001
     """Part of PEP 249; nothing raises it."""
 
 
@@ -51,6 +52,17 @@ _MISUSED = {
     "SQL_MULTIPLE_STATEMENTS": "You can only execute one statement at a time.",
     "SQL_PARAMETERS": None,
 }
+
+_LOCKED = "database is locked"
+# SQLite's messages to which the core appends details. Libraries compare the whole text.
+_EXACT = (
+    _LOCKED,
+    "database or disk is full",
+    "FOREIGN KEY constraint failed",
+    "string or blob too big",
+    "too many SQL variables",
+    "too many terms in compound SELECT",
+)
 
 # Other things have the same numbers; the codes come first, and the last one here wins.
 _NAMES = {
@@ -108,7 +120,20 @@ def translated(error: Error) -> Error:
         number = error.sqlite_code if error.sqlite_code is not None else _code_of(error)
         result.sqlite_errorcode = number
         result.sqlite_errorname = _NAMES.get(number, error.code)
+    _move_details_to_note(result)
     return result
+
+
+def _move_details_to_note(error: Error) -> None:
+    """Leave only SQLite's own text in the message."""
+    message, _, details = str(error).partition(": ")
+    if error.kind == "Conflict" and message != _LOCKED:
+        message, details = _LOCKED, str(error)
+    # A trigger's message is the application's own.
+    if details and message in _EXACT and error.code != "SQLITE_CONSTRAINT_TRIGGER":
+        error.args = (message,)
+        # Python 3.10 has no `add_note`.
+        vars(error)["__notes__"] = [details]
 
 
 def unsupported(what: str, advice: str) -> _own.NotSupportedError:

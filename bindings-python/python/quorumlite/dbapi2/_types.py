@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any, TypeAlias
 
 from .._errors import ProgrammingError
+from .._standard import standard
 from ._frames import scalar
 
 Adapter: TypeAlias = Callable[[Any], Any]
@@ -22,32 +23,40 @@ Time = datetime.time
 Timestamp = datetime.datetime
 Binary = memoryview
 
+PrepareProtocol = standard.PrepareProtocol
 
-class PrepareProtocol:
-    """The protocol passed to ``__conform__`` when a value is bound."""
-
-
-adapters: dict[Any, Adapter] = {}
-"""By type and protocol."""
-converters: dict[str, Converter] = {}
-"""By name, in capitals."""
+adapters: dict[Any, Adapter] = standard.adapters
+"""By type and protocol. Shared with ``sqlite3``."""
+converters: dict[str, Converter] = standard.converters
+"""By name, in capitals. Shared with ``sqlite3``."""
 
 _MISSING = object()
 # Python 3.10 knows fractions of three or six digits only.
 _TIMESTAMP = re.compile(r"(.*?)(?:\.(\d*))?([+-]\d\d:\d\d)?")
 # Types stored without conversion.
 _PLAIN: frozenset[type] = frozenset((int, float, str, bytes, bytearray, type(None)))
-adapted_plain: set[type] = set()
-"""The plain types that have ever had an adapter."""
+_PLAIN_KEYS = frozenset((kind, PrepareProtocol) for kind in _PLAIN)
+# The size of `adapters` when it last had no plain type. `sqlite3` does not report new adapters.
+_checked_size = 0
+
+
+def adapts_plain() -> bool:
+    """Whether a type that needs no conversion has an adapter."""
+    global _checked_size
+    if (size := len(adapters)) == _checked_size:
+        return False
+    found = any(key in adapters for key in _PLAIN_KEYS)
+    _checked_size = 0 if found else size
+    return found
 
 
 def register_adapter(type: type, adapter: Adapter, /) -> None:  # noqa: A002
-    """Convert values of ``type`` with ``adapter`` before storing them."""
+    """Convert values of ``type`` with ``adapter`` before storing them, also in ``sqlite3``."""
+    global _checked_size
     if not isinstance(type, _Type):
         raise TypeError(f"register_adapter() takes a type, not {type!r}")
-    adapters[type, PrepareProtocol] = adapter
-    if type in _PLAIN:
-        adapted_plain.add(type)
+    standard.register_adapter(type, adapter)
+    _checked_size = 0
 
 
 def register_converter(typename: str, converter: Converter, /) -> None:
@@ -126,7 +135,11 @@ def _convert_timestamp(value: bytes) -> datetime.datetime:
 
 _Type = type
 
-register_adapter(datetime.date, datetime.date.isoformat)
-register_adapter(datetime.datetime, lambda value: value.isoformat(" "))
-register_converter("date", lambda value: datetime.date.fromisoformat(value.decode()))
-register_converter("timestamp", _convert_timestamp)
+try:
+    # It registers the defaults. A later import would replace the application's own.
+    import sqlite3  # noqa: F401
+except ImportError:
+    register_adapter(datetime.date, datetime.date.isoformat)
+    register_adapter(datetime.datetime, lambda value: value.isoformat(" "))
+    register_converter("date", lambda value: datetime.date.fromisoformat(value.decode()))
+    register_converter("timestamp", _convert_timestamp)

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import datetime
-import decimal
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from itertools import chain
 from typing import Any
 
 from django.db.backends.sqlite3 import base as sqlite3  # type: ignore[import-untyped]
 from django.utils.asyncio import async_unsafe  # type: ignore[import-untyped]
-from django.utils.dateparse import parse_date, parse_datetime, parse_time  # type: ignore[import-untyped]
 
 from .. import dbapi2 as Database  # noqa: N812
 from ..dbapi2._database import OPTIONS, SESSION_OPTIONS
@@ -19,22 +16,6 @@ from . import _nodes
 from .client import DatabaseClient
 from .creation import DatabaseCreation
 from .features import DatabaseFeatures
-
-
-def _decoded(parse: Callable[[str], Any]) -> Callable[[bytes], Any]:
-    return lambda value: parse(value.decode())
-
-
-# The same as Django registers in the module `sqlite3`.
-Database.register_converter("bool", b"1".__eq__)
-Database.register_converter("date", _decoded(parse_date))
-Database.register_converter("time", _decoded(parse_time))
-Database.register_converter("datetime", _decoded(parse_datetime))
-Database.register_converter("timestamp", _decoded(parse_datetime))
-Database.register_adapter(decimal.Decimal, str)
-Database.register_adapter(datetime.date, datetime.date.isoformat)
-Database.register_adapter(datetime.datetime, lambda value: value.isoformat(" "))
-
 
 _DAY = 86_400.0
 
