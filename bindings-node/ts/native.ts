@@ -370,6 +370,11 @@ export interface NativeConnection {
 
 interface Native {
   openBlocking(options: NativeOpenOptions): Outcome<NativeNode>;
+  redirectInstall(): Outcome<Record<string, string>>;
+  redirectOpen(file: string, position: number, isConnecting: boolean): Outcome<NativeNode>;
+  redirectResolve(path: string): string;
+  redirectIsMember(position: number): boolean;
+  redirectFinish(): void;
   closeBlocking(node: NativeNode): Outcome<null>;
   backupBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;
   loadBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;

@@ -26,6 +26,7 @@ import type { NodeOptions, StatementInfo } from "../types.js";
 import { Functions, type UserFunction } from "./functions.js";
 import type { ConnectionOptions } from "./options.js";
 import { QueryCache } from "./query-cache.js";
+import { findRedirected } from "./redirected.js";
 
 /** Makes the error that the users of a driver expect. */
 export type Translate = (error: QuorumliteError) => Error;
@@ -63,11 +64,14 @@ export class Connection {
     translate: Translate,
   ) {
     this.translate = translate;
-    this.#ownsNode = typeof source === "string";
-    if (typeof source !== "string" && options.node !== undefined) {
+    const redirected = typeof source === "string" && findRedirected(source);
+    this.#ownsNode = typeof source === "string" && !redirected;
+    if (!this.#ownsNode && options.node !== undefined) {
       throw new TypeError("the node is open already: leave the option 'node' out");
     }
-    this.node = typeof source === "string" ? this.#open(source, options.node) : nativeOf(source);
+    if (redirected) this.node = this.unwrap(redirected.node());
+    else if (typeof source === "string") this.node = this.#open(source, options.node);
+    else this.node = nativeOf(source);
     // A program with one connection meets no other writer on SQLite, so it does not retry.
     const mode = isClustered(this.node) && !readOnly ? "immediate" : "deferred";
     const { consistency, idleTimeoutMs, transactionMode = mode } = options;

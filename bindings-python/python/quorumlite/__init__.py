@@ -64,6 +64,7 @@ from ._logging import start_logging
 from ._migrations import Migration, MigrationReport
 from ._node import open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
+from ._redirect import install
 from ._results import ColumnInfo, LockHolder, ScriptSummary, StatementInfo
 from ._sync.feed import Feed
 from ._sync.lock import Lock
@@ -149,6 +150,7 @@ __all__ = [
     "__version__",
     "aio",
     "check",
+    "install",
     "open",
     "recover_lost_quorum",
     "start_logging",

@@ -4,6 +4,7 @@ import signal
 import sys
 
 from . import _quorumlite
+from ._redirect import export_package
 
 
 def main() -> int:
@@ -13,6 +14,7 @@ def main() -> int:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
     if sys.platform != "win32":
         signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
+    export_package()
     return _quorumlite.run_tool(sys.argv[1:])
 
 

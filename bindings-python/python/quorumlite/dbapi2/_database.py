@@ -12,6 +12,7 @@ from .._async.node import AsyncNode
 from .._errors import ConfigError, OperationalError
 from .._node import open, open_shared
 from .._quorumlite import parse_url
+from .._redirect.files import find as find_redirected
 from .._sync.node import Node
 from . import _constants as codes
 
@@ -69,6 +70,11 @@ def open_database(
         if options:
             raise TypeError(f"the node is open: it does not take {', '.join(options)}")
         return database, None, False
+    if redirected := find_redirected(database):
+        file, mode = redirected
+        if options:
+            raise TypeError(f"{file.path} is redirected: it does not take {', '.join(options)}")
+        return file.node(), file.node, mode == "ro"
     name = os.fsdecode(database)
     read_only = False
     if uri and name.startswith("file:") and not _is_memory(name):

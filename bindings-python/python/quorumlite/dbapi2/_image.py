@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Any
 from .._errors import DatabaseError, Error, OperationalError
 from .._sync.backup import write_backup
 from . import _constants as codes
+from ._connection import Connection
 from ._errors import translated, unsupported
 
 if TYPE_CHECKING:
     from .._quorumlite import Rows
-    from ._connection import Connection
 
 # A dump omits these values, but applications rely on them.
 _NUMBERS = ("user_version", "application_id")
@@ -111,7 +111,7 @@ def backup(
         raise OperationalError(f"unknown database {name}")
     if name == "temp":
         raise unsupported("a backup of temporary tables", "read their rows, and insert those")
-    if isinstance(target, sqlite3.Connection):
+    if not isinstance(target, Connection):
         with _copied(source) as path, closing(sqlite3.connect(path)) as copy:
             copy.backup(target, pages=pages, progress=progress, sleep=sleep)
         return
