@@ -10,10 +10,10 @@ type Exports = any;
 
 export function patchDrivers(): void {
   // Both `require` and `import` call this for a CommonJS file, wherever its package is installed.
-  const prototype = Module.prototype as Module & { load(...args: unknown[]): unknown };
-  const load = prototype.load;
-  prototype.load = function (...args) {
-    const result = load.apply(this, args);
+  const prototype = Module.prototype as Module & { _compile(...args: unknown[]): unknown };
+  const compile = prototype._compile;
+  prototype._compile = function (...args) {
+    const result = compile.apply(this, args);
     patchPackage(this);
     return result;
   };
