@@ -4,6 +4,7 @@ import os
 import sys
 
 from .. import _quorumlite as native
+from .._generated import expand_options
 
 
 def _install(paths):
@@ -23,7 +24,11 @@ def _open(file, position, is_connecting):
     if is_connecting:
         open(file, "ab").close()
         print(f"quorumlite: redirected {file}", file=sys.stderr)
-    return native.open(options, True)
+    return expand_options(_start)(**options)
+
+
+def _start(dir: str, **options: object) -> object:
+    return native.open({"dir": dir, **options}, True)
 
 
 def _run_tool(arguments, run_tool=native.run_tool):
