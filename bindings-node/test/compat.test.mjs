@@ -186,7 +186,7 @@ test("one ROLLBACK may follow a COMMIT that failed, as libraries send it", async
   assert.throws(() => db.exec("ROLLBACK"), /no transaction is active/);
 });
 
-test("user-defined functions work in reads, including uncommitted rows", (t) => {
+test("user-defined functions work in reads and writes, and aggregates in reads", (t) => {
   const db = database(t).exec("CREATE TABLE t(a)");
   db.function("twice", (a) => 2 * a);
   db.aggregate("product", { start: 1, step: (all, a) => all * a });
@@ -196,8 +196,11 @@ test("user-defined functions work in reads, including uncommitted rows", (t) => 
     db.exec("INSERT INTO t VALUES (2), (3)");
     assert.equal(product.get(), 24);
   })();
+  let calls = 0;
+  db.function("next", () => ++calls);
+  assert.deepEqual(db.prepare("UPDATE t SET a = next() RETURNING a").pluck().all(), [1, 2]);
   assert.throws(
-    () => db.exec("UPDATE t SET a = twice(a)"),
+    () => db.exec("INSERT INTO t SELECT product(a) FROM t"),
     (e) => e.cause.code === "FORBIDDEN_CALLBACK",
   );
   const thrown = new Error("mine");

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import itertools
 import sqlite3
 import threading
 import time
@@ -101,9 +102,7 @@ def test_builtin_names_keep_their_meaning(db: dbapi2.Connection) -> None:
 @pytest.mark.parametrize(
     "sql",
     [
-        "INSERT INTO other VALUES (twice(1))",
-        "WITH n AS (SELECT * FROM doubled) INSERT INTO other SELECT * FROM n",
-        "CREATE INDEX i ON t(twice(id))",
+        "INSERT INTO other SELECT product(id) FROM t",
         "CREATE TABLE u(a COLLATE shorter)",
     ],
 )
@@ -139,6 +138,61 @@ def test_writes_call_deterministic_functions_as_in_sqlite3(
     with closing(sqlite3.connect(":memory:")) as plain:
         plain.executescript(SCHEMA)
         assert content(db) == content(plain)
+
+
+@pytest.mark.parametrize("level", ["", None])
+def test_each_call_of_a_nondeterministic_function_has_its_own_result(
+    db: dbapi2.Connection, level: Any
+) -> None:
+    def content(connection: Any) -> Any:
+        connection.isolation_level = level
+        numbers = itertools.count()
+        connection.create_function("next", -1, lambda *_: next(numbers))
+        connection.execute("CREATE TABLE next(a UNIQUE, b DEFAULT (next()))")
+        connection.execute("CREATE INDEX plain ON next(b)")
+        connection.execute("UPDATE t SET name = next() || twice(next(id % 2)) || next()")
+        connection.execute("INSERT INTO next(a) SELECT * FROM doubled")
+        connection.executemany("INSERT INTO next VALUES (?, next())", [("a",), ("b",)])
+        with pytest.raises(connection.IntegrityError):
+            connection.execute("INSERT INTO next(a) VALUES ('c'), ('a')")
+        with pytest.raises(connection.OperationalError, match="non-deterministic"):
+            connection.execute("CREATE INDEX i ON t(next(id))")
+        connection.execute("DELETE FROM next WHERE next() % 3 = 0")
+        connection.commit()
+        return connection.execute("SELECT * FROM t, next ORDER BY id, a").fetchall(), next(numbers)
+
+    with closing(sqlite3.connect(":memory:")) as plain:
+        prepare(plain)
+        assert content(db) == content(plain)
+
+
+def test_an_indexed_function_must_be_deterministic(
+    db: dbapi2.Connection, node: quorumlite.Node
+) -> None:
+    db.execute("CREATE VIRTUAL TABLE docs USING fts5(a)")
+    db.execute("BEGIN CONCURRENT")
+    db.execute("INSERT INTO docs VALUES (twice(1))")
+    with closing(dbapi2.connect(node)) as other:
+        other.create_function("twice", 1, lambda x: x * 2, deterministic=True)
+        other.execute("CREATE INDEX i ON t(twice(id))")
+    with pytest.raises(quorumlite.ConflictError):
+        db.commit()
+    with pytest.raises(dbapi2.NotSupportedError, match="declare it deterministic"):
+        db.execute("INSERT INTO t VALUES (4, 'd')")
+
+
+def test_a_write_that_runs_again_under_the_lock_keeps_its_results(
+    db: dbapi2.Connection, node: quorumlite.Node
+) -> None:
+    db.create_function("next", 0, itertools.count().__next__)
+    db.execute("BEGIN CONCURRENT")
+    db.execute("UPDATE t SET name = next()")
+    node.execute("INSERT INTO other VALUES (1)")
+    # A large transaction takes the write lock.
+    for _ in range(3):
+        db.execute("INSERT INTO other VALUES (length(?))", [bytes(6 << 20)])
+    db.commit()
+    assert db.execute("SELECT group_concat(name) FROM t").fetchone() == ("0,1,2",)
 
 
 def test_exceptions_are_chained_and_the_transaction_continues(db: dbapi2.Connection) -> None:

@@ -525,8 +525,9 @@ export const ErrorCode = {
   /** BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call. */
   FORBIDDEN_TRANSACTION_CONTROL: "FORBIDDEN_TRANSACTION_CONTROL",
   /**
-   * A write uses a user-defined aggregate, collation or non-deterministic function; a `CHECK`
-   * or generated column uses a user-defined function; or an authorizer ignores part of a write.
+   * A write uses a user-defined aggregate or collation, or an indexed function that is not
+   * declared deterministic; a `CHECK` or generated column uses a user-defined function; or an
+   * authorizer ignores part of a write.
    */
   FORBIDDEN_CALLBACK: "FORBIDDEN_CALLBACK",
   /** ATTACH and DETACH are not supported. */

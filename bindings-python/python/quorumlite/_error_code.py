@@ -423,9 +423,9 @@ class ErrorCode:
     FORBIDDEN_TRANSACTION_CONTROL: Final = "FORBIDDEN_TRANSACTION_CONTROL"
     """BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call."""
     FORBIDDEN_CALLBACK: Final = "FORBIDDEN_CALLBACK"
-    """A write uses a user-defined aggregate, collation or non-deterministic function; a
-    ``CHECK`` or generated column uses a user-defined function; or an authorizer ignores part of
-    a write."""
+    """A write uses a user-defined aggregate or collation, or an indexed function that is not
+    declared deterministic; a ``CHECK`` or generated column uses a user-defined function; or an
+    authorizer ignores part of a write."""
     FORBIDDEN_ATTACH: Final = "FORBIDDEN_ATTACH"
     """ATTACH and DETACH are not supported."""
     FORBIDDEN_VACUUM: Final = "FORBIDDEN_VACUUM"

@@ -155,6 +155,9 @@ pub struct Step {
     /// The packed values of further parameter sets. Only with `Command.locked`.
     #[prost(bytes = "bytes", tag = "13")]
     pub repeats: ::prost::bytes::Bytes,
+    /// Those of `functions` whose calls are numbered. From feature version 9.
+    #[prost(string, repeated, tag = "14")]
+    pub nondeterministic: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The commands of one log entry.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -124,7 +124,7 @@ impl Call {
     /// # Errors
     /// Also `Conflict` if a result that the caller has read differs.
     pub(super) fn rerun(
-        &self,
+        mut self,
         recorded: &[Recorded],
         is_unchanged: impl Fn(&Recorded) -> bool,
     ) -> Result<Vec<Recorded>> {
@@ -137,6 +137,7 @@ impl Call {
             if old.validation == Validation::ByTables {
                 return Err(stale(old, "read a table that was written"));
             }
+            self.options.earlier_calls = old.step.answers.clone();
             let now = self.run(&old.statement, &old.step)?;
             if let Some(difference) = old.observed().difference(&old.statement, &now.outcome) {
                 return Err(stale(old, difference));

@@ -66,7 +66,7 @@ async fn each_kind_of_callback_runs_in_a_client() {
         .await
         .unwrap();
     assert!(failure("SELECT broken()").await.message().contains("out of order"));
-    assert_eq!(failure("UPDATE t SET a = arity()").await.code(), "FORBIDDEN_CALLBACK");
+    assert_eq!(failure("UPDATE t SET a = (SELECT summed(1))").await.code(), "FORBIDDEN_CALLBACK");
     for control in ["BEGIN IMMEDIATE", "ROLLBACK"] {
         session.execute(control, ()).await.unwrap();
         for (sql, expected) in [

@@ -432,7 +432,7 @@ class Connection:
     ) -> None:
         """Register a user-defined function of ``narg`` arguments (-1: any); ``None`` removes it.
 
-        Writes, triggers and indexes may call it if it is ``deterministic``; its results are
+        Writes may call it, and so may indexes if it is ``deterministic``; its results are
         replicated. Built-in functions cannot be overridden.
         """
         self._name("deterministic" if deterministic else "function", name, narg, func)

@@ -406,9 +406,9 @@ public enum ErrorCode {
     public static let `forbiddenWriteInQuery` = "FORBIDDEN_WRITE_IN_QUERY"
     /// BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call.
     public static let `forbiddenTransactionControl` = "FORBIDDEN_TRANSACTION_CONTROL"
-    /// A write uses a user-defined aggregate, collation or non-deterministic function; a
-    /// `CHECK` or generated column uses a user-defined function; or an authorizer ignores part
-    /// of a write.
+    /// A write uses a user-defined aggregate or collation, or an indexed function that is not
+    /// declared deterministic; a `CHECK` or generated column uses a user-defined function; or
+    /// an authorizer ignores part of a write.
     public static let `forbiddenCallback` = "FORBIDDEN_CALLBACK"
     /// ATTACH and DETACH are not supported.
     public static let `forbiddenAttach` = "FORBIDDEN_ATTACH"

@@ -3,7 +3,6 @@
 //! The file is rewritten with a replica's page size and the same rowids. Its schema is first run in
 //! an empty database under the writer's rules, so the same things are refused as in writes.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use crate::apply::scratch;
 use crate::apply::step::Step;
 use crate::exec::connection;
 use crate::exec::connection::prepare_to_check;
-use crate::exec::recorded_calls::RecordedCalls;
+use crate::exec::recorded_calls::{RecordedCalls, called_in_index};
 use crate::functions;
 use crate::policy::analyze::read_statistics;
 use crate::policy::modules;
@@ -29,7 +28,7 @@ use crate::runtime::internal::{INTERNAL_PREFIX, reload_schema};
 use crate::runtime::limits::MAX_VALUE_BYTES;
 use crate::runtime::stack::with_deep_stack;
 use crate::runtime::{error, internal};
-use crate::sql::{identifier, offset_in, quote, tokens};
+use crate::sql::{offset_in, quote, tokens};
 use crate::state::meta::{Applied, Position};
 use crate::storage::content_hash::rowid_name;
 use crate::storage::copy::{
@@ -356,8 +355,10 @@ fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result
         }
         if kind == "index" && outcome.as_ref().err().and_then(missing_function).is_some() {
             // The table is empty, so the functions are never called.
-            let answers =
-                Some(Arc::new(RecordedCalls { names: called_in(&sql), given: Vec::new() }));
+            let answers = Some(Arc::new(RecordedCalls {
+                names: called_in_index(&sql),
+                ..Default::default()
+            }));
             outcome = run(sql, vec![Step { answers, ..Step::default() }]).or(outcome);
         }
         // SQLite compiles this query without limits when it copies the table.
@@ -372,15 +373,6 @@ fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result
     drop(writer);
     database.close();
     made
-}
-
-/// The names of the functions that `sql` may call, in lower case.
-fn called_in(sql: &str) -> Vec<String> {
-    let tokens: Vec<&str> = tokens(sql).collect();
-    let called =
-        tokens.windows(2).filter(|pair| pair[1] == "(").filter_map(|pair| identifier(pair[0]));
-    let names: BTreeSet<String> = called.map(|name| name.to_ascii_lowercase()).collect();
-    names.into_iter().collect()
 }
 
 fn unusable(file: &Path, reason: impl std::fmt::Display) -> Error {

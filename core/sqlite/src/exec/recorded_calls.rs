@@ -6,10 +6,12 @@
 //! The functions exist for one statement only. Afterwards the connection must behave like that of a
 //! restarted node.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
+use quorumlite_base::sync::Mutex;
 use quorumlite_base::value::Value;
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::ValueRef;
@@ -24,9 +26,11 @@ use crate::policy::analyze;
 use crate::runtime::error::Failure;
 use crate::runtime::limits::MAX_ARGUMENTS;
 use crate::runtime::{budget, error, internal, memory};
+use crate::sql::{identifier, tokens};
 use crate::state::hashing::{BLOB, INTEGER, NULL, REAL, TEXT, finish_128, update};
 
-/// A 128-bit hash of a function's name and arguments. Part of the replicated format.
+/// A 128-bit hash of a function's name and arguments. For a nondeterministic function, the number
+/// of earlier calls with that hash is added to it. Part of the replicated format.
 pub(crate) type CallKey = [u8; 16];
 
 /// The maximum encoded overhead of one result, in bytes.
@@ -42,6 +46,8 @@ const NOT_RECORDED: &str = "this call of a user-defined function was not recorde
 pub struct RecordedCalls {
     /// The function names in lower case, including those compiled but never called.
     pub names: Vec<String>,
+    /// Those of `names` that have a result for each call, rather than for each list of arguments.
+    pub nondeterministic: Vec<String>,
     /// Sorted by key.
     pub given: Vec<(CallKey, Value)>,
 }
@@ -49,7 +55,8 @@ pub struct RecordedCalls {
 impl RecordedCalls {
     /// The size that counts toward limits, in bytes. At least the encoded size.
     pub fn size(&self) -> usize {
-        let names: usize = self.names.iter().map(|name| name.len() + 4).sum();
+        let names: usize =
+            self.names.iter().chain(&self.nondeterministic).map(|name| name.len() + 4).sum();
         names + self.given.iter().map(|(_, value)| RESULT_OVERHEAD + value.size()).sum::<usize>()
     }
 
@@ -66,35 +73,31 @@ impl RecordedCalls {
             at.map(|at| answers.given[at].1.clone())
                 .map_err(|_| failed(ffi::SQLITE_ERROR, NOT_RECORDED))
         };
-        Functions(&self.names).run(conn, statement, virtual_tables, answer)
+        self.run_with(conn, statement, virtual_tables, answer)
     }
 
     /// Whether the statement failed on a call that was not recorded.
     pub(crate) fn is_missing_call(error: &Error) -> bool {
         error.message() == NOT_RECORDED
     }
-}
 
-/// The names of the functions to define for one write.
-pub(crate) struct Functions<'a>(pub &'a [String]);
-
-impl Functions<'_> {
     /// As [`run_in_transaction`], with `answer` supplying the functions' results. A failed
     /// statement has no effect.
-    pub(crate) fn run(
+    pub(crate) fn run_with(
         &self,
         conn: &Connection,
         statement: &Statement,
         virtual_tables: bool,
         answer: impl Fn(&str, CallKey, &Context<'_>) -> rusqlite::Result<Value> + Clone + Send + 'static,
     ) -> Result<StatementOutcome, Failure> {
+        self.check_indexes(conn)?;
         // SQLite cannot change functions while a statement is active, and virtual tables keep
         // theirs active until a savepoint.
         internal::run(conn, "SAVEPOINT quorumlite_answers").map_err(Failure::Node)?;
         // How SQLite interprets an index depends on the functions defined when the schema loads.
         internal::reload_schema(conn).map_err(Failure::Node)?;
         let mut names = Vec::new();
-        for name in self.0 {
+        for name in &self.names {
             if is_free(conn, name).map_err(Failure::Node)? {
                 names.push(name);
             }
@@ -106,7 +109,9 @@ impl Functions<'_> {
         let each = || names.iter().flat_map(|name| arities().map(move |n| (*name, n)));
         conn.flush_prepared_statement_cache();
         let outcome = each()
-            .try_for_each(|(name, arity)| define(conn, name, arity, answer.clone()))
+            .try_for_each(|(name, arity)| {
+                define(conn, name, arity, !self.nondeterministic.contains(name), answer.clone())
+            })
             .map_err(node_failure)
             .and_then(|()| run_in_transaction(conn, statement, virtual_tables));
         let ended = end_savepoint(conn, outcome.is_err());
@@ -132,6 +137,42 @@ impl Functions<'_> {
         }
         outcome
     }
+
+    /// Refuses a nondeterministic function that an index calls. SQLite would report the schema as
+    /// corrupt if it reloaded it during the statement.
+    fn check_indexes(&self, conn: &Connection) -> Result<(), Failure> {
+        if self.nondeterministic.is_empty() {
+            return Ok(());
+        }
+        let indexes = definitions(conn, "index").map_err(Failure::Node)?;
+        let mut called =
+            indexes.iter().flat_map(|sql| called_in_index(&String::from_utf8_lossy(sql)));
+        let Some(name) = called.find(|name| self.nondeterministic.contains(name)) else {
+            return Ok(());
+        };
+        let message = format!("an index uses the function {name}(): declare it deterministic");
+        Err(Failure::Statement(Error::new(ErrorKind::Forbidden, "FORBIDDEN_CALLBACK", message)))
+    }
+}
+
+/// The names of the functions that a CREATE INDEX statement may call, in lower case.
+pub(crate) fn called_in_index(sql: &str) -> Vec<String> {
+    let tokens: Vec<&str> = tokens(sql).skip_while(|token| *token != "(").collect();
+    let called =
+        tokens.windows(2).filter(|pair| pair[1] == "(").filter_map(|pair| identifier(pair[0]));
+    let names: BTreeSet<String> = called.map(|name| name.to_ascii_lowercase()).collect();
+    names.into_iter().collect()
+}
+
+/// The SQL of the schema's objects of one `kind`.
+fn definitions(conn: &Connection, kind: &str) -> Result<Vec<Vec<u8>>> {
+    // Automatic indexes have no SQL.
+    let all: Vec<Option<Vec<u8>>> = internal::with(
+        conn,
+        &format!("SELECT CAST(sql AS BLOB) FROM sqlite_schema WHERE type = '{kind}'"),
+        |objects| objects.query_map([], |row| row.get(0))?.collect(),
+    )?;
+    Ok(all.into_iter().flatten().collect())
 }
 
 fn end_savepoint(conn: &Connection, failed: bool) -> Result<()> {
@@ -165,11 +206,7 @@ pub(crate) fn is_free(conn: &Connection, name: &str) -> Result<bool> {
 
 /// Whether a view mentions one of `names`. SQLite caches a view's resolved columns.
 fn is_in_a_view(conn: &Connection, names: &[&String]) -> Result<bool> {
-    let views: Vec<Vec<u8>> = internal::with(
-        conn,
-        "SELECT CAST(sql AS BLOB) FROM sqlite_schema WHERE type = 'view'",
-        |views| views.query_map([], |row| row.get(0))?.collect(),
-    )?;
+    let views = definitions(conn, "view")?;
     let has = |view: &[u8], name: &str| memchr::memmem::find(view, name.as_bytes()).is_some();
     let mut views = views.iter().map(|view| view.to_ascii_lowercase());
     Ok(views.any(|view| names.iter().any(|name| has(&view, name))))
@@ -179,12 +216,20 @@ fn define(
     conn: &Connection,
     name: &str,
     arity: i32,
+    deterministic: bool,
     answer: impl Fn(&str, CallKey, &Context<'_>) -> rusqlite::Result<Value> + Send + 'static,
 ) -> rusqlite::Result<()> {
-    let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC;
+    let mut flags = FunctionFlags::SQLITE_UTF8;
+    flags.set(FunctionFlags::SQLITE_DETERMINISTIC, deterministic);
     let own = name.to_owned();
+    let counts = Mutex::new(BTreeMap::<CallKey, u128>::new());
     conn.create_scalar_function(name, arity, flags, move |context| {
-        answer(&own, call_key(&own, context)?, context).map(to_sql)
+        let mut key = call_key(&own, context)?;
+        if !deterministic {
+            let earlier = *counts.lock().entry(key).and_modify(|count| *count += 1).or_default();
+            key = u128::from_be_bytes(key).wrapping_add(earlier).to_be_bytes();
+        }
+        answer(&own, key, context).map(to_sql)
     })
 }
 

@@ -22,7 +22,7 @@ use crate::policy::request::Role;
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::callback_hooks::{interrupted, invoke};
 use crate::runtime::callback_registry::{Aggregate, Begin, Body, Function};
-use crate::runtime::callbacks::{Callbacks, Missing, not_deterministic};
+use crate::runtime::callbacks::{Callbacks, Missing, forbidden_function};
 use crate::runtime::context::{CallbackScope, Purpose};
 use crate::runtime::error::Failure;
 use crate::runtime::limits::MAX_ARGUMENTS;
@@ -118,19 +118,21 @@ impl CallbackScope {
         (removed.map_err(node_failure).and(result), callback_effect)
     }
 
-    /// Calls the deterministic function `name` for a write, and hands its result to `keep`.
+    /// Calls the function `name` for a write, unless its result is `known`, and hands the result to
+    /// `keep`.
     pub(crate) fn compute(
         name: &str,
         context: &Context<'_>,
+        known: Option<Value>,
         keep: impl FnOnce(&Value) -> Result<()>,
     ) -> rusqlite::Result<Value> {
         let all = CallbackScope::current().map(|scope| scope.all.clone()).unwrap_or_default();
         invoke(|| match u8::try_from(context.len()).ok().and_then(|n| all.function(name, n)) {
-            Some(Function { body: Body::Scalar { compute, deterministic: true }, .. }) => {
-                let value = compute(arguments(context)?)?;
+            Some(Function { body: Body::Scalar { compute, .. }, .. }) => {
+                let value = known.map_or_else(|| compute(arguments(context)?), Ok)?;
                 keep(&value).map(|()| value)
             }
-            Some(_) => Err(not_deterministic(name)),
+            Some(_) => Err(forbidden_function(name)),
             None => {
                 Err(Callbacks::failure(format!("wrong number of arguments to function {name}()")))
             }

@@ -18,11 +18,11 @@ use crate::runtime::callback_registry::{CallbackRegistry, Function};
 /// User-defined functions, collations, an authorizer and a progress handler, for
 /// `Session::set_callbacks`. They run only on this node.
 ///
-/// **Writes may call `deterministic` functions**, also through indexes, triggers, views and
+/// **Writes may call scalar functions**, also through indexes, triggers, views and
 /// DEFAULTs. The write runs speculatively on this node, and the function results are replicated
 /// with it. If a concurrent write changes the arguments, the commit is a `Conflict`; outside a
-/// transaction the statement is retried. Other functions, aggregates and collations are refused in
-/// writes (`FORBIDDEN_CALLBACK`). All are refused in generated columns and CHECK constraints.
+/// transaction the statement is retried. Aggregates and collations are refused in writes
+/// (`FORBIDDEN_CALLBACK`). All are refused in generated columns and CHECK constraints.
 ///
 /// **Reads may call all of them**, and see their transaction's writes. Other nodes cannot repeat
 /// such a read, so the commit is a `Conflict` if a table that it depends on may have been written
@@ -37,7 +37,7 @@ pub struct Callbacks(#[doc(hidden)] pub Option<Arc<CallbackRegistry>>);
 
 impl Callbacks {
     /// Adds a function of `arity` arguments, or of any number. `deterministic`: SQLite may use a result more than once,
-    /// and writes may call it if its name is made of ASCII letters, digits and `_`.
+    /// and indexes may call it. Writes may call it if its name is made of ASCII letters, digits and `_`.
     #[must_use]
     pub fn function(
         self,
@@ -154,15 +154,21 @@ impl Callbacks {
         let Missing::Function(name) = self.missing_callback(error)? else { return None };
         let all = self.0.as_ref()?;
         let mut overloads = (0..=u8::MAX).filter_map(|arguments| all.function(&name, arguments));
-        let may = overloads.any(|f| matches!(f.body, Body::Scalar { deterministic: true, .. }));
+        let may = overloads.any(|f| matches!(f.body, Body::Scalar { .. }));
         may.then_some(name)
+    }
+
+    /// Whether every scalar function called `name` is deterministic.
+    pub(crate) fn is_deterministic(&self, name: &str) -> bool {
+        let mut overloads = (0..=u8::MAX).filter_map(|n| self.0.as_ref()?.function(name, n));
+        !overloads.any(|f| matches!(f.body, Body::Scalar { deterministic: false, .. }))
     }
 
     /// Explains the error of a write that used a callback not allowed in writes.
     #[doc(hidden)]
     pub fn explain(&self, error: Error) -> Error {
         match self.missing_callback(&error) {
-            Some(Missing::Function(name)) => not_deterministic(&name),
+            Some(Missing::Function(name)) => forbidden_function(&name),
             Some(Missing::Collation(name)) => forbidden_in_write(&format!("the collation {name}")),
             None => error,
         }
@@ -184,11 +190,10 @@ pub(crate) fn missing_function(error: &Error) -> Option<&str> {
     name.filter(|_| error.code().starts_with("SQLITE_ERROR"))
 }
 
-pub(crate) fn not_deterministic(name: &str) -> Error {
+pub(crate) fn forbidden_function(name: &str) -> Error {
     let error = forbidden_in_write(&format!("the function {name}()"));
     let message = format!(
-        "{}; or declare it deterministic, if it is a scalar function with a plain name whose \
-         result depends only on its arguments",
+        "{}. Writes can call only scalar functions whose names have ASCII letters, digits and _",
         error.message()
     );
     error.with_message(message)

@@ -65,6 +65,8 @@ pub struct RunOptions {
     /// Further parameter sets. They cannot be combined with callbacks.
     pub repeats: Repeats,
     pub callbacks: Callbacks,
+    /// The function results of an earlier run of the statement.
+    pub earlier_calls: Option<Arc<RecordedCalls>>,
 }
 
 /// The result of a statement.
@@ -371,7 +373,18 @@ impl SpeculativeExecutor {
             () if !repeats.is_empty() => {
                 execute::run_repeated(conn, statement, repeats, virtual_tables)
             }
-            () => recording::run(conn, statement, virtual_tables, callbacks, UNDO, &mut answers),
+            () => {
+                let earlier = options.earlier_calls.as_deref();
+                recording::run(
+                    conn,
+                    statement,
+                    virtual_tables,
+                    callbacks,
+                    UNDO,
+                    earlier,
+                    &mut answers,
+                )
+            }
         };
         let (outcome, callback_effect) = CallbackScope::run(conn, callbacks, purpose, run);
         // The earlier check could not compile the statement without its functions.

@@ -13,11 +13,13 @@ use rusqlite::functions::Context;
 use crate::exec::compile;
 use crate::exec::cursor::StatementOutcome;
 use crate::exec::execute::run_in_transaction;
-use crate::exec::recorded_calls::{CallKey, Functions, RESULT_OVERHEAD, RecordedCalls, is_free};
+use crate::exec::recorded_calls::{CallKey, RESULT_OVERHEAD, RecordedCalls, is_free};
+use crate::feature_versions::COMPATIBILITY_FEATURE_VERSION;
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::context::CallbackScope;
 use crate::runtime::error::Failure;
 use crate::sql::{identifier, tokens, verb};
+use crate::state::meta;
 
 /// The maximum bytes of results per statement. A command has space for these and the statement.
 const MAX_BYTES: usize = 15 << 20;
@@ -25,48 +27,63 @@ const MAX_BYTES: usize = 15 << 20;
 #[derive(Default)]
 struct Recording {
     given: BTreeMap<CallKey, Value>,
+    earlier: BTreeMap<CallKey, Value>,
     bytes: usize,
 }
 
 /// Runs a statement that is not a query, within [`CallbackScope::run`] and the savepoint that
-/// `undo` rolls back to. `answers` receives the recorded calls, even on failure.
+/// `undo` rolls back to. `answers` receives the recorded calls, even on failure. The results
+/// of an `earlier` run are reused, since the caller may have read what they wrote.
 pub(crate) fn run(
     conn: &Connection,
     statement: &Statement,
     virtual_tables: bool,
     callbacks: &Callbacks,
     undo: &str,
+    earlier: Option<&RecordedCalls>,
     answers: &mut Option<Arc<RecordedCalls>>,
 ) -> Result<StatementOutcome, Failure> {
     let mut outcome = run_in_transaction(conn, statement, virtual_tables);
-    let mut names = Vec::new();
-    let recording = Arc::new(Mutex::new(Recording::default()));
+    if outcome.is_ok() {
+        return outcome;
+    }
+    let mut calls = RecordedCalls::default();
+    let earlier = earlier.map(|calls| calls.given.iter().cloned().collect()).unwrap_or_default();
+    let recording = Arc::new(Mutex::new(Recording { earlier, ..Recording::default() }));
     while let Err(Failure::Statement(error)) = &outcome
         && !conn.is_autocommit()
         && let Some(name) =
-            callbacks.missing_write_function(error).filter(|name| !names.contains(name))
+            callbacks.missing_write_function(error).filter(|name| !calls.names.contains(name))
         && is_free(conn, &name).map_err(Failure::Node)?
     {
         if used_in_table_definition(&statement.sql, &name) {
             CallbackScope::refuse(not_in_tables(&name));
             break;
         }
+        if !callbacks.is_deterministic(&name) {
+            let version = meta::integer(conn, "level").map_err(Failure::Node)?;
+            if version < Some(COMPATIBILITY_FEATURE_VERSION.into()) {
+                CallbackScope::refuse(needs_upgrade(&name));
+                break;
+            }
+            calls.nondeterministic.push(name.clone());
+        }
         compile::roll_back_to(conn, undo).map_err(Failure::Node)?;
-        names.push(name);
+        calls.names.push(name);
         let recording = recording.clone();
         let answer = move |name: &str, call_key, context: &Context<'_>| {
             call_and_record(&recording, name, call_key, context)
         };
-        outcome = Functions(&names).run(conn, statement, virtual_tables, answer);
+        outcome = calls.run_with(conn, statement, virtual_tables, answer);
     }
-    if !names.is_empty() {
+    if !calls.names.is_empty() {
         let given = std::mem::take(&mut recording.lock().given).into_iter().collect();
-        *answers = Some(Arc::new(RecordedCalls { names, given }));
+        *answers = Some(Arc::new(RecordedCalls { given, ..calls }));
     }
     outcome
 }
 
-/// The first result for given arguments holds for the whole statement, as it will on the replicas.
+/// The first result for a key holds for the whole statement, as it will on the replicas.
 fn call_and_record(
     recording: &Mutex<Recording>,
     name: &str,
@@ -76,7 +93,8 @@ fn call_and_record(
     if let Some(known) = recording.lock().given.get(&call_key) {
         return Ok(known.clone());
     }
-    CallbackScope::compute(name, context, |value| {
+    let earlier = recording.lock().earlier.remove(&call_key);
+    CallbackScope::compute(name, context, earlier, |value| {
         let mut recording = recording.lock();
         recording.bytes += RESULT_OVERHEAD + value.size();
         recording.given.insert(call_key, value.clone());
@@ -114,6 +132,14 @@ fn not_in_tables(name: &str) -> Error {
              plain column, or call it in a trigger or an index"
         ),
     )
+}
+
+fn needs_upgrade(name: &str) -> Error {
+    let message = format!(
+        "{name}() is not declared deterministic, so a write can call it only from feature version \
+         {COMPATIBILITY_FEATURE_VERSION}: upgrade all members"
+    );
+    Error::config("CONFIG_FEATURE", message)
 }
 
 fn too_many(name: &str) -> Error {

@@ -45,7 +45,7 @@ async fn nodes_without_the_function_apply_its_recorded_results() {
     let calls = Arc::new(AtomicI64::new(100));
     let lying = cluster.nodes[here].session(Default::default()).unwrap();
     let next = move |_| Ok(Value::Integer(calls.fetch_add(1, Ordering::Relaxed)));
-    lying.set_callbacks(Callbacks::default().function("next", Some(1), true, next));
+    lying.set_callbacks(Callbacks::default().function("next", Some(1), true, next.clone()));
     let session = calling(&cluster.nodes[here]);
     run(&session, &[
         "CREATE TABLE t(a, b DEFAULT (twice(21)))",
@@ -61,11 +61,13 @@ async fn nodes_without_the_function_apply_its_recorded_results() {
     ])
     .await;
     run(&lying, &["INSERT INTO told SELECT next(column1) FROM (VALUES (1), (2), (1))"]).await;
+    lying.set_callbacks(Callbacks::default().function("next", None, false, next));
+    run(&lying, &["INSERT INTO told SELECT next() FROM t"]).await;
 
     cluster.nodes[away] = cluster.open(away).await.unwrap();
     let node = &cluster.nodes[away];
     assert_eq!(text(node, "SELECT group_concat(a || ':' || c) FROM t").await, "1:42,8:42");
-    assert_eq!(text(node, "SELECT group_concat(a) FROM told").await, "2,8,100,101,100");
+    assert_eq!(text(node, "SELECT group_concat(a) FROM told").await, "2,8,100,101,100,102,103");
     assert_eq!(text(node, "SELECT group_concat(a) FROM copy").await, "2,16");
     let checked = calling(node).execute("PRAGMA integrity_check", ()).await.unwrap();
     assert_eq!(checked.rows().values(), [[Value::from("ok")]]);
@@ -121,7 +123,7 @@ async fn failed_calls_have_no_effect_and_virtual_tables_release_functions() {
         ("INSERT OR FAIL INTO t VALUES (twice(3)), (twice(1))", "SQLITE_CONSTRAINT_UNIQUE"),
         ("INSERT INTO t VALUES (twice(4)), (twice(13))", "SQLITE_ERROR"),
         ("INSERT INTO t VALUES (twice(4, 5))", "SQLITE_ERROR"),
-        ("INSERT INTO t VALUES (twice(4)), (impure(5))", "FORBIDDEN_CALLBACK"),
+        ("CREATE INDEX i ON t(impure(a))", "SQLITE_ERROR"),
         ("CREATE TABLE u(a CHECK (twice(a) > 0))", "FORBIDDEN_CALLBACK"),
         ("CREATE TABLE u(a, b AS (\"twice\" (a)))", "FORBIDDEN_CALLBACK"),
         ("ALTER TABLE t ADD COLUMN b AS (twice(a))", "FORBIDDEN_CALLBACK"),

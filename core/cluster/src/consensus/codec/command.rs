@@ -93,6 +93,7 @@ pub(crate) fn step_to_proto(step: &Step) -> proto::Step {
     let given = step.answers.iter().flat_map(|answers| &answers.given);
     proto::Step {
         functions: step.answers.iter().flat_map(|answers| answers.names.clone()).collect(),
+        nondeterministic: step.answers.iter().flat_map(|a| a.nondeterministic.clone()).collect(),
         questions: given.clone().flat_map(|(question, _)| *question).collect(),
         answers: given.map(|(_, value)| value_to_proto(value)).collect(),
         act: act as u32,
@@ -137,7 +138,11 @@ fn steps_from_proto(
         let answers = || {
             let values = step.answers.iter().cloned().map(value_from_proto);
             let given = questions.iter().copied().zip(values).collect();
-            Arc::new(RecordedCalls { names: step.functions.clone(), given })
+            Arc::new(RecordedCalls {
+                names: step.functions.clone(),
+                nondeterministic: step.nondeterministic.clone(),
+                given,
+            })
         };
         Ok(Step {
             answers: (!step.functions.is_empty()).then(answers),

@@ -538,9 +538,9 @@ public object ErrorCode {
     /** BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed in this call. */
     public const val FORBIDDEN_TRANSACTION_CONTROL: String = "FORBIDDEN_TRANSACTION_CONTROL"
     /**
-     * A write uses a user-defined aggregate, collation or non-deterministic function; a `CHECK`
-     * or generated column uses a user-defined function; or an authorizer ignores part of a
-     * write.
+     * A write uses a user-defined aggregate or collation, or an indexed function that is not
+     * declared deterministic; a `CHECK` or generated column uses a user-defined function; or an
+     * authorizer ignores part of a write.
      */
     public const val FORBIDDEN_CALLBACK: String = "FORBIDDEN_CALLBACK"
     /** ATTACH and DETACH are not supported. */
