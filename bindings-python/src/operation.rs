@@ -28,6 +28,8 @@ pub(crate) const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
 pub(crate) enum Inline {
     /// The first poll, without the GIL.
     Poll,
+    /// As `Poll`, repeated up to [`BLOCKING_LIMIT`]. A callback has to wait for that long.
+    Wait,
     /// Everything up to [`BLOCKING_LIMIT`], without the GIL.
     Block,
     /// As `Block`, but the first poll keeps the GIL. It takes microseconds, whereas the holder of
@@ -201,11 +203,16 @@ impl Operation {
         let started = call.without_gil(py, move || {
             let outcome = match inline {
                 Inline::Poll => poller.poll(),
+                Inline::Wait => {
+                    poller.poll().or_else(|| poller.wait(Instant::now() + BLOCKING_LIMIT, false))
+                }
                 Inline::Block => {
                     let deadline = Instant::now() + BLOCKING_LIMIT;
-                    poller.poll_blocking(BLOCKING_LIMIT).or_else(|| poller.wait(deadline))
+                    poller.poll_blocking(BLOCKING_LIMIT).or_else(|| poller.wait(deadline, true))
                 }
-                Inline::PollWithGilThenBlock(_) => poller.wait(Instant::now() + BLOCKING_LIMIT),
+                Inline::PollWithGilThenBlock(_) => {
+                    poller.wait(Instant::now() + BLOCKING_LIMIT, true)
+                }
             };
             if let Some(outcome) = outcome {
                 return Ok(Self::ended(process, outcome));

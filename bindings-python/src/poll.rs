@@ -60,8 +60,9 @@ impl<T, F: Future<Output = quorumlite::Result<T>>> Poller<F> {
         driver::blocking(limit, || self.poll())
     }
 
-    /// Polls a pending future whenever it is woken, until `deadline`.
-    pub(crate) fn wait(&mut self, deadline: Instant) -> Option<Result<T, Failure>> {
+    /// Polls a pending future whenever it is woken, until `deadline`. `blocking` selects
+    /// [`Poller::poll_blocking`].
+    pub(crate) fn wait(&mut self, deadline: Instant, blocking: bool) -> Option<Result<T, Failure>> {
         loop {
             let left = deadline.checked_duration_since(Instant::now())?;
             let woken = lock(&self.signal.woken);
@@ -69,7 +70,7 @@ impl<T, F: Future<Output = quorumlite::Result<T>>> Poller<F> {
             let (mut woken, _) = waited.unwrap_or_else(PoisonError::into_inner);
             *woken = false;
             drop(woken);
-            if let Some(result) = self.poll_blocking(left) {
+            if let Some(result) = if blocking { self.poll_blocking(left) } else { self.poll() } {
                 return Some(result);
             }
         }

@@ -36,6 +36,7 @@ pub(crate) struct NativeSession {
     /// How often reads on calling threads were interrupted.
     interrupts: Arc<AtomicU64>,
     has_callbacks: AtomicBool,
+    has_hooks: AtomicBool,
 }
 
 impl NativeSession {
@@ -46,6 +47,7 @@ impl NativeSession {
             node,
             interrupts: Arc::default(),
             has_callbacks: AtomicBool::new(false),
+            has_hooks: AtomicBool::new(false),
         }
     }
 
@@ -68,8 +70,11 @@ impl NativeSession {
         let (sql, params) = (statement.sql, statement.params);
         let in_transaction = session.in_transaction();
         let inline = if self.has_callbacks.load(Ordering::Relaxed) {
-            // The caller must be free to answer them.
-            Inline::Poll
+            // The caller must be free to answer them, but a commit rarely calls a function.
+            match sql == "COMMIT" && !self.has_hooks.load(Ordering::Relaxed) {
+                true => Inline::Wait,
+                false => Inline::Poll,
+            }
         } else if in_transaction && sql != "COMMIT" {
             Inline::PollWithGilThenBlock(GIL_LIMIT)
         } else if !in_transaction && sql.starts_with("BEGIN") {
@@ -144,19 +149,25 @@ impl NativeSession {
         self.start_blocking(py, sql, params, true)
     }
 
-    /// The fast path for a brief read with plain positional parameters, outside a transaction. On
-    /// None, use `execute_streaming`.
+    /// The fast path for a brief read outside a transaction. Its parameters must be plain and
+    /// positional, or `adapted` already. On None, use `execute_streaming`.
+    #[pyo3(signature = (sql, params, adapted = false))]
     fn read_plain(
         &self,
         py: Python<'_>,
         sql: &str,
         params: Any<'_, '_>,
+        adapted: bool,
     ) -> PyResult<Option<Tuples>> {
         let (call, session) = self.own.begin(py)?;
         if session.in_transaction() {
             return Ok(None);
         }
-        let Some(values) = convert::plain_values(params) else { return Ok(None) };
+        let values = match adapted {
+            true => convert::params(params, None).ok(),
+            false => convert::plain_values(params).map(Into::into),
+        };
+        let Some(values) = values else { return Ok(None) };
         let statement = Statement::new(sql, values);
         let result = detached(py, &call, || {
             driver::blocking(BLOCKING_LIMIT, || session.try_query_inline(&statement))
@@ -173,6 +184,7 @@ impl NativeSession {
         let (_call, session) = self.own.begin(py)?;
         let has_callbacks = !definitions.is_empty();
         let (relay, callbacks) = CallbackRelay::new(definitions).map_err(|e| to_py(py, e))?;
+        self.has_hooks.store(callbacks.has_hooks(), Ordering::Relaxed);
         session.set_callbacks(callbacks);
         self.has_callbacks.store(has_callbacks, Ordering::Relaxed);
         Ok(Relay(ProcessLocal::new(relay)))

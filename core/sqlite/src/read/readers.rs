@@ -199,10 +199,15 @@ impl Readers {
     ) -> Result<(Rows, u64)> {
         let _counting = counted.begin();
         let read = |conn: &Connection| {
+            let begun = env::now();
             let (rows, callback_effect) =
                 CallbackScope::run(conn, callbacks, Purpose::Read, || {
                     execute::read(conn, statement)
                 });
+            if callback_effect == CallbackEffect::None && rows.is_ok() {
+                // ORMs define functions that most of their queries do not call.
+                self.0.inline_cache.record(statement, env::since(begun));
+            }
             if callback_effect == CallbackEffect::Masked {
                 analyze::reload(conn).map_err(Failure::Node)?;
             }
