@@ -57,6 +57,9 @@ def settings(target):
     env["CARGO_ENCODED_RUSTFLAGS"] = "\x1f".join(rustflags)
     # All processors must round alike (COMPAT.md, "rounding").
     cflags = ["-ffp-contract=off", f"-ffile-prefix-map={CARGO_HOME}=/cargo"]
+    if target.is_musl:
+        # For sqlite-vec, as in .cargo/config.toml, which this variable overrides.
+        cflags += [f"-Du_int{bits}_t=uint{bits}_t" for bits in (8, 16, 64)]
     env[f"CFLAGS_{target.triple.replace('-', '_')}"] = " ".join(cflags)
     return flags, env
 

@@ -88,7 +88,7 @@ pub fn platform_fingerprint() -> &'static str {
 }
 
 /// The rest of the [`fingerprint`]: SQLite with its options and functions, time zones and Unicode
-/// data.
+/// data. Also sqlite-vec.
 pub fn engine() -> Engine {
     let release =
         format!("quorumlite {VERSION} (SQLite {}, time zones {})", version(), zones::version());
@@ -109,6 +109,9 @@ struct Hashes {
 enum Layer {
     Platform,
     Engine,
+    /// A part of the engine that only later feature versions use. Their log names its engine, so
+    /// the [`fingerprint`] can omit it and still match that of older archives.
+    LaterEngine,
 }
 
 fn hashes() -> &'static Hashes {
@@ -127,7 +130,7 @@ fn hashes() -> &'static Hashes {
         Hashes {
             whole: format!("{:016x}", hash(&[Layer::Platform, Layer::Engine])),
             platform: format!("{:016x}", hash(&[Layer::Platform])),
-            engine: hash(&[Layer::Engine]),
+            engine: hash(&[Layer::Engine, Layer::LaterEngine]),
         }
     })
 }
@@ -172,7 +175,7 @@ fn add_sql_parts(parts: &mut Vec<(Layer, String)>) -> Result<(), String> {
                FROM pragma_function_list ORDER BY 1";
     // The `builtin` column omits the functions of FTS5 and R*Tree.
     let of_sqlite = list(&conn, all)?;
-    functions::install(&conn).map_err(|e| e.to_string())?;
+    functions::install_first_version(&conn).map_err(|e| e.to_string())?;
     functions::install_seeded_random(&conn).map_err(|e| e.to_string())?;
     let options = list(&conn, "SELECT compile_options FROM pragma_compile_options ORDER BY 1")?;
     parts.extend(options.into_iter().filter(|o| is_significant(o)).map(|o| (Layer::Engine, o)));
@@ -180,6 +183,10 @@ fn add_sql_parts(parts: &mut Vec<(Layer, String)>) -> Result<(), String> {
         let is_ours = of_sqlite.binary_search(&function).is_err();
         parts.push((if is_ours { Layer::Platform } else { Layer::Engine }, function));
     }
+    functions::install(&conn).map_err(|e| e.to_string())?;
+    // The version, and whether it was compiled with SIMD, which rounds differently.
+    let vectors = list(&conn, "SELECT 'sqlite-vec ' || vec_debug()")?;
+    parts.extend(vectors.into_iter().map(|build| (Layer::LaterEngine, build)));
     let rounding = list(&conn, ROUNDING)?;
     // Only unusual rounding is added, so that older builds keep a matching fingerprint.
     if rounding != [ROUNDED_TWICE] {
@@ -216,6 +223,8 @@ mod tests {
         {
             assert!(layer(part) == Layer::Engine, "{part}");
         }
+        assert!(layer("sqlite-vec Version: v0.1.9") == Layer::LaterEngine);
+        assert!(!parts.iter().any(|(_, p)| p.starts_with("vec_") || p.starts_with("median")));
         for part in ["pointers ", "limits ", "feeds", "uuid7 s "] {
             assert!(layer(part) == Layer::Platform, "{part}");
         }

@@ -85,7 +85,8 @@ pub use sql::{
     ScriptStatement, Statements, Verb, after_blanks, complete_statements, dropped_table,
     first_keyword, first_row_only, first_statement, identifier, invalid_script,
     is_independent_of_transaction, is_query, mentions, multiple_statements, offset_in, outermost,
-    parameterized, quote, split_first, tokens, unfinished_script, unquote, unreadable_script, verb,
+    parameterized, quote, shadow_tables, split_first, tokens, unfinished_script, unquote,
+    unreadable_script, verb,
 };
 pub use state::keys::Key;
 pub use state::meta::{Applied, Engine, Position};

@@ -3,6 +3,7 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
@@ -55,8 +56,9 @@ pub(crate) fn load_file(
         let name = random_u64()?;
         let folder = core.replica.identity.staging_dir()?.join(format!("{name:016x}"));
         let (task_cancel, read_guard) = (cancel.clone(), node.reads().token());
+        let feature_version = core.consensus.database().feature_version().load(Ordering::Acquire);
         let prepared = blocking::run(move || {
-            let prepared = Prepared::make(folder, &path, &task_cancel);
+            let prepared = Prepared::make(folder, &path, feature_version, &task_cancel);
             drop(read_guard);
             prepared
         });
@@ -89,11 +91,16 @@ struct Prepared {
 }
 
 impl Prepared {
-    fn make(folder: PathBuf, from: &Path, cancel: &Cancel) -> Result<Prepared> {
+    fn make(
+        folder: PathBuf,
+        from: &Path,
+        feature_version: u32,
+        cancel: &Cancel,
+    ) -> Result<Prepared> {
         let folder = StagingDir::make(folder)?;
         let main = folder.path().join("content");
         with_decompressed(from, folder.path(), cancel, |from| {
-            content(folder.path(), from, &main, cancel)
+            content(folder.path(), from, &main, feature_version, cancel)
         })?;
         let failed = |e| backup_failed("read", &main, e);
         let file = File::open(&main).map_err(failed)?;

@@ -5,7 +5,9 @@ use std::io::Read;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::Result;
-use quorumlite_sqlite::{ScriptStatement, Statements, first_keyword, tokens, unquote};
+use quorumlite_sqlite::{
+    ScriptStatement, Statements, first_keyword, shadow_tables, tokens, unquote,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ScriptKind {
@@ -53,12 +55,7 @@ pub(crate) fn classify(script: impl Read, cancel: &Cancel) -> Result<ScriptKind>
             "CREATE" => match &*rest.next().unwrap_or_default() {
                 "(" => _ = created.insert(table),
                 "using" => {
-                    let suffixes: &[&str] = match &*rest.next().unwrap_or_default() {
-                        "fts5" => &["data", "idx", "content", "docsize", "config"],
-                        "rtree" | "rtree_i32" => &["node", "parent", "rowid"],
-                        _ => &[],
-                    };
-                    shadows.extend(suffixes.iter().map(|suffix| format!("{table}_{suffix}")));
+                    shadows.extend(shadow_tables(&table, &rest.next().unwrap_or_default()));
                     created.insert(table);
                 }
                 "on" => is_dump &= rest.next().is_some_and(|indexed| created.contains(&indexed)),

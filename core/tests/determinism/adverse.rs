@@ -555,13 +555,8 @@ impl Generator {
     }
 
     fn refused_modules(&mut self) -> Command {
-        let module =
-            self.random.pick(&["fts3", "fts4", "FTS4", "fts4aux", "fts3tokenize", "dbstat"]);
-        let mut command = batch([
-            "CREATE TABLE tale_stat(id INTEGER PRIMARY KEY, value BLOB)".to_string(),
-            "INSERT INTO tale_stat VALUES (2, 2)".into(),
-            format!("CREATE VIRTUAL TABLE tale USING {module}(a)"),
-        ]);
+        let module = self.random.pick(&["fts3tokenize", "dbstat"]);
+        let mut command = batch([format!("CREATE VIRTUAL TABLE tale USING {module}(a)")]);
         command.refused = true;
         command
     }

@@ -141,7 +141,7 @@ async fn a_refused_dump_changes_nothing() {
         ("BEGIN".into(), "SQL_SCRIPT"),
         ("INSERT INTO missing VALUES(1)".into(), "SQLITE_ERROR"),
         ("CREATE TABLE _quorumlite_meta(a)".into(), "CONFIG_LOAD"),
-        (declare("fts4"), "FORBIDDEN_MODULE"),
+        (declare("unknown"), "SQLITE_ERROR"),
         // Its shadow tables are missing.
         (declare("fts5"), "SQLITE_ERROR"),
     ] {

@@ -121,7 +121,7 @@ async fn an_unreplicable_file_is_refused_and_leaves_the_directory_empty() {
         (before_2012, "CONFIG_LOAD"),
         (of("row.db", "", "CREATE TABLE t AS SELECT zeroblob(17000000)"), "CONFIG_LOAD"),
         (of("ours.db", "", "CREATE TABLE _quorumlite_meta(a)"), "CONFIG_LOAD"),
-        (of("fts4.db", "", "CREATE VIRTUAL TABLE f USING fts4(a)"), "FORBIDDEN_MODULE"),
+        (of("dbstat.db", "", "CREATE VIRTUAL TABLE f USING dbstat"), "SQLITE_ERROR"),
     ];
     for (path, code) in refused {
         let error = Node::open(Config::new(&data).boot(&path)).await.unwrap_err();

@@ -101,7 +101,7 @@ async fn a_rejected_load_changes_nothing() {
         ),
         (file(dir.path(), "view.db", view), "CONFIG_LOAD"),
         (damaged, "CONFIG_LOAD"),
-        (file(dir.path(), "fts4.db", "CREATE VIRTUAL TABLE f USING fts4(a)"), "FORBIDDEN_MODULE"),
+        (file(dir.path(), "dbstat.db", "CREATE VIRTUAL TABLE f USING dbstat"), "SQLITE_ERROR"),
     ];
     for (path, code) in refused {
         let error = node.load(&path, LoadOptions::default()).await.unwrap_err();

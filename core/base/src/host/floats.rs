@@ -3,13 +3,13 @@
 //! Loading a library built with `-ffast-math` can make a thread flush subnormal numbers to zero,
 //! and new threads inherit that mode. `x * 0.5` could then be zero on one replica only.
 
-use std::marker::PhantomData;
+use crate::host::locale::ThreadLocale;
 
-/// Puts the current thread in the default IEEE 754 mode until dropped.
+/// Puts the current thread in the default IEEE 754 mode and the "C" locale until dropped.
 pub struct StandardFloats {
     /// The previous mode, if it differed.
     before: Option<Modes>,
-    _this_thread: PhantomData<*const ()>,
+    _locale: ThreadLocale,
 }
 
 impl StandardFloats {
@@ -18,7 +18,7 @@ impl StandardFloats {
         if before.is_some() {
             set(STANDARD);
         }
-        StandardFloats { before, _this_thread: PhantomData }
+        StandardFloats { before, _locale: ThreadLocale::standard() }
     }
 }
 

@@ -14,6 +14,8 @@ pub mod floats;
 pub mod folder;
 #[cfg_attr(windows, path = "windows/fork.rs")]
 pub mod fork;
+#[cfg_attr(windows, path = "windows/locale.rs")]
+pub mod locale;
 pub mod memory_file;
 pub mod memory_folder;
 pub mod per_process;

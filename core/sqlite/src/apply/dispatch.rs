@@ -23,7 +23,7 @@ use crate::feeds::store::Origin;
 use crate::policy::analyze;
 use crate::policy::modules::creates_virtual_table;
 use crate::runtime::error::is_corruption;
-use crate::runtime::internal;
+use crate::runtime::{context, internal};
 use crate::sql::{distinct_texts, is_dml, mentions};
 use crate::state::dedup::Lookup;
 use crate::state::meta::Applied;
@@ -89,6 +89,7 @@ impl Writer {
         }
         let conn = connection(&self.conn)?;
         self.capture.is_enabled = applied.feature_version() >= FEEDS_FEATURE_VERSION;
+        let _version = context::scoped(|c| &c.feature_version, applied.feature_version());
         let running = CommandRun {
             conn,
             capture: &self.capture,

@@ -20,9 +20,10 @@ use crate::apply::step::Step;
 use crate::exec::connection;
 use crate::exec::connection::prepare_to_check;
 use crate::exec::recorded_calls::{RecordedCalls, called_in_index};
+use crate::feature_versions::FeatureVersions;
 use crate::functions;
 use crate::policy::analyze::read_statistics;
-use crate::policy::modules;
+use crate::policy::{automerge, modules};
 use crate::runtime::callbacks::missing_function;
 use crate::runtime::internal::{INTERNAL_PREFIX, reload_schema};
 use crate::runtime::limits::MAX_VALUE_BYTES;
@@ -51,7 +52,7 @@ impl Database {
     pub fn adopt(dir: &Path, file: &Path) -> Result<()> {
         let files = Files::prepare(dir)?;
         let cancel = Cancel::new();
-        content(dir, file, &files.main, &cancel)?;
+        content(dir, file, &files.main, FeatureVersions::default().newest, &cancel)?;
         on_copy(&files.main, &cancel, prepare_to_check, |conn| {
             internal::run(conn, "BEGIN")?;
             Applied::create(conn)?;
@@ -65,12 +66,19 @@ impl Database {
 }
 
 /// Rewrites `file` as a replica into `main`, which is empty or missing. Validates the schema in a
-/// new folder in `dir`. A file that is not a database is run as SQL text.
+/// new folder in `dir`, by the rules of `feature_version`. A file that is not a database is run
+/// as SQL text.
 ///
 /// # Errors
 /// `Config` (`CONFIG_LOAD`) if the file is unreadable or corrupt; the error of a schema statement
 /// that cannot be replicated; cancellation; disk errors.
-pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<()> {
+pub fn content(
+    dir: &Path,
+    file: &Path,
+    main: &Path,
+    feature_version: u32,
+    cancel: &Cancel,
+) -> Result<()> {
     // SQLite compiles parts of the schema while copying it.
     with_deep_stack(|| {
         let refused = |e: Error| match cancel.reason() {
@@ -88,7 +96,8 @@ pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<
             .map_err(error::internal)?;
         let objects = objects(&source, file, refused)?;
         // Validate first: a refused schema could stall or crash the later steps.
-        validate_schema(&dir.join("validation"), objects).map_err(|e| e.context(file.display()))?;
+        validate_schema(&dir.join("validation"), feature_version, objects)
+            .map_err(|e| e.context(file.display()))?;
         rewrite(&source, file, main, refused)?;
         drop(source);
         check_can_open(main, cancel).map_err(refused)?;
@@ -96,6 +105,7 @@ pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<
         on_copy(main, cancel, prepare_to_check, |conn| {
             set_journal_mode(conn, "delete")?;
             reindex(conn).map_err(refused)?;
+            automerge::clear_stored(conn).map_err(refused)?;
             check(conn, file)
         })
     })
@@ -309,10 +319,16 @@ fn check_rows(conn: &Connection, file: &Path) -> Result<()> {
 }
 
 /// Creates all objects in an empty database.
-fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
+fn validate_schema(
+    dir: &Path,
+    feature_version: u32,
+    objects: Vec<(String, String, String)>,
+) -> Result<()> {
     files::create_dir_all(dir).map_err(|e| disk_error("create", dir, e))?;
     let (database, mut writer) = Database::open(dir)?;
-    let mut index = 0;
+    let kind = EntryKind::FeatureVersion(feature_version.min(FeatureVersions::default().newest));
+    writer.apply(vec![Entry { position: FIRST, kind }])?;
+    let mut index = FIRST.index;
     let mut run = |sql: String, steps: Vec<Step>| {
         index += 1;
         let command = Command {

@@ -19,6 +19,7 @@ use rusqlite::{Connection, OpenFlags, ffi};
 use crate::exec::bind::{BindError, bind};
 use crate::exec::diagnostics::check_memory;
 use crate::functions;
+use crate::policy::schema::virtual_tables;
 use crate::policy::{modules, pragmas};
 use crate::runtime::error::Failure;
 use crate::runtime::limits::{LIMITS, PROGRESS_INSTRUCTIONS};
@@ -213,7 +214,7 @@ fn is_redundant(conn: &Connection, sql: &str, error: &Error) -> Result<bool> {
     // obsolete statistics, and clear the sequences even if no table has one.
     Ok(match begins_with(sql, &["INSERT"]) {
         true if table.starts_with("sqlite_stat") => true,
-        true => virtual_tables(conn)?.iter().any(|name| *name == *table),
+        true => virtual_tables(conn)?.iter().any(|(name, _)| *name == *table),
         false => table == "sqlite_sequence",
     })
 }
@@ -221,17 +222,12 @@ fn is_redundant(conn: &Connection, sql: &str, error: &Error) -> Result<bool> {
 /// Checks that the schema loads, and that each virtual table has its shadow tables.
 fn check_virtual_tables(conn: &Connection) -> Result<()> {
     internal::batch(conn, "PRAGMA writable_schema = RESET")?;
-    for name in virtual_tables(conn)? {
+    for (name, _) in virtual_tables(conn)? {
         match internal::parse(conn, &format!("PRAGMA main.table_info({})", quote(&name))) {
-            // The import refuses it, with advice.
+            // The import refuses it.
             Err(e) if e.message().starts_with("no such module") => {}
             result => result.map_err(|e| e.context(format_args!("table {name}")))?,
         }
     }
     Ok(())
-}
-
-fn virtual_tables(conn: &Connection) -> Result<Vec<String>> {
-    let sql = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
-    internal::with(conn, sql, |s| s.query_map([], |row| row.get(0))?.collect())
 }

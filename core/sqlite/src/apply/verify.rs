@@ -63,7 +63,10 @@ impl Writer {
         entries: &[Entry],
         write: &mut MutexGuard<'_, ()>,
     ) -> Result<usize> {
-        let switch = entries.iter().position(|e| matches!(e.kind, EntryKind::Engine { .. }));
+        // After a rollback, earlier entries would find statements cached under the later rules.
+        let switch = entries.iter().position(|e| {
+            matches!(e.kind, EntryKind::Engine { .. } | EntryKind::FeatureVersion(_))
+        });
         let entries = &entries[..switch.map_or(entries.len(), |at| at + 1)];
         if !self.shared.digests.is_foreign(&self.applied) {
             return Ok(entries.len());

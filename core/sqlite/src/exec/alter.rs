@@ -12,9 +12,10 @@ use rusqlite::Connection;
 
 use crate::exec::compile::compile;
 use crate::policy::alter_cost::Cost;
-use crate::policy::authorizer;
 use crate::policy::authorizer::UserStatement;
+use crate::policy::refusals::sqlite_error;
 use crate::policy::request::Role;
+use crate::policy::{authorizer, schema};
 use crate::runtime::callbacks::missing_function;
 use crate::runtime::error::{Failure, is_deterministic};
 use crate::runtime::{budget, internal};
@@ -82,12 +83,18 @@ pub(crate) fn check_added(
     Ok(())
 }
 
-/// Refuses to rename a full-text index if it would become unusable or be renamed only in part.
+/// Refuses to rename a virtual table if it would become unusable or be renamed only in part.
 ///
 /// # Errors
 /// `Forbidden`.
 pub(crate) fn check_index(conn: &Connection, sql: &str) -> Result<(), Failure> {
     let Some(Alter { change: Change::Table(name), table }) = Alter::of(sql) else { return Ok(()) };
+    let tables = schema::virtual_tables(conn).map_err(Failure::Node)?;
+    if tables.iter().any(|(name, module)| module == "vec0" && name.eq_ignore_ascii_case(&table)) {
+        return Err(Failure::Statement(sqlite_error(format!(
+            "sqlite-vec cannot rename {table}: create a new vec0 table and copy the rows"
+        ))));
+    }
     let is_column = "SELECT 1 FROM sqlite_schema AS t, pragma_table_xinfo(t.name) AS c \
                      WHERE t.name = ?1 COLLATE NOCASE AND t.rootpage = 0 AND t.sql LIKE '%fts5%' \
                      AND (c.name = ?2 COLLATE NOCASE AND c.hidden = 0 OR lower(?2) IN ('rank', 'rowid'))";

@@ -1,7 +1,7 @@
 //! Compiles statements within limits, with the same outcome on every node regardless of its caches.
 
 use quorumlite_base::error::{Error, ErrorKind};
-use rusqlite::{CachedStatement, Connection};
+use rusqlite::{CachedStatement, Connection, ffi};
 
 use crate::exec::diagnostics::{check_memory, explain};
 use crate::policy::analyze;
@@ -80,17 +80,31 @@ pub(crate) fn roll_back_to(conn: &Connection, sql: &str) -> quorumlite_base::err
 /// Flushes the pending writes of virtual tables. At the next savepoint or COMMIT, an error could
 /// not be attributed to a command.
 pub(crate) fn flush_virtual_tables(conn: &Connection) -> Result<(), Failure> {
+    begin_flush(conn)?;
+    // FTS5 keeps counting rows without tokens until a rollback. Nothing is pending now.
+    internal::run(conn, "ROLLBACK TO quorumlite_flush").map_err(Failure::Node)?;
+    internal::run(conn, "RELEASE quorumlite_flush").map_err(Failure::Node)
+}
+
+/// As [`flush_virtual_tables`] without the rollback, which reloads a changed schema.
+pub(crate) fn flush_pending_writes(conn: &Connection) -> Result<(), Failure> {
+    begin_flush(conn)?;
+    internal::run(conn, "RELEASE quorumlite_flush").map_err(Failure::Node)
+}
+
+fn begin_flush(conn: &Connection) -> Result<(), Failure> {
     let user = UserStatement::begin("");
     user.pause();
     let mut statement = conn
         .prepare_cached("/* quorumlite */ SAVEPOINT quorumlite_flush")
         .map_err(|error| Failure::Node(error::internal(error)))?;
     let _memory_limit = MemoryLimit::running(true);
+    // FTS4 flushes with an INSERT, which resets the last rowid.
+    let rowid = conn.last_insert_rowid();
     statement.raw_execute().map_err(|error| explain(&user, error))?;
-    check_memory()?;
-    // FTS5 keeps counting rows without tokens until a rollback. Nothing is pending now.
-    internal::run(conn, "ROLLBACK TO quorumlite_flush").map_err(Failure::Node)?;
-    internal::run(conn, "RELEASE quorumlite_flush").map_err(Failure::Node)
+    // SAFETY: the handle is open.
+    unsafe { ffi::sqlite3_set_last_insert_rowid(conn.handle(), rowid) };
+    check_memory()
 }
 
 /// The cost of loading one table, index, view or trigger, in steps.

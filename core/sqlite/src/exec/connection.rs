@@ -12,7 +12,7 @@ use rusqlite::{Connection, OpenFlags, ffi};
 
 use crate::exec::rowids;
 use crate::functions;
-use crate::functions::{count, counters, full_text, patterns, substring};
+use crate::functions::{count, counters, full_text, patterns, substring, vectors};
 use crate::policy::request::Role;
 use crate::policy::{authorizer, catalog, modules, planner};
 use crate::runtime::error::bad_image;
@@ -124,6 +124,7 @@ fn make_deterministic(
     patterns::install(conn)?;
     substring::install(conn)?;
     count::install(conn)?;
+    vectors::charge_searches(conn)?;
     rowids::install_update_hook(conn);
     budget::install(conn, should_stop)?;
     authorizer::install(conn, Role::Writer)?;
@@ -305,6 +306,8 @@ fn open_lazily(
 /// # Errors
 /// An SQLite error, which may mean that the file is corrupt.
 pub(crate) fn prepare_to_check(conn: &Connection) -> Result<()> {
+    // Indexes and generated columns may call our functions.
+    functions::install(conn)?;
     // SAFETY: the handle is that of the connection just opened; NULL means all modules.
     let rc = unsafe { ffi::sqlite3_drop_modules(conn.handle(), ptr::null_mut()) };
     if rc != ffi::SQLITE_OK {
@@ -313,8 +316,6 @@ pub(crate) fn prepare_to_check(conn: &Connection) -> Result<()> {
     // Leave the database and its WAL unchanged.
     conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
         .map_err(error::internal)?;
-    // Indexes and generated columns may call our functions.
-    functions::install(conn)?;
     // Check only pages: a healthy replica may have a failing CHECK or an outdated full-text index.
     conn.execute_batch(
         "PRAGMA trusted_schema = OFF; PRAGMA ignore_check_constraints = ON;

@@ -27,7 +27,7 @@ use crate::runtime::internal::reload_schema;
 use crate::runtime::limits::CACHED_SQL;
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::stack::with_deep_stack;
-use crate::runtime::{budget, context, error, memory};
+use crate::runtime::{budget, context, error, hidden_failures, memory};
 use crate::sql::{first_keyword, trim};
 use crate::vfs::temporary::TemporaryFiles;
 
@@ -203,6 +203,7 @@ pub(crate) fn step_each<'conn>(
         fts_state::begin(conn, &user)?;
         Budget::reset_steps(&prepared);
     }
+    let _failures = hidden_failures::watch();
     user.step();
 
     let mut cursor = prepared.raw_query();

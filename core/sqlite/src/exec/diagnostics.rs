@@ -10,7 +10,7 @@ use crate::runtime::active_read::ActiveRead;
 use crate::runtime::budget::{Budget, too_long};
 use crate::runtime::error::Failure;
 use crate::runtime::limits::{COMMAND_RESULT_LIMIT, RESULT_LIMIT};
-use crate::runtime::{allocator, command_context, context, error, limits, memory};
+use crate::runtime::{allocator, command_context, context, error, hidden_failures, limits, memory};
 use crate::vfs::{disk, disk_full};
 
 /// Finds the actual cause of an SQLite error.
@@ -21,7 +21,17 @@ pub(crate) fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
     if let Err(ended) = check_not_aborted() {
         return ended;
     }
-    match error::failure(error) {
+    let failure = error::failure(error);
+    if matches!(failure, Failure::Statement(_)) && context::has_added_modules() {
+        // sqlite-vec replaces the cause with an error of its own.
+        if let Some(code) = hidden_failures::cause() {
+            return of_code(code);
+        }
+        if let Err(limit) = check_memory() {
+            return limit;
+        }
+    }
+    match failure {
         Failure::Node(e)
             if matches!(e.code(), "SQLITE_INTERRUPT" | "SQLITE_NOMEM" | "SQLITE_IOERR_NOMEM")
                 && Budget::is_spent() =>
@@ -62,12 +72,19 @@ pub(crate) fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
     }
 }
 
-/// Fails a statement that was refused memory, even if SQLite continued: it may have skipped work.
+/// Fails a statement that exceeded a limit or had a local failure, even if SQLite continued: it may
+/// have skipped work.
 pub(crate) fn check_memory() -> Result<(), Failure> {
     check_not_aborted()?;
+    if let Some(code) = hidden_failures::recorded() {
+        return Err(of_code(code));
+    }
     match memory::was_refused() {
         true if Budget::is_spent() => Err(Failure::Statement(too_long())),
         true => Err(Failure::Statement(too_much_memory())),
+        false if Budget::is_spent() && context::has_added_modules() => {
+            Err(Failure::Statement(too_long()))
+        }
         false => Ok(()),
     }
 }
@@ -77,8 +94,11 @@ pub(crate) fn check_not_aborted() -> Result<(), Failure> {
     if !ActiveRead::was_aborted() {
         return Ok(());
     }
-    let interrupt = ffi::Error::new(ffi::SQLITE_INTERRUPT);
-    Err(error::failure(rusqlite::Error::SqliteFailure(interrupt, None)))
+    Err(of_code(ffi::SQLITE_INTERRUPT))
+}
+
+fn of_code(code: i32) -> Failure {
+    error::failure(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None))
 }
 
 /// The maximum size of the current read's result, in bytes.

@@ -13,7 +13,7 @@ use crate::exec::plain_dml::is_plain_dml;
 use crate::exec::rowids::RowidWatch;
 use crate::exec::{compile, directives, foreign_keys};
 use crate::policy::request::Role;
-use crate::policy::{analyze, modules, refusals};
+use crate::policy::{analyze, automerge, modules, refusals};
 use crate::runtime::error::Failure;
 use crate::runtime::limits::{COMMAND_RESULT_LIMIT, RESULT_LIMIT};
 use crate::runtime::stack::{with_deep_stack, with_stack};
@@ -55,10 +55,16 @@ pub(crate) fn run_reusing<'conn>(
     if !is_plain_dml && let Some(outcome) = run_pseudo_pragma(conn, statement, result_limit) {
         return outcome;
     }
+    if !is_plain_dml && begins_with(&statement.sql, &["ALTER"]) && context::has_added_modules() {
+        // ALTER reconnects virtual tables. A replaced FTS4 connection would flush only at COMMIT.
+        compile::flush_pending_writes(conn)?;
+    }
     let total_before = conn.total_changes();
     let rowid_before = conn.last_insert_rowid();
     let watch = RowidWatch::begin(rowid_before);
     let result = step_all(conn, statement, Role::Writer, result_limit, held);
+    let undone = automerge::undo(conn).map_err(Failure::Node);
+    let result = if matches!(result, Err(Failure::Node(_))) { result } else { undone.and(result) };
     if !is_plain_dml {
         analyze::flush_if_schema_changed(conn, statement);
     }

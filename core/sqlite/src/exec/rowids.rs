@@ -1,10 +1,11 @@
 //! [`RowidWatch`]: which rowids a statement writes.
 
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ptr;
 
 use rusqlite::{Connection, ffi};
 
+use crate::policy::automerge;
 use crate::runtime::context;
 
 /// What the update hook saw since the watch began.
@@ -29,7 +30,7 @@ impl RowidWatch {
 }
 
 /// Makes the write connection report the rowids that it writes. This avoids rusqlite's hook, since
-/// it runs for each row and needs no names.
+/// it runs for each row and rarely needs a name.
 pub(crate) fn install_update_hook(conn: &Connection) {
     // SAFETY: the handle is open, and the hook has no user data.
     unsafe { ffi::sqlite3_update_hook(conn.handle(), Some(on_update), ptr::null_mut()) };
@@ -39,11 +40,15 @@ unsafe extern "C" fn on_update(
     _: *mut c_void,
     operation: c_int,
     _: *const c_char,
-    _: *const c_char,
+    table: *const c_char,
     rowid: ffi::sqlite3_int64,
 ) {
     if operation == ffi::SQLITE_INSERT && rowid == context::with(|c| c.watched_rowid.get()).0 {
         context::with(|c| c.watched_rowid.set((rowid, true)));
+    }
+    if rowid == automerge::ROWID && operation == ffi::SQLITE_INSERT {
+        // SAFETY: SQLite passes a C string that is valid during this call.
+        automerge::note_write(unsafe { CStr::from_ptr(table) });
     }
     if rowid == i64::MAX && operation != ffi::SQLITE_DELETE {
         context::with(|c| c.wrote_max_rowid.set(true));

@@ -9,7 +9,7 @@ use crate::feeds::record::{Column, Layout, header};
 use crate::policy::modules::creates_virtual_table;
 use crate::runtime::internal;
 use crate::runtime::internal::INTERNAL_PREFIX;
-use crate::sql::{mentions, quote, starts_with, tokens, unquote};
+use crate::sql::{mentions, module_of, quote, shadow_tables, starts_with};
 
 /// In the order in which objects can be created.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,16 +43,6 @@ impl Object {
     pub(super) fn is_virtual(&self) -> bool {
         creates_virtual_table(&self.sql)
     }
-
-    /// The name suffixes of a virtual table's shadow tables.
-    fn shadow_suffixes(&self) -> &'static [&'static str] {
-        let module = tokens(&self.sql).skip_while(|t| !t.eq_ignore_ascii_case("USING")).nth(1);
-        match unquote(module.unwrap_or_default()).to_ascii_lowercase().as_str() {
-            "fts5" => &["config", "content", "data", "docsize", "idx"],
-            "rtree" | "rtree_i32" => &["node", "parent", "rowid"],
-            _ => &[],
-        }
-    }
 }
 
 #[derive(Default)]
@@ -73,8 +63,8 @@ impl Schema {
             internal::with(conn, sql, |s| s.query_map([], object)?.collect())?;
         let mut shadows = BTreeMap::new();
         for table in objects.iter().filter(|object| object.is_virtual()) {
-            for suffix in table.shadow_suffixes() {
-                shadows.insert(format!("{}_{suffix}", table.name), table.name.clone());
+            for shadow in shadow_tables(&table.name, &module_of(&table.sql)) {
+                shadows.insert(shadow, table.name.clone());
             }
         }
         objects.retain(|Object { table, .. }| {

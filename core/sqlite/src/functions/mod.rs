@@ -15,6 +15,7 @@ pub(crate) mod json_patch;
 pub(crate) mod math;
 pub(crate) mod nested;
 pub(crate) mod patterns;
+pub(crate) mod percentile;
 mod random;
 mod raw_call;
 pub(crate) mod regexp;
@@ -23,6 +24,7 @@ pub(crate) mod substring;
 pub(crate) mod temporal;
 pub(crate) mod texts;
 pub(crate) mod variance;
+pub(crate) mod vectors;
 pub(crate) mod zones;
 
 pub(crate) use random::install_seeded_random;
@@ -30,6 +32,13 @@ use rusqlite::Connection;
 
 /// Registers the functions that every connection has.
 pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
+    install_first_version(conn)?;
+    percentile::install(conn)?;
+    vectors::install(conn)
+}
+
+/// Registers the functions of the first feature version, which all members must share.
+pub(crate) fn install_first_version(conn: &Connection) -> quorumlite_base::error::Result<()> {
     random::install(conn)?;
     strings::install(conn)?;
     json_patch::install(conn)?;

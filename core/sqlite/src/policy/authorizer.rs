@@ -9,7 +9,7 @@ use std::ffi::{CStr, c_char, c_int, c_void};
 use quorumlite_base::error::{Error, Result};
 use rusqlite::{Connection, ffi};
 
-use crate::functions::nested;
+use crate::functions::{nested, percentile, vectors};
 use crate::policy::compile_cost::CompileCost;
 use crate::policy::refusals::{
     Denial, attach_denial, internal_table_denial, temp, transaction_control_denial, write_denial,
@@ -19,8 +19,8 @@ use crate::policy::{catalog, pragmas, table_access};
 use crate::runtime::callback_registry::Action;
 use crate::runtime::context::{CallbackScope, Scoped, Stage, StatementKind};
 use crate::runtime::internal::INTERNAL_PREFIX;
-use crate::runtime::{context, error};
-use crate::sql::{identifier, is_one_of, starts_with, tokens};
+use crate::runtime::{budget, context, error, memory};
+use crate::sql::{holds_vectors, identifier, is_one_of, starts_with, tokens};
 
 /// While this guard is alive, the authorizer checks what this thread compiles.
 pub(crate) struct UserStatement {
@@ -158,6 +158,13 @@ pub(crate) fn authorize(role: Role, code: c_int, names: [Option<&CStr>; 4]) -> c
     if code == ffi::SQLITE_ANALYZE && starts_with(&request.first, INTERNAL_PREFIX) {
         return ffi::SQLITE_IGNORE;
     }
+    if (code, stage) == (ffi::SQLITE_READ, Stage::Step)
+        && vectors::starts_search(&request.first, request.second.as_deref().unwrap_or_default())
+        && context::has_added_modules()
+        && !memory::begin_search()
+    {
+        return ffi::SQLITE_DENY;
+    }
     if role == Role::Writer {
         context::with(|c| c.observations.borrow_mut().get_or_insert_default().note(&request));
         table_access::note(code, &request.first);
@@ -193,6 +200,9 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
         && let Some(verdict) = temporary_schema(request)
     {
         return verdict;
+    }
+    if role == Role::Writer && context::has_added_modules() {
+        shadow_table(stage, request)?;
     }
     match request.code {
         ffi::SQLITE_SELECT | ffi::SQLITE_RECURSIVE => Ok(()),
@@ -272,6 +282,29 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
     }
 }
 
+/// The rules for shadow tables that SQLite's defensive mode does not cover.
+fn shadow_table(stage: Stage, request: &Request<'_>) -> Result<(), Denial> {
+    let table = match request.code {
+        ffi::SQLITE_INSERT | ffi::SQLITE_UPDATE | ffi::SQLITE_DELETE => &*request.first,
+        ffi::SQLITE_ALTER_TABLE => request.second.as_deref().unwrap_or_default(),
+        // FTS3 creates this table on demand, but only DDL may change the schema.
+        ffi::SQLITE_CREATE_TABLE
+            if statement_is(StatementKind::Dml) && request.first.ends_with("_stat") =>
+        {
+            // The index may have enabled `automerge` already. This forces a full rollback.
+            budget::mark_near_limit();
+            let advice = "an fts3 table has no merge and automerge commands: use optimize, or fts4";
+            return Err(Denial("SQLITE_ERROR", advice.into()));
+        }
+        _ => return Ok(()),
+    };
+    // sqlite-vec does not declare these as shadow tables.
+    if stage == Stage::Prepare && holds_vectors(table) {
+        return Err(Denial("SQLITE_ERROR", format!("table {table} may not be modified")));
+    }
+    Ok(())
+}
+
 /// The rules for a session's temporary schema. `None` for unrelated requests.
 fn temporary_schema(request: &Request<'_>) -> Option<Result<(), Denial>> {
     let is_temporary = request.database.as_deref() == Some("temp");
@@ -308,6 +341,7 @@ pub(crate) fn check_new_table(name: &str) -> Result<(), Error> {
 /// Checks the name of a new table or view.
 fn new_table(name: &str) -> Result<(), Denial> {
     let is_function = is_one_of(name, &["json_each", "json_tree", "jsonb_each", "jsonb_tree"])
+        || name.eq_ignore_ascii_case("vec_each") && context::has_added_modules()
         || name.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("pragma_"));
     if is_function {
         return Err(Denial(
@@ -359,6 +393,9 @@ fn read(role: Role, request: &Request<'_>, table: &str, column: &str) -> Result<
         return Ok(());
     }
     user_table(table)?;
+    if table == "vec_each" && !context::has_added_modules() {
+        return Err(Denial::no_such("table", table));
+    }
     let is_root_page = column.eq_ignore_ascii_case("rootpage") && is_one_of(table, SCHEMA_TABLES);
     if is_root_page && (request.on_behalf || !statement_is(StatementKind::Drop)) {
         return Err(Denial(
@@ -403,7 +440,7 @@ pub(crate) fn local_function(sql: &str) -> Option<Error> {
             && !part[0].eq_ignore_ascii_case("REFERENCES");
         identifier(part[1]).filter(|_| is_call)
     });
-    let name = called.find(|name| is_one_of(name, LOCAL_FUNCTIONS))?;
+    let name = called.find(|name| is_one_of(name, LOCAL_FUNCTIONS) || is_too_new(name))?;
     function(Role::Writer, &name).err().map(Denial::into_error)
 }
 
@@ -420,7 +457,16 @@ const LOCAL_FUNCTIONS: &[&str] = &[
     "fts5_source_id",
 ];
 
+/// Whether members of the active feature version may lack the function.
+fn is_too_new(name: &str) -> bool {
+    !context::has_added_modules()
+        && (is_one_of(name, percentile::NAMES) || is_one_of(name, vectors::NAMES))
+}
+
 fn function(role: Role, name: &str) -> Result<(), Denial> {
+    if is_too_new(name) {
+        return Err(Denial::no_such("function", name));
+    }
     if name.eq_ignore_ascii_case("load_extension") {
         return Err(Denial(
             "FORBIDDEN_FUNCTION",
@@ -452,26 +498,22 @@ fn function(role: Role, name: &str) -> Result<(), Denial> {
 /// The modules that store their content in ordinary tables, or read a module that does.
 const MODULES: &[&str] = &["fts5", "fts5vocab", "rtree", "rtree_i32"];
 
-/// FTS3 and FTS4 merge at commit, which differs between nodes, and accept pointers as BLOBs.
-const OLD_FULL_TEXT: &[&str] = &["fts3", "fts4", "fts4aux", "fts3tokenize"];
+/// See [`context::has_added_modules`].
+const ADDED_MODULES: &[&str] = &["fts3", "fts4", "fts4aux", "vec0"];
 
 fn module(name: &str) -> Result<(), Denial> {
-    if is_one_of(name, MODULES) {
-        return Ok(());
-    }
-    if is_one_of(name, OLD_FULL_TEXT) {
-        return Err(Denial(
+    match context::has_added_modules() {
+        _ if is_one_of(name, MODULES) => Ok(()),
+        true if is_one_of(name, ADDED_MODULES) => Ok(()),
+        true => Err(Denial::no_such("module", name)),
+        false => Err(Denial(
             "FORBIDDEN_MODULE",
             format!(
-                "{name} cannot be replicated: what it merges depends on each node's own \
-                 transactions. Use fts5, which has the same MATCH, snippet() and more"
+                "no such module: {name}. Below feature version 9 there are only fts5 and rtree: \
+                 upgrade all members for fts4 and vec0"
             ),
-        ));
+        )),
     }
-    Err(Denial(
-        "FORBIDDEN_MODULE",
-        format!("virtual tables of module {name} are not replicated: use fts5 or rtree"),
-    ))
 }
 
 /// The suffix of the table that a full-text index reads when it connects.

@@ -4,6 +4,7 @@
 pub(crate) mod alter_cost;
 pub(crate) mod analyze;
 pub(crate) mod authorizer;
+pub(crate) mod automerge;
 pub(crate) mod catalog;
 pub(crate) mod column_names;
 pub(crate) mod compile_cost;

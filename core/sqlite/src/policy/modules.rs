@@ -1,4 +1,4 @@
-//! Restricts connections to SQLite's own virtual table modules and collations, removing those added
+//! Restricts connections to the built-in virtual table modules and collations, removing those added
 //! by `sqlite3_auto_extension()`.
 
 use std::collections::HashSet;
@@ -16,7 +16,18 @@ use crate::sql::{after_blanks, first_keyword, has_keyword, identifier, tokens};
 
 /// The allowed modules. SQLite registers `json_each` and similar tables, and table-valued pragmas,
 /// on first use.
-const ALLOWED_MODULES: [&CStr; 5] = [c"fts5", c"fts5vocab", c"rtree", c"rtree_i32", c"dbstat"];
+const ALLOWED_MODULES: [&CStr; 10] = [
+    c"fts3",
+    c"fts4",
+    c"fts4aux",
+    c"fts5",
+    c"fts5vocab",
+    c"rtree",
+    c"rtree_i32",
+    c"dbstat",
+    c"vec0",
+    c"vec_each",
+];
 
 /// The built-in collations (<https://www.sqlite.org/datatype3.html#collation>).
 const COLLATIONS: [&str; 3] = ["BINARY", "NOCASE", "RTRIM"];

@@ -10,7 +10,15 @@ pub(crate) struct Denial(pub(crate) &'static str, pub(crate) String);
 
 impl Denial {
     pub(crate) fn into_error(self) -> Error {
-        Error::new(ErrorKind::Forbidden, self.0, self.1)
+        match self.0 {
+            "SQLITE_ERROR" => sqlite_error(self.1),
+            code => Error::new(ErrorKind::Forbidden, code, self.1),
+        }
+    }
+
+    /// SQLite's error for a missing feature, by which libraries detect what they can use.
+    pub(crate) fn no_such(kind: &str, name: &str) -> Denial {
+        Denial("SQLITE_ERROR", format!("no such {kind}: {name}"))
     }
 }
 

@@ -4,6 +4,15 @@ use quorumlite_base::error::Result;
 use rusqlite::Connection;
 
 use crate::runtime::internal;
+use crate::sql::module_of;
+
+/// The name and lower-case module of each virtual table.
+pub(crate) fn virtual_tables(conn: &Connection) -> Result<Vec<(String, String)>> {
+    let all = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
+    internal::with(conn, all, |s| {
+        s.query_map([], |row| Ok((row.get(0)?, module_of(row.get_ref(1)?.as_str()?))))?.collect()
+    })
+}
 
 /// Whether there are virtual tables, not counting eponymous ones.
 pub(crate) fn has_virtual_tables(conn: &Connection) -> Result<bool> {

@@ -7,17 +7,28 @@ use memchr::memmem;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::{Connection, OptionalExtension};
 
+use crate::policy::schema;
 use crate::runtime::internal;
-use crate::sql::first_keyword;
+use crate::sql::{first_keyword, shadow_tables};
 
-/// The suffixes of shadow table names (xShadowName of FTS5 and R*Tree).
-const SUFFIXES: [&str; 8] =
-    ["_config", "_content", "_data", "_docsize", "_idx", "_node", "_parent", "_rowid"];
-const SHADOWS: &str = "WITH shadow(name) AS MATERIALIZED (
-    SELECT v.name || s.column1
-    FROM sqlite_schema AS v, (VALUES ('_config'), ('_content'), ('_data'), ('_docsize'), ('_idx'),
-                              ('_node'), ('_parent'), ('_rowid')) AS s
-    WHERE v.type = 'table' AND v.rootpage = 0)";
+/// The suffix of every shadow table contains one of these.
+const SUFFIXES: [&str; 15] = [
+    "_auxiliary",
+    "_chunks",
+    "_config",
+    "_content",
+    "_data",
+    "_docsize",
+    "_idx",
+    "_info",
+    "_metadata",
+    "_node",
+    "_parent",
+    "_rowid",
+    "_segdir",
+    "_segments",
+    "_stat",
+];
 
 /// Finds virtual tables whose shadow tables would have reserved names.
 const TAKEN: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0
@@ -41,8 +52,17 @@ pub(crate) fn may_affect(sql: &str) -> bool {
 /// # Errors
 /// A local failure. A refusal is returned as `Some`.
 pub(crate) fn check(conn: &Connection) -> Result<Option<Error>> {
-    let virtual_tables = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
-    if !internal::with(conn, virtual_tables, |s| s.exists([]))? {
+    let mut shadows = Vec::new();
+    for (table, module) in schema::virtual_tables(conn)? {
+        let modules = match &*module {
+            // Since the first feature version, these reserve each other's names too.
+            "fts5" | "fts5vocab" | "rtree" | "rtree_i32" => vec!["fts5", "rtree"],
+            other => vec![other],
+        };
+        let names = modules.iter().flat_map(|module| shadow_tables(&table, module));
+        shadows.extend(names.map(|name| json_string(&name)));
+    }
+    if shadows.is_empty() {
         return Ok(None);
     }
     let taken: Option<String> =
@@ -57,8 +77,7 @@ pub(crate) fn check(conn: &Connection) -> Result<Option<Error>> {
             ),
         )));
     }
-    let sql = format!(
-        "{SHADOWS}
+    let sql = "WITH shadow(name) AS MATERIALIZED (SELECT value FROM json_each(?1))
          SELECT o.type || ' ' || o.name, s.name FROM sqlite_schema AS o, shadow AS s
          WHERE o.type IN ('index', 'trigger') AND o.sql IS NOT NULL
            AND o.tbl_name = s.name COLLATE NOCASE
@@ -66,10 +85,10 @@ pub(crate) fn check(conn: &Connection) -> Result<Option<Error>> {
          SELECT 'foreign key of ' || t.name, s.name
          FROM sqlite_schema AS t, pragma_foreign_key_list(t.name) AS f, shadow AS s
          WHERE t.type = 'table' AND t.rootpage > 0 AND t.sql LIKE '%references%' AND f.\"table\" = s.name COLLATE NOCASE
-         LIMIT 1"
-    );
-    let found: Option<(String, String)> = internal::with(conn, &sql, |s| {
-        s.query_row([], |row| Ok((row.get(0)?, row.get(1)?))).optional()
+         LIMIT 1";
+    let shadows = format!("[{}]", shadows.join(","));
+    let found: Option<(String, String)> = internal::with(conn, sql, |s| {
+        s.query_row([shadows], |row| Ok((row.get(0)?, row.get(1)?))).optional()
     })?;
     Ok(found.map(|(what, table)| {
         Error::new(
@@ -81,4 +100,9 @@ pub(crate) fn check(conn: &Connection) -> Result<Option<Error>> {
             ),
         )
     }))
+}
+
+/// SQLite accepts control characters in a JSON string without escapes.
+fn json_string(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }

@@ -23,6 +23,7 @@ use crate::read::reader::Reader;
 use crate::read::temporary::tables::TemporaryRegistry;
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::error;
+use crate::runtime::hidden_failures::note_stop;
 use crate::runtime::limits::PROGRESS_INSTRUCTIONS;
 use crate::state::settings::Switches;
 use crate::storage::health::Health;
@@ -151,7 +152,8 @@ impl Shared {
         drop(opening);
         self.check_names()?;
         let interrupt = self.interrupt.clone();
-        let should_stop = move || interrupt.load(Ordering::Relaxed) || ActiveRead::should_stop();
+        let should_stop =
+            move || note_stop(interrupt.load(Ordering::Relaxed) || ActiveRead::should_stop());
         conn.progress_handler(PROGRESS_INSTRUCTIONS, Some(should_stop)).map_err(error::internal)?;
         let handle = Arc::new(conn.get_interrupt_handle());
         Ok(Reader {

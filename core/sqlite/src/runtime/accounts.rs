@@ -3,6 +3,8 @@
 use std::ffi::c_int;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use crate::runtime::context;
+
 /// A range of allocation sizes, and the total bytes of them that a statement may hold.
 struct SizeClass {
     below: c_int,
@@ -42,6 +44,12 @@ const FREE_SMALL_BYTES: i64 = 1 << 20;
 /// enough stack never to reach it.
 pub(crate) const STACK_LEFT: usize = 256 << 10;
 
+/// sqlite-vec does not handle every failed allocation. So a statement that has to stop may still
+/// allocate this many bytes, which lasts until the progress handler ends it.
+const OVERDRAFT_BYTES: i64 = 64 << 20;
+/// The largest allocation of an overdraft, apart from a search's buffer: a vector parsed from JSON.
+const MAX_OVERDRAFT_ALLOCATION: c_int = 1 << 20;
+
 /// The account ID of untracked allocations.
 pub(crate) const UNTRACKED: u32 = 0;
 
@@ -55,6 +63,10 @@ pub(crate) struct Account {
     /// The peak of `held` during the last statement.
     pub(crate) peak: [i64; SIZE_CLASSES.len()],
     pub(crate) refused: bool,
+    /// See [`OVERDRAFT_BYTES`].
+    pub(crate) overdrawn: i64,
+    /// The largest allocation since the statement last started a vector search.
+    pub(crate) search_buffer: Option<c_int>,
     /// See [`STACK_LEFT`].
     pub(crate) stack_left: usize,
     /// Multiplies the limit of the class that holds row lists.
@@ -68,6 +80,8 @@ impl Account {
         held: [0; SIZE_CLASSES.len()],
         peak: [0; SIZE_CLASSES.len()],
         refused: false,
+        overdrawn: 0,
+        search_buffer: None,
         stack_left: STACK_LEFT,
         row_list_factor: 1,
     };
@@ -79,6 +93,15 @@ impl Account {
 
     fn limit(&self, class: usize) -> i64 {
         SIZE_CLASSES[class].limit() * if class == ROW_LISTS { self.row_list_factor } else { 1 }
+    }
+
+    /// Whether a statement that has to stop still gets this allocation.
+    pub(crate) fn overdraw(&mut self, bytes: c_int) -> bool {
+        self.overdrawn += i64::from(bytes.clamp(MIN_COPY_BYTES, MAX_OVERDRAFT_ALLOCATION));
+        let may_be_buffer = self.search_buffer.is_some_and(|largest| bytes > largest);
+        (bytes <= MAX_OVERDRAFT_ALLOCATION || may_be_buffer)
+            && self.overdrawn <= OVERDRAFT_BYTES
+            && context::has_added_modules()
     }
 
     /// Whether usage was high enough that another node might exceed the limit.
@@ -159,7 +182,13 @@ impl Accounts {
                 };
         if !may_take {
             account.refused = true;
-            return None;
+            let may_overdraw = more <= account.limit(class) || account.search_buffer.is_some();
+            if !(may_overdraw && account.overdraw(bytes)) {
+                return None;
+            }
+        }
+        if let Some(largest) = &mut account.search_buffer {
+            *largest = bytes.max(*largest);
         }
         account.held[class] = more;
         Some(account.id)

@@ -18,7 +18,7 @@ use rusqlite::{Connection, Statement, StatementStatus};
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::context::{BudgetState, Scoped};
 use crate::runtime::limits::INSTRUCTIONS_PER_TICK;
-use crate::runtime::{context, error};
+use crate::runtime::{context, error, hidden_failures};
 
 /// The default budget of a command: several seconds.
 pub(crate) const DEFAULT_STEPS: u64 = 250_000_000;
@@ -40,7 +40,8 @@ pub(crate) fn install(
     conn: &mut Connection,
     mut should_stop: impl FnMut() -> bool + Send + 'static,
 ) -> quorumlite_base::error::Result<()> {
-    let should_stop = move || !charge(INSTRUCTIONS_PER_TICK as u64) || should_stop();
+    let should_stop =
+        move || !charge(INSTRUCTIONS_PER_TICK as u64) || hidden_failures::note_stop(should_stop());
     conn.progress_handler(INSTRUCTIONS_PER_TICK, Some(should_stop)).map_err(error::internal)
 }
 

@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::locale::ThreadLocale;
 use rusqlite::ffi;
 
 use crate::runtime::callback_registry::{Action, Authorization, forbidden_in_write};
@@ -72,6 +73,7 @@ pub(crate) fn invoke<T>(callback: impl FnOnce() -> Result<T>) -> rusqlite::Resul
     let failed = || rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_ERROR), None);
     let scope =
         CallbackScope::current().filter(|c| c.failure.borrow().is_none()).ok_or_else(failed)?;
+    let _locale = ThreadLocale::of_process();
     let panicked = |_| Err(callback_registry::failure("an application callback panicked"));
     catch_unwind(AssertUnwindSafe(callback)).unwrap_or_else(panicked).map_err(|error| {
         scope.fail(error);

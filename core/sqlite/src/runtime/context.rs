@@ -30,6 +30,7 @@ use quorumlite_base::error::Error;
 use quorumlite_base::host::write_back::PacedWriteBack;
 use rusqlite::ffi;
 
+use crate::feature_versions::COMPATIBILITY_FEATURE_VERSION;
 use crate::runtime::accounts::Accounts;
 use crate::runtime::callback_registry::CallbackRegistry;
 use crate::runtime::generator::Generator;
@@ -62,6 +63,8 @@ macro_rules! statement_context {
 statement_context! {
     // Inputs.
     command: Cell<Option<CommandState>> = Cell::new(None),
+    /// The feature version that governs a write. Reads have every feature of the build.
+    feature_version: Cell<u32> = Cell::new(u32::MAX),
     counters: Cell<Option<ChangeCounters>> = Cell::new(None),
     callbacks: Owned<Rc<CallbackScope>> = empty(),
     /// Temporary files are created next to this connection's database.
@@ -110,6 +113,8 @@ statement_context! {
     /// A rowid, and whether a row was inserted with it.
     watched_rowid: Cell<(i64, bool)> = Cell::new((0, false)),
     wrote_max_rowid: Cell<bool> = Cell::new(false),
+    /// See [`super::hidden_failures`]. `None` unless a user statement is running.
+    local_failure: Cell<Option<i32>> = Cell::new(None),
     out_of_memory: Cell<bool> = Cell::new(false),
     disk_full: Cell<bool> = Cell::new(false),
     transaction_disk_full: Cell<bool> = Cell::new(false),
@@ -131,6 +136,11 @@ const fn empty<T>() -> Owned<T> {
 #[inline]
 pub(crate) fn with<T>(f: impl FnOnce(&StatementContext) -> T) -> T {
     CONTEXT.with(f)
+}
+
+/// Whether the statement has FTS4, sqlite-vec and the percentile functions, and the rules for them.
+pub(crate) fn has_added_modules() -> bool {
+    with(|c| c.feature_version.get()) >= COMPATIBILITY_FEATURE_VERSION
 }
 
 /// Sets a field until the returned guard is dropped.
@@ -163,6 +173,8 @@ pub(crate) struct ThreadCache {
     pub(crate) last_classified: RefCell<(String, bool)>,
     /// The last write that passed the text checks unchanged.
     pub(crate) last_checked: RefCell<String>,
+    /// The full-text indexes whose `automerge` option the running write may have set.
+    pub(crate) automerging: RefCell<BTreeSet<String>>,
     /// The size of this thread's in-memory temporary files, which another thread may close.
     pub(crate) temp_bytes: Arc<AtomicU64>,
 }
@@ -174,6 +186,7 @@ impl ThreadCache {
             never_cancelled: Cancel::new(),
             last_classified: RefCell::default(),
             last_checked: RefCell::default(),
+            automerging: RefCell::default(),
             temp_bytes: Arc::default(),
         }
     }

@@ -25,10 +25,31 @@ const CANCELLABLE_FROM: c_int = 16 << 10;
 
 /// Charges an allocation to the active account and returns its ID, or `None` if it is refused.
 pub(crate) fn take(bytes: c_int) -> Option<u32> {
-    if bytes >= CANCELLABLE_FROM && has_ended(bytes) {
+    if bytes >= CANCELLABLE_FROM
+        && has_ended(bytes)
+        && with_account(|a| a.overdraw(bytes)) != Some(true)
+    {
         return None;
     }
     context::with(|c| c.accounts.borrow_mut().take(bytes, budget::charge_bytes))
+}
+
+fn with_account<T>(f: impl FnOnce(&mut Account) -> T) -> Option<T> {
+    context::with(|c| c.accounts.borrow_mut().current().map(f))
+}
+
+/// Records the start of a vector search. Returns false if the statement has to stop instead.
+pub(crate) fn begin_search() -> bool {
+    let begin = |account: &mut Account| {
+        account.search_buffer = Some(0);
+        account.overdrawn == 0
+    };
+    with_account(begin).unwrap_or(true)
+}
+
+/// The bytes in one chunk of the running vector search.
+pub(crate) fn search_buffer() -> Option<c_int> {
+    with_account(|account| account.search_buffer).flatten()
 }
 
 /// Whether the allocation belongs to a read that was cancelled or timed out.
@@ -129,6 +150,7 @@ impl MemoryLimit {
                 }
                 ActiveAccount::Command => {
                     accounts.command.refused = false;
+                    (accounts.command.overdrawn, accounts.command.search_buffer) = (0, None);
                     accounts.command.peak = accounts.command.held;
                 }
             }

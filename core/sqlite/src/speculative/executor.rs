@@ -20,6 +20,7 @@ use crate::exec::recorded_calls::RecordedCalls;
 use crate::exec::stale_caches::StaleCaches;
 use crate::exec::with_callbacks::CallbackEffect;
 use crate::exec::{compile, connection, execute, foreign_keys};
+use crate::feature_versions::FeatureVersions;
 use crate::feeds::hook::Hook;
 use crate::feeds::operations::acknowledge;
 use crate::feeds::store::has_feeds;
@@ -30,13 +31,14 @@ use crate::policy::{analyze, catalog, fts_state, refusals, schema};
 use crate::runtime::budget::{Budget, STEPS_PER_PAGE};
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::command_context::CommandContext;
-use crate::runtime::context::{CallbackScope, Purpose, Tables};
+use crate::runtime::context::{CallbackScope, Purpose, Tables, scoped};
 use crate::runtime::error::{Failure, is_corruption};
 use crate::runtime::limits::{CACHED_SQL, COMMAND_RESULT_LIMIT, MAX_INLINE_BYTES, RESULT_LIMIT};
 use crate::runtime::{command_context, error, internal, memory, stack};
 use crate::speculative::recording;
 use crate::speculative::spool::SpoolWriter;
 use crate::sql::{Verb, begins_with, first_keyword, is_dml, is_query, only_statement, trim};
+use crate::state::meta::load_feature_version;
 use crate::state::settings;
 use crate::state::settings::{Request, Switches};
 use crate::vfs::memory::vfs::vfs_of;
@@ -129,6 +131,7 @@ pub(crate) struct SpeculativeExecutor {
     /// A command's step budget and the number of pages in that state.
     budget: u64,
     pages: u64,
+    feature_version: u32,
     stale_caches: StaleCaches,
     /// The transaction overrode the foreign key setting, which compiled statements have built in.
     overrode_foreign_keys: bool,
@@ -162,6 +165,7 @@ impl SpeculativeExecutor {
             virtual_tables: true,
             budget: 0,
             pages: 0,
+            feature_version: 0,
             used_steps: 0,
             is_plain: true,
         })
@@ -185,6 +189,9 @@ impl SpeculativeExecutor {
                 self.refresh_schema(statistics)?;
                 if self.hook.set(&self.conn, has_feeds(&self.conn)?) {
                     self.compiled_texts.clear();
+                }
+                if self.feature_version < FeatureVersions::default().newest {
+                    self.feature_version = load_feature_version(&self.conn)?;
                 }
                 self.budget = settings::write_steps(&self.conn)?;
                 let count =
@@ -334,6 +341,7 @@ impl SpeculativeExecutor {
     ) -> Result<SpeculativeOutcome, Failure> {
         let RunOptions { only_reads, ref callbacks, ref repeats, .. } = *options;
         let _context = command_context::enter(context);
+        let _version = scoped(|c| &c.feature_version, self.feature_version);
         let _budget = self.begin_budget(options.long_running);
         let steps_before = Budget::left();
         if clears_caches {

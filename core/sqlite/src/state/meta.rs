@@ -286,6 +286,11 @@ fn load_voided(conn: &Connection) -> Result<Vec<u64>> {
     }
 }
 
+/// The active feature version in the state that `conn` sees.
+pub(crate) fn load_feature_version(conn: &Connection) -> Result<u32> {
+    Ok(load_raised(conn)?.map_or(FIRST_FEATURE_VERSION, |raised| raised.feature_version))
+}
+
 fn load_raised(conn: &Connection) -> Result<Option<Raised>> {
     let (feature_version, after) = (integer(conn, "level")?, integer(conn, "level_after")?);
     let (Some(feature_version), Some(after)) = (feature_version, after) else { return Ok(None) };

@@ -2,7 +2,8 @@
 //!
 //! The format is that of `.dump` (<https://www.sqlite.org/cli.html>), plus rowids, `user_version`
 //! and `application_id`. Full-text tables include their index, since contentless ones cannot be
-//! rebuilt; R*Trees are refilled.
+//! rebuilt. Vector tables include their chunks, so that the dump runs without sqlite-vec.
+//! R*Trees are refilled.
 
 use std::collections::HashSet;
 use std::io::Write;
@@ -15,9 +16,9 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OptionalExtension, Row};
 
 use crate::functions;
-use crate::policy::modules;
+use crate::policy::{modules, schema};
 use crate::runtime::internal;
-use crate::sql::{identifier, quote, tokens};
+use crate::sql::{module_of, quote, shadow_tables, tokens};
 use crate::storage::content_hash::rowid_name;
 use crate::storage::copy::{check_cancelled, on_copy};
 
@@ -59,11 +60,7 @@ struct Object {
 impl Object {
     fn of(row: &Row<'_>) -> rusqlite::Result<Object> {
         let sql: String = row.get(2)?;
-        let module = match row.get::<_, i64>(3)? {
-            0 => tokens(&sql).skip_while(|t| !t.eq_ignore_ascii_case("USING")).nth(1),
-            _ => None,
-        };
-        let module = module.and_then(identifier).map(|name| name.to_ascii_lowercase());
+        let module = (row.get::<_, i64>(3)? == 0).then(|| module_of(&sql));
         Ok(Object { kind: row.get(0)?, name: row.get(1)?, sql, module })
     }
 }
@@ -100,7 +97,7 @@ impl<W: Write> Dump<'_, W> {
         for object in &schema {
             let Object { kind, name, sql, module } = object;
             match module.as_deref() {
-                Some("fts5") => {
+                Some("fts3" | "fts4" | "fts5" | "vec0") => {
                     if !writes_schema {
                         self.write("PRAGMA writable_schema=ON;\n")?;
                         writes_schema = true;
@@ -151,17 +148,19 @@ impl<W: Write> Dump<'_, W> {
 
     /// The names of the tables that are `LIKE` one of `patterns`, and of their dependent objects.
     fn chosen(&self, patterns: &[String]) -> Result<HashSet<String>> {
-        // A shadow table's name is its virtual table's name plus `_` and one word.
-        let like = "SELECT s.name FROM sqlite_schema AS s WHERE s.name NOT GLOB 'sqlite_*' AND (s.tbl_name LIKE ?1 OR EXISTS (\
-                    SELECT 1 FROM pragma_table_list AS own, pragma_table_list AS whole \
-                    WHERE own.name = s.name AND own.type = 'shadow' AND whole.type = 'virtual' AND whole.name LIKE ?1 \
-                    AND whole.name || '_' = rtrim(s.name, 'abcdefghijklmnopqrstuvwxyz')))";
+        let like =
+            "SELECT name FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' AND tbl_name LIKE ?1";
         let mut chosen = HashSet::new();
         for pattern in patterns {
             let names: Vec<String> = internal::with(self.conn, like, |s| {
                 s.query_map([pattern], |row| row.get(0))?.collect()
             })?;
             chosen.extend(names);
+        }
+        for (table, module) in schema::virtual_tables(self.conn)? {
+            if chosen.contains(&table) {
+                chosen.extend(shadow_tables(&table, &module));
+            }
         }
         Ok(chosen)
     }

@@ -111,7 +111,6 @@ fn forbidden_statements_cannot_be_explained() {
         ("EXPLAIN CREATE TEMP TABLE x(a)", "FORBIDDEN_TEMP"),
         ("EXPLAIN CREATE TABLE _quorumlite_x(a)", "FORBIDDEN_INTERNAL_TABLE"),
         ("EXPLAIN DROP TABLE _quorumlite_meta", "FORBIDDEN_INTERNAL_TABLE"),
-        ("EXPLAIN CREATE VIRTUAL TABLE d USING dbstat", "FORBIDDEN_MODULE"),
         ("EXPLAIN SELECT load_extension('x')", "FORBIDDEN_FUNCTION"),
         // A pragma acts while it is compiled.
         ("EXPLAIN PRAGMA query_only = OFF", "FORBIDDEN_PRAGMA"),

@@ -53,12 +53,6 @@ fn writes_that_cannot_be_replicated_are_forbidden() {
         ("INSERT INTO t SELECT value FROM _quorumlite_meta", "FORBIDDEN_INTERNAL_TABLE"),
         ("EXPLAIN SELECT * FROM t", "FORBIDDEN_STATEMENT"),
         ("explain query plan INSERT INTO t VALUES (1)", "FORBIDDEN_STATEMENT"),
-        ("CREATE VIRTUAL TABLE x USING dbstat", "FORBIDDEN_MODULE"),
-        ("CREATE VIRTUAL TABLE x USING no_such", "FORBIDDEN_MODULE"),
-        ("CREATE VIRTUAL TABLE x USING fts3(a)", "FORBIDDEN_MODULE"),
-        ("CREATE VIRTUAL TABLE x USING FTS4(a)", "FORBIDDEN_MODULE"),
-        ("CREATE VIRTUAL TABLE x USING fts4aux(a)", "FORBIDDEN_MODULE"),
-        ("CREATE VIRTUAL TABLE x USING fts3tokenize", "FORBIDDEN_MODULE"),
     ];
     for (sql, code) in cases {
         let error = engine.refused(sql);
@@ -170,7 +164,7 @@ fn inconsistent_external_content_fails_the_statement() {
     assert_eq!((error.kind(), error.code()), (ErrorKind::Sql, "SQLITE_CORRUPT_VTAB"));
 }
 
-/// `_stat` is a shadow table suffix only in FTS4, which is disabled.
+/// `_stat` is a shadow table suffix only in FTS4.
 #[test]
 fn fts4_shadow_table_names_are_not_reserved() {
     let engine = Engine::new();
@@ -445,4 +439,14 @@ fn the_temporary_schema_holds_no_state() {
     engine.run("INSERT INTO log SELECT name FROM pragma_table_info('v', 'temp')");
     let error = engine.refused("INSERT INTO log SELECT name FROM pragma_table_info('v')");
     assert!(error.message().contains("missing"), "{error}");
+}
+
+#[test]
+fn other_modules_are_reported_as_missing() {
+    let engine = Engine::new();
+    for module in ["dbstat", "fts3tokenize", "unknown"] {
+        let error = engine.refused(format!("CREATE VIRTUAL TABLE x USING {module}"));
+        assert_eq!((error.kind(), error.sqlite_code()), (ErrorKind::Sql, Some(1)));
+        assert_eq!(error.message(), format!("no such module: {module}"));
+    }
 }

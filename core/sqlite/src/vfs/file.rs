@@ -8,6 +8,8 @@ use std::sync::atomic::{Ordering, fence};
 
 use rusqlite::ffi;
 
+use crate::runtime::hidden_failures::note_io;
+
 /// Calls a method of `$file.inner()`, or gives `$missing` if there is no such file or method.
 macro_rules! forward {
     ($file:expr, $method:ident($($argument:expr),*), $missing:expr) => {
@@ -186,11 +188,11 @@ impl<F: File> Slot<F> {
             ffi::SQLITE_OK
         },
         xRead: |file, data: *mut c_void, length: c_int, offset: i64|
-            file.read(slice::from_raw_parts_mut(data.cast(), unsigned(length)), offset),
+            note_io(file.read(slice::from_raw_parts_mut(data.cast(), unsigned(length)), offset)),
         xWrite: |file, data: *const c_void, length: c_int, offset: i64|
-            file.write(slice::from_raw_parts(data.cast(), unsigned(length)), offset),
+            note_io(file.write(slice::from_raw_parts(data.cast(), unsigned(length)), offset)),
         xTruncate: |file, size: i64| file.truncate(size),
-        xSync: |file, flags: c_int| file.sync(flags),
+        xSync: |file, flags: c_int| note_io(file.sync(flags)),
         xFileSize: |file, size: *mut i64| file.size(&mut *size),
         xLock: |file, level: c_int| file.lock(level),
         xUnlock: |file, level: c_int| file.unlock(level),
@@ -198,7 +200,7 @@ impl<F: File> Slot<F> {
         xSectorSize: |file| file.sector_size(),
         xDeviceCharacteristics: |file| file.device_characteristics(),
         xShmMap: |file, region: c_int, size: c_int, extend: c_int, out: *mut *mut c_void|
-            file.shm_map(region, size, extend != 0, &mut *out),
+            note_io(file.shm_map(region, size, extend != 0, &mut *out)),
         xShmLock: |file, first: c_int, count: c_int, flags: c_int| file.shm_lock(first, count, flags),
         xShmUnmap: |file, delete: c_int| file.shm_unmap(delete),
         xFileControl: |file, operation: c_int, argument: *mut c_void| match F::EXPOSES_INNER {
@@ -224,7 +226,7 @@ impl<F: File> Slot<F> {
                 Err(_) => (*raw).pMethods = ptr::null(),
             }
         }
-        code
+        note_io(code)
     }
 }
 

@@ -1,0 +1,44 @@
+//! [`ThreadLocale`]: the C library's locale for one thread.
+//!
+//! sqlite-vec parses numbers with `strtod`. If the application selects a locale with a decimal
+//! comma, `[1,2]` would be one number on that node and two on the others.
+
+use std::ptr;
+use std::sync::OnceLock;
+
+use crate::host::fork;
+
+/// Overrides the current thread's locale until dropped.
+pub struct ThreadLocale {
+    before: libc::locale_t,
+}
+
+impl ThreadLocale {
+    /// Selects the "C" locale.
+    pub fn standard() -> ThreadLocale {
+        static C: OnceLock<usize> = OnceLock::new();
+        // SAFETY: the name is terminated, and a null base is allowed.
+        let create = || unsafe {
+            libc::newlocale(libc::LC_NUMERIC_MASK, c"C".as_ptr(), ptr::null_mut()) as usize
+        };
+        Self::select(*fork::once(&C, create))
+    }
+
+    /// Selects the application's locale, for its callbacks.
+    pub fn of_process() -> ThreadLocale {
+        const LC_GLOBAL_LOCALE: usize = usize::MAX;
+        Self::select(LC_GLOBAL_LOCALE)
+    }
+
+    fn select(locale: usize) -> ThreadLocale {
+        // SAFETY: both callers pass a locale that is never freed.
+        ThreadLocale { before: unsafe { libc::uselocale(locale as libc::locale_t) } }
+    }
+}
+
+impl Drop for ThreadLocale {
+    fn drop(&mut self) {
+        // SAFETY: this thread was using that locale, so its owner has not freed it.
+        unsafe { libc::uselocale(self.before) };
+    }
+}
