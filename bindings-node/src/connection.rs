@@ -297,6 +297,19 @@ impl NativeConnection {
         given(env, (info.parameters.clone(), names, tables, info.read_only, info.tail.clone()))
     }
 
+    #[napi]
+    pub fn load_extension<'e>(
+        &self,
+        env: &'e Env,
+        path: String,
+        entry_point: Option<String>,
+    ) -> Result<Object<'e>> {
+        wait(env, async {
+            self.session.load_extension(&path, entry_point.as_deref())?;
+            Ok(Success::Done)
+        })
+    }
+
     /// Replaces all functions; see `CallbackRelay::new`.
     #[napi]
     pub fn define(

@@ -361,6 +361,7 @@ export interface NativeConnection {
   advance(stream: NativeStream): Outcome<true | null>;
   describe(sql: string): Outcome<StatementInfo>;
   prepare(sql: string): Outcome<NativePrepared>;
+  loadExtension(path: string, entryPoint: string | undefined): Outcome<null>;
   define(definitions: NativeDefinition[], bigints: boolean[]): void;
   inTransaction(): boolean;
   takeChanges(): number;

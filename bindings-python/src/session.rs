@@ -190,6 +190,16 @@ impl NativeSession {
         Ok(Relay(ProcessLocal::new(relay)))
     }
 
+    fn load_extension(
+        &self,
+        py: Python<'_>,
+        path: &str,
+        entry_point: Option<&str>,
+    ) -> PyResult<()> {
+        let (_call, session) = self.own.begin(py)?;
+        session.load_extension(path, entry_point).map_err(|e| to_py(py, e))
+    }
+
     /// Interrupts `execute_inline` reads on other threads.
     fn interrupt(&self) {
         self.interrupts.fetch_add(1, Ordering::AcqRel);

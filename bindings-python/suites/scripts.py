@@ -67,10 +67,7 @@ def script(name: str) -> Callable[[Path, sqlite3.Connection], Iterable[Script]]:
 
 
 def synapse(folder: Path, expected: sqlite3.Connection) -> Iterator[Script]:
-    """The schema of a homeserver, and what has changed it since, but for what is Python.
-
-    FTS4 cannot be replicated, so its tables are of FTS5, with which they have the same columns.
-    """
+    """The schema of a homeserver, and what has changed it since, but for what is Python."""
     schema = folder / "synapse/storage/schema"
     files = [schema / "common/schema_version.sql"]
     files += sorted(schema.glob("*/full_schemas/72/full.sql.sqlite"))
@@ -81,7 +78,7 @@ def synapse(folder: Path, expected: sqlite3.Connection) -> Iterator[Script]:
     ]
     files += sorted(deltas, key=lambda file: (int(file.parent.name), file.name))
     for file in files:
-        text = file.read_text("utf-8").replace("USING fts4", "USING fts5")
+        text = file.read_text("utf-8")
         # Synapse's own substitution for SQLite.
         text = text.replace("$%AUTO_INCREMENT_PRIMARY_KEY%$", "INTEGER PRIMARY KEY AUTOINCREMENT")
         expected.executescript(text)

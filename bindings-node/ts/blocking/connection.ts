@@ -179,6 +179,10 @@ export class Connection {
     this.native.define(...this.#functions.add(added));
   }
 
+  loadExtension(path: string, entryPoint: string | undefined): void {
+    this.unwrap(this.native.loadExtension(path, entryPoint));
+  }
+
   /** Rolls back any open transaction. Further calls do nothing. */
   close(): void {
     if (!this.isOpen) return;

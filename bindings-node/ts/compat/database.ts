@@ -181,9 +181,16 @@ export class Database {
     );
   }
 
-  /** Not supported: throws. */
-  loadExtension(_path: string): never {
-    throw new TypeError("Quorumlite loads no extensions: all nodes must compute the same results");
+  /**
+   * Loads an SQLite extension, whose functions and collations this connection's reads can use.
+   * sqlite-vec is built in and also works in writes, so loading it does nothing.
+   */
+  loadExtension(path: string, entryPoint?: string): this {
+    check.string(path, "the path");
+    if (arguments.length > 1) check.string(entryPoint, "the entry point");
+    this.#checkExclusive();
+    this.#state.connection.loadExtension(path, entryPoint);
+    return this;
   }
 
   /** Writes an online backup of the committed data to a standard SQLite file. */

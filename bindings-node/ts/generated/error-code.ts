@@ -556,7 +556,10 @@ export const ErrorCode = {
    * OFF` came too late.
    */
   FORBIDDEN_DROP: "FORBIDDEN_DROP",
-  /** The virtual table uses a module other than FTS5 or R*Tree. */
+  /**
+   * The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below feature
+   * version 9.
+   */
   FORBIDDEN_MODULE: "FORBIDDEN_MODULE",
   /** A write uses `localtime` or `utc`, which depend on the node's time zone. */
   FORBIDDEN_LOCAL_TIME: "FORBIDDEN_LOCAL_TIME",

@@ -7,7 +7,7 @@ import { Connection, cannotOpen } from "../blocking/connection.js";
 import * as image from "../blocking/image.js";
 import type { ConnectionOptions } from "../blocking/options.js";
 import { Node } from "../node.js";
-import { invalidState, invalidType, translate, unsupported } from "./errors.js";
+import { coded, invalidState, invalidType, translate, unsupported } from "./errors.js";
 import { aggregate, scalar } from "./functions.js";
 import { type StatementSync, checkNotBusy, prepare } from "./statement.js";
 import { SQLTagStore } from "./tags.js";
@@ -56,6 +56,8 @@ export class DatabaseSync {
   /** The PRAGMAs to run on each new connection. */
   readonly #pragmas: string;
   readonly #settings: check.Settings;
+  readonly #allowsExtensions: boolean;
+  #loadsExtensions: boolean;
   #connection: Connection | undefined;
 
   static {
@@ -75,6 +77,7 @@ export class DatabaseSync {
       `PRAGMA busy_timeout = ${Math.max(0, Number(timeout))}; ` +
       `PRAGMA foreign_keys = ${Number(keys)}; PRAGMA query_only = ${Number(this.#readOnly)}`;
     this.#settings = check.settings(o, check.DEFAULT_SETTINGS);
+    this.#allowsExtensions = this.#loadsExtensions = check.flag(o, "allowExtension");
     if (check.flag(o, "open", true)) this.open();
   }
 
@@ -178,15 +181,31 @@ export class DatabaseSync {
     check.boolean(on, "active");
   }
 
+  /**
+   * Loads an SQLite extension, whose functions and collations this connection's reads can use.
+   * sqlite-vec is built in and also works in writes, so loading it does nothing.
+   */
+  loadExtension(path: string, entryPoint?: string): void {
+    const connection = this.#idle();
+    if (!this.#loadsExtensions) throw invalidState("extension loading is not allowed");
+    check.string(path, "path");
+    try {
+      connection.loadExtension(path, entryPoint);
+    } catch (cause) {
+      throw coded(new Error((cause as Error).message, { cause }), "ERR_LOAD_SQLITE_EXTENSION");
+    }
+  }
+
+  /** Allows or disallows `loadExtension()`. Allowing it needs the option `allowExtension`. */
+  enableLoadExtension(allow: boolean): void {
+    check.boolean(allow, "allow");
+    if (allow && !this.#allowsExtensions) {
+      throw invalidState("extension loading needs the option allowExtension");
+    }
+    this.#loadsExtensions = allow;
+  }
+
   /** Not supported: this and the following methods throw. */
-  loadExtension(_path: string): never {
-    throw unsupported("extensions", "all nodes must compute the same results");
-  }
-
-  enableLoadExtension(_allow: boolean): never {
-    return this.loadExtension("");
-  }
-
   createSession(): never {
     throw unsupported("changesets", "writes are replicated automatically");
   }

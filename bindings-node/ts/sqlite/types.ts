@@ -40,7 +40,7 @@ export interface DatabaseSyncOptions extends PrepareOptions, ConnectionOptions {
   timeout?: number | undefined;
   /** Has no effect: that is a setting of the database, the same on all nodes. */
   enableDoubleQuotedStringLiterals?: boolean | undefined;
-  /** Has no effect: there are no extensions. */
+  /** Allows `loadExtension()`. Default: false. */
   allowExtension?: boolean | undefined;
   /** Has no effect: defensive mode is always on. */
   defensive?: boolean | undefined;

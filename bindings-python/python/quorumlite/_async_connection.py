@@ -359,6 +359,14 @@ class Connection:
             lambda: self._conn.create_function(name, num_params, func, deterministic=deterministic)
         )
 
+    async def enable_load_extension(self, value: bool) -> None:
+        """Allow or disallow `load_extension`."""
+        await self._call(lambda: self._conn.enable_load_extension(value))
+
+    async def load_extension(self, path: str) -> None:
+        """Load an SQLite extension for this connection's reads; sqlite-vec is built in."""
+        await self._call(lambda: self._conn.load_extension(path))
+
     async def set_trace_callback(self, handler: Callable[[str], object] | None) -> None:
         """Call back with each statement, in the connection's thread."""
         await self._call(lambda: self._conn.set_trace_callback(handler))

@@ -445,7 +445,8 @@ class ErrorCode:
     """Dropping the table would delete or change rows that refer to it, and ``PRAGMA
     foreign_keys = OFF`` came too late."""
     FORBIDDEN_MODULE: Final = "FORBIDDEN_MODULE"
-    """The virtual table uses a module other than FTS5 or R*Tree."""
+    """The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below
+    feature version 9."""
     FORBIDDEN_LOCAL_TIME: Final = "FORBIDDEN_LOCAL_TIME"
     """A write uses ``localtime`` or ``utc``, which depend on the node's time zone."""
     FORBIDDEN_STATEMENT: Final = "FORBIDDEN_STATEMENT"

@@ -51,6 +51,7 @@ pub use exec::describe::{ColumnInfo, StatementInfo};
 pub use exec::directives::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, last_insert_rowid_directive, location,
 };
+pub use exec::extensions::load_extension;
 pub use exec::foreign_keys::ASSERT_FOREIGN_KEYS;
 pub use exec::leases;
 pub use exec::maintenance::Maintenance;

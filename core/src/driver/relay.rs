@@ -52,7 +52,7 @@ impl CallbackRelay {
     ///
     /// | kind | count | reply |
     /// |---|---|---|
-    /// | `function`, `deterministic` | arguments; -1 for any | the result |
+    /// | `function`, `deterministic`, `read_function` (refused in writes) | arguments; -1 for any | the result |
     /// | `aggregate`, `window` | likewise | the result, for `value` and `finalize` |
     /// | `fold`, `window_fold` (also called for empty groups) | likewise | likewise |
     /// | `collation` | unused | an integer whose sign is the order |

@@ -51,6 +51,7 @@ impl Proxy {
             "function" | "deterministic" => {
                 all.function(name, arity, kind != "function", move |row| self.call("call", row))
             }
+            "read_function" => all.read_function(name, arity, move |row| self.call("call", row)),
             "aggregate" | "window" => all.aggregate(name, arity, window, move || self.start()),
             "fold" | "window_fold" => all.fold(name, arity, window, move || self.start()),
             "collation" => all.collation(name, move |a, b| {

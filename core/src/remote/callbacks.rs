@@ -152,6 +152,7 @@ fn define(callbacks: &Callbacks) -> Vec<(CallbackDefinition, Body)> {
     };
     for function in &registry.functions {
         let kind = match function.body {
+            _ if function.only_reads => "read_function",
             Body::Scalar { deterministic: false, .. } => "function",
             Body::Scalar { deterministic: true, .. } => "deterministic",
             Body::Aggregate { window: false, also_empty: false, .. } => "aggregate",

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Params, Statement};
-use quorumlite_sqlite::StatementInfo;
+use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::callbacks::Callbacks;
+use quorumlite_sqlite::{StatementInfo, load_extension};
 
 use super::local::LocalSession;
 use super::options::SessionOptions;
@@ -34,7 +35,14 @@ use crate::transaction::wire::Parts;
 ///
 /// [`Transaction`]: crate::Transaction
 #[derive(Clone)]
-pub struct Session(Kind<LocalSession, Arc<RemoteSession>>);
+pub struct Session(Kind<LocalSession, Arc<RemoteSession>>, Arc<Mutex<Definitions>>);
+
+/// The two sources of a session's callbacks.
+#[derive(Default)]
+struct Definitions {
+    own: Callbacks,
+    extensions: Callbacks,
+}
 
 #[derive(Clone)]
 enum Kind<L, R> {
@@ -46,10 +54,11 @@ impl Session {
     /// See [`Node::session`](crate::Node::session).
     pub(crate) fn new(node: &Backend, options: SessionOptions) -> Result<Session> {
         node.check_open()?;
-        Ok(Session(match node.route() {
+        let kind = match node.route() {
             Route::Local(node) => Kind::Local(LocalSession::new(node, options)?),
             Route::Remote(node) => Kind::Remote(Arc::new(RemoteSession::new(node, options))),
-        }))
+        };
+        Ok(Session(kind, Arc::default()))
     }
 
     /// Where the session's state is now.
@@ -222,6 +231,28 @@ impl Session {
 
     /// Replaces the [`Callbacks`] for subsequent statements.
     pub fn set_callbacks(&self, callbacks: Callbacks) {
+        self.redefine(|all| all.own = callbacks);
+    }
+
+    /// Loads an [SQLite extension](https://www.sqlite.org/loadext.html) into this process, for this
+    /// session's reads. This runs native code, so the library must be trusted.
+    ///
+    /// Its functions and collations work like [`Callbacks`], but are refused in writes. They cannot
+    /// see the database, and its virtual tables are unavailable. sqlite-vec (a file named `vec0`) is
+    /// built in and replicated, so loading it does nothing.
+    ///
+    /// # Errors
+    /// `Sql` (`SQLITE_ERROR`) if the library cannot be loaded, or has no function or collation.
+    pub fn load_extension(&self, path: &str, entry_point: Option<&str>) -> Result<()> {
+        let loaded = load_extension(path, entry_point)?;
+        self.redefine(|all| all.extensions = loaded.or(&all.extensions));
+        Ok(())
+    }
+
+    fn redefine(&self, change: impl FnOnce(&mut Definitions)) {
+        let mut all = self.1.lock();
+        change(&mut all);
+        let callbacks = all.own.clone().or(&all.extensions);
         match self.route() {
             Kind::Local(local) => local.set_callbacks(callbacks),
             Kind::Remote(remote) => remote.set_callbacks(callbacks),

@@ -53,6 +53,8 @@ class Callbacks:
         self._node, self._session = node, session
         self._by_key: dict[object, _Callback] = {}
         self._relay: Relay | None = None
+        self.allows_extensions = False
+        self._extensions: list[tuple[str, str | None]] = []
         # The thread that is running callbacks.
         self.serving: int | None = None
 
@@ -94,8 +96,17 @@ class Callbacks:
         relay = self._session.set_callbacks(all_)
         self._relay = relay if all_ else None
 
+    def load_extension(self, path: str, entry_point: str | None) -> None:
+        """Add the functions and collations of a library."""
+        self.check_outside()
+        self._session.load_extension(path, entry_point)
+        self._extensions.append((path, entry_point))
+
     def restore(self, old: Callbacks) -> None:
         """Register the callbacks of an earlier session."""
+        self.allows_extensions = old.allows_extensions
+        for extension in old._extensions:
+            self.load_extension(*extension)
         for key, callback in old._by_key.items():
             self.put(key, *callback)
 

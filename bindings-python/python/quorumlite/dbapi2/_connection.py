@@ -467,10 +467,26 @@ class Connection:
             )
 
     def enable_load_extension(self, enable: bool, /) -> None:
-        """Raise ``NotSupportedError``, unless it is false."""
-        refused = self._unsupported("enable_load_extension", "all nodes must get equal results")
-        if enable:
-            raise refused
+        """Allow or disallow `load_extension`. The SQL function of that name is always refused."""
+        self._check()
+        self._callbacks.allows_extensions = bool(enable)
+
+    def load_extension(self, path: str, /, *, entrypoint: str | None = None) -> None:
+        """Load an SQLite extension, whose functions and collations this connection's reads can use.
+
+        sqlite-vec is built in and also works in writes, so loading it does nothing.
+
+        Raises:
+            OperationalError: Loading is not enabled, or the library cannot be loaded.
+        """
+        self._check()
+        if not self._callbacks.allows_extensions:
+            raise errors.OperationalError("not authorized", kind="Sql", code="SQLITE_ERROR")
+        with self._executor.lock:
+            try:
+                self._callbacks.load_extension(path, entrypoint)
+            except errors.Error as error:
+                raise translated(error) from None
 
     def getlimit(self, category: int, /) -> int:
         """Return one of the ``SQLITE_LIMIT_*`` limits. They are fixed, and equal on all nodes.

@@ -428,7 +428,8 @@ public enum ErrorCode {
     /// Dropping the table would delete or change rows that refer to it, and `PRAGMA
     /// foreign_keys = OFF` came too late.
     public static let `forbiddenDrop` = "FORBIDDEN_DROP"
-    /// The virtual table uses a module other than FTS5 or R*Tree.
+    /// The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below
+    /// feature version 9.
     public static let `forbiddenModule` = "FORBIDDEN_MODULE"
     /// A write uses `localtime` or `utc`, which depend on the node's time zone.
     public static let `forbiddenLocalTime` = "FORBIDDEN_LOCAL_TIME"

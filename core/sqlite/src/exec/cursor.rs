@@ -272,7 +272,7 @@ pub(crate) fn columns(prepared: &rusqlite::Statement<'_>) -> rusqlite::Result<Co
     Ok((names, types))
 }
 
-fn value(value: ValueRef<'_>, column: usize) -> Result<Value, Failure> {
+pub(crate) fn value(value: ValueRef<'_>, column: usize) -> Result<Value, Failure> {
     Ok(match value {
         ValueRef::Null => Value::Null,
         ValueRef::Integer(v) => Value::Integer(v),

@@ -9,6 +9,7 @@ pub(crate) mod describe;
 pub(crate) mod diagnostics;
 pub(crate) mod directives;
 pub(crate) mod execute;
+pub(crate) mod extensions;
 pub(crate) mod feed_pragmas;
 pub(crate) mod foreign_keys;
 pub mod leases;

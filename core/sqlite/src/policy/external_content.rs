@@ -86,7 +86,7 @@ fn check_one(conn: &Connection, index: &Index) -> Result<(), Failure> {
 
 fn indexes(conn: &Connection) -> Result<Vec<Index>> {
     let all = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND rootpage = 0 \
-               AND (sql LIKE '%fts5%=%' OR sql LIKE '%using%fts4%content=%') ORDER BY name";
+               AND (lower(sql) LIKE '%fts5%=%' OR lower(sql) LIKE '%using%fts4%content=%') ORDER BY name";
     let all: Vec<(String, String)> = internal::with(conn, all, |s| {
         s.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?.collect()
     })?;

@@ -41,6 +41,8 @@ pub struct Function {
     pub name: String,
     pub arity: Option<u8>,
     pub body: Body,
+    /// Writes may not call it.
+    pub only_reads: bool,
 }
 
 #[derive(Clone)]

@@ -47,7 +47,31 @@ impl Callbacks {
         compute: impl Fn(Vec<Value>) -> Result<Value> + Send + Sync + 'static,
     ) -> Self {
         let body = Body::Scalar { compute: Arc::new(compute), deterministic };
-        self.with(|all| all.functions.push(Function { name: name.into(), arity, body }))
+        self.with_function(Function { name: name.into(), arity, body, only_reads: false })
+    }
+
+    /// Adds a function of a loadable extension, which writes may not call.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn read_function(
+        self,
+        name: impl Into<String>,
+        arity: Option<u8>,
+        compute: impl Fn(Vec<Value>) -> Result<Value> + Send + Sync + 'static,
+    ) -> Self {
+        let body = Body::Scalar { compute: Arc::new(compute), deterministic: false };
+        self.with_function(Function { name: name.into(), arity, body, only_reads: true })
+    }
+
+    /// Adds the functions and collations of `others`, at a lower priority.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn or(self, others: &Callbacks) -> Self {
+        let Some(others) = &others.0 else { return self };
+        self.with(|all| {
+            all.functions.splice(..0, others.functions.iter().cloned());
+            all.collations.splice(..0, others.collations.iter().cloned());
+        })
     }
 
     /// Adds an aggregate function. `begin` is called at the first row of each group; an empty group
@@ -61,7 +85,7 @@ impl Callbacks {
         begin: impl Fn() -> Result<Box<dyn Aggregate>> + Send + Sync + 'static,
     ) -> Self {
         let body = Body::Aggregate { begin: Arc::new(begin), window, also_empty: false };
-        self.with(|all| all.functions.push(Function { name: name.into(), arity, body }))
+        self.with_function(Function { name: name.into(), arity, body, only_reads: false })
     }
 
     /// As [`Callbacks::aggregate`], but also begins and finalizes empty groups, like `count()`.
@@ -74,7 +98,7 @@ impl Callbacks {
         begin: impl Fn() -> Result<Box<dyn Aggregate>> + Send + Sync + 'static,
     ) -> Self {
         let body = Body::Aggregate { begin: Arc::new(begin), window, also_empty: true };
-        self.with(|all| all.functions.push(Function { name: name.into(), arity, body }))
+        self.with_function(Function { name: name.into(), arity, body, only_reads: false })
     }
 
     /// Adds a collation.
@@ -119,6 +143,14 @@ impl Callbacks {
         callback_registry::failure(message)
     }
 
+    fn with_function(self, function: Function) -> Self {
+        self.with(|all| all.functions.push(function))
+    }
+
+    fn is_only_for_reads(&self, name: &str) -> bool {
+        (0..=u8::MAX).filter_map(|n| self.0.as_ref()?.function(name, n)).any(|f| f.only_reads)
+    }
+
     fn with(mut self, change: impl FnOnce(&mut CallbackRegistry)) -> Self {
         change(Arc::make_mut(self.0.get_or_insert_default()));
         self
@@ -155,7 +187,7 @@ impl Callbacks {
         let all = self.0.as_ref()?;
         let mut overloads = (0..=u8::MAX).filter_map(|arguments| all.function(&name, arguments));
         let may = overloads.any(|f| matches!(f.body, Body::Scalar { .. }));
-        may.then_some(name)
+        (may && !self.is_only_for_reads(&name)).then_some(name)
     }
 
     /// Whether every scalar function called `name` is deterministic.
@@ -168,6 +200,9 @@ impl Callbacks {
     #[doc(hidden)]
     pub fn explain(&self, error: Error) -> Error {
         match self.missing_callback(&error) {
+            Some(Missing::Function(name)) if self.is_only_for_reads(&name) => {
+                forbidden_in_write(&format!("the extension's function {name}()"))
+            }
             Some(Missing::Function(name)) => forbidden_function(&name),
             Some(Missing::Collation(name)) => forbidden_in_write(&format!("the collation {name}")),
             None => error,

@@ -42,6 +42,11 @@ const MESSAGES: &[(&str, Limit, &str)] = &[
         "bytes, for a value and for a whole row: store it in chunks, or outside of the database",
     ),
     (
+        "Internal sqlite-vec error: Could not insert a new vector chunk",
+        Limit::SQLITE_LIMIT_LENGTH,
+        "bytes for a chunk: create the table with a smaller chunk_size, such as 256",
+    ),
+    (
         "statement too long",
         Limit::SQLITE_LIMIT_SQL_LENGTH,
         "bytes: pass values as parameters, or send several statements in a batch",

@@ -57,12 +57,13 @@ fn the_budget_can_end_anywhere_in_a_vector_statement() {
     for work in [
         format!("INSERT INTO v(e) SELECT {json} FROM n"),
         format!("SELECT max(vec_distance_l2({json}, e)) FROM n, v"),
-        format!("SELECT max((SELECT distance FROM v WHERE e MATCH {json} AND k = 1)) FROM n"),
+        format!("SELECT sum(distance) FROM n CROSS JOIN v WHERE e MATCH {json} AND k = 1"),
     ] {
         let sql = format!("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) {work}");
         for steps in (0..6000).step_by(250) {
             Budget::inject(Some(steps));
-            assert_eq!(engine.refused(&*sql).code(), "SQL_TOO_LONG", "{steps}");
+            let error = engine.refused(&*sql);
+            assert_eq!(error.code(), "SQL_TOO_LONG", "{steps}: {error}");
         }
     }
 }

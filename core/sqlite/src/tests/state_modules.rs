@@ -124,7 +124,8 @@ fn dumps_restore_vector_and_full_text_tables() {
     source.run("CREATE VIRTUAL TABLE f USING fts4(a, content='')");
     source.run("INSERT INTO f(docid, a) VALUES (7, 'word')");
     let (copy, file) = (source.path.with_extension("db"), source.path.with_extension("sql"));
-    source.conn.backup("main", &copy, None).unwrap();
+    source.conn.query_row("PRAGMA wal_checkpoint", [], |_| Ok(())).unwrap();
+    std::fs::copy(&source.path, &copy).unwrap();
     let out = std::fs::File::create(&file).unwrap();
     crate::dump(&copy, &["v".into(), "f".into()], out, &file, &Cancel::new()).unwrap();
 

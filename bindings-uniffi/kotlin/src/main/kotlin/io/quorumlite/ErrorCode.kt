@@ -569,7 +569,10 @@ public object ErrorCode {
      * = OFF` came too late.
      */
     public const val FORBIDDEN_DROP: String = "FORBIDDEN_DROP"
-    /** The virtual table uses a module other than FTS5 or R*Tree. */
+    /**
+     * The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below
+     * feature version 9.
+     */
     public const val FORBIDDEN_MODULE: String = "FORBIDDEN_MODULE"
     /** A write uses `localtime` or `utc`, which depend on the node's time zone. */
     public const val FORBIDDEN_LOCAL_TIME: String = "FORBIDDEN_LOCAL_TIME"
