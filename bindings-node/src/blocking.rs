@@ -77,6 +77,11 @@ pub fn split_at_parameters(sql: String) -> Vec<Either<String, u32>> {
 }
 
 #[napi]
+pub fn sqlite_version() -> String {
+    quorumlite::sqlite_version().into()
+}
+
+#[napi]
 pub fn is_blank(sql: String) -> bool {
     driver::is_blank(&sql)
 }

@@ -20,6 +20,7 @@ use crate::operation::{BLOCKING_LIMIT, Blocked, block, ended, guarded, wait};
 use crate::outcome::{Failure, Success, given};
 use crate::rows::add_rows;
 use crate::runtime::runtime;
+use crate::session::NativeSession;
 use crate::stream::NativeStream;
 use crate::value::{Integer, JsSqlValue};
 
@@ -323,6 +324,17 @@ impl NativeConnection {
         self.relay.replace(Some(Rc::new(relay)));
         self.bigints.replace(bigints);
         Ok(())
+    }
+
+    /// The same session with asynchronous calls, which cannot run user-defined functions.
+    #[napi]
+    pub fn asynchronous(&self) -> NativeSession {
+        NativeSession::new(self.session.clone())
+    }
+
+    #[napi]
+    pub fn changes(&self) -> f64 {
+        self.session.changes() as f64
     }
 
     #[napi]

@@ -90,6 +90,11 @@ impl NativeSession {
         Ok(NativeSession { session, bigint, busy_timeout })
     }
 
+    /// Wraps a session that is already configured.
+    pub(crate) fn new(session: Session) -> Self {
+        NativeSession { session, bigint: false, busy_timeout: None }
+    }
+
     /// Starts a statement. Cancelling it abandons its transaction.
     fn run<'e, F>(&self, env: &'e Env, cancel: Cancel<'_>, work: F) -> Result<Object<'e>>
     where

@@ -364,6 +364,8 @@ export interface NativeConnection {
   loadExtension(path: string, entryPoint: string | undefined): Outcome<null>;
   define(definitions: NativeDefinition[], bigints: boolean[]): void;
   inTransaction(): boolean;
+  asynchronous(): NativeSession;
+  changes(): number;
   takeChanges(): number;
   lastInsertRowid(): number | bigint;
   close(): Outcome<null>;
@@ -384,6 +386,7 @@ interface Native {
   isBlank(sql: string): boolean;
   splitAtParameters(sql: string): (string | number)[];
   splitScript(script: string): string[];
+  sqliteVersion(): string;
   open(options: NativeOpenOptions, cancel: Cancel): Pending<NativeNode>;
   openWatch(
     node: NativeNode,

@@ -5,7 +5,7 @@ import type { StatementInfo } from "../types.js";
 import type { Connection } from "./connection.js";
 import type { Column, RowFormat } from "./row-format.js";
 import type { CachedQuery } from "./query-cache.js";
-import { literal, withParameters } from "./text.js";
+import { bindable, literal, withParameters } from "./text.js";
 
 const ALL = 0xffff_ffff;
 /**
@@ -47,9 +47,9 @@ export class Prepared {
   /** Up to the end of its first statement. */
   readonly sql: string;
   readonly #connection: Connection;
-  /** The SQL sent to the core. Mixed named and positional parameters are rewritten as `?N`. */
+  /** The SQL sent to the core. */
   readonly #text: string;
-  readonly #names: string[] | null = null;
+  readonly #names: string[] | null;
   /** The names of the columns that the last rows had, as the native addon compares them. */
   #expected: string;
   #columns: Column[];
@@ -63,13 +63,8 @@ export class Prepared {
     const description = connection.unwrap(connection.native.prepare(source));
     const [parameters, columns, tables, readOnly, tail] = description;
     this.info = { parameters, readOnly, tail, returnsRows: columns !== "" };
-    this.#text = this.sql = source.slice(0, source.length - tail.length);
-    const named = parameters.filter((name): name is string => name !== null && name[0] !== "?");
-    if (named.length > 0 && named.length < parameters.length) {
-      this.#text = withParameters(this.sql, (index) => `?${index + 1} `);
-    } else if (named.length > 0) {
-      this.#names = named;
-    }
+    this.sql = source.slice(0, source.length - tail.length);
+    [this.#text, this.#names] = bindable(this.sql, parameters);
     this.#expected = columns;
     const [names, origins] = [columns.split("\0").slice(0, -1), tables.split("\0")];
     this.#columns = names.map((name, i) => [name, origins[i] as string]);

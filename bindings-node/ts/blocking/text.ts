@@ -8,6 +8,17 @@ export function withParameters(sql: string, render: (index: number) => string): 
   return segments.map((part) => (typeof part === "number" ? render(part) : part)).join("");
 }
 
+/** The core binds by name or by position, so a statement that mixes both is rewritten with `?N`. */
+export function bindable(
+  sql: string,
+  parameters: readonly (string | null)[],
+): [text: string, names: string[] | null] {
+  const named = parameters.filter((name): name is string => name !== null && name[0] !== "?");
+  if (named.length === 0) return [sql, null];
+  if (named.length === parameters.length) return [sql, named];
+  return [withParameters(sql, (index) => `?${index + 1} `), null];
+}
+
 /** A value as a SQL literal for display. TEXT and BLOB are cut after `limit` bytes. */
 export function literal(value: Plain, limit = Infinity): string {
   if (value === null || Number.isNaN(value)) return "NULL";
