@@ -10,7 +10,7 @@ const FACTORY = `
   import { PrismaQuorumlite } from "quorumlite/prisma";
   export class PrismaLibSqlAdapterFactory extends PrismaQuorumlite {
     constructor({ url }) {
-      super({ dir: url, node: { timeoutMs: 120_000 } });
+      super({ dir: url, libsqlErrors: true, node: { timeoutMs: 120_000 } });
     }
   }
 `;

@@ -19,6 +19,7 @@ const SUITES = [
   "kysely",
   "kysely-compat",
   "drizzle",
+  "drizzle-1",
   "drizzle-compat",
   "drizzle-kit",
   "knex",

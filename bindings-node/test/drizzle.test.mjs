@@ -1,4 +1,4 @@
-// quorumlite/drizzle on a cluster. Drizzle's own tests run with make node-suites.
+// quorumlite/drizzle on a cluster. make node-suites runs this file on Drizzle 1.0 too, and Drizzle's own tests.
 
 import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { eq, sql } from "drizzle-orm";
 import { integer, sqliteTable, text } from "drizzle-orm/sqlite-core";
+import { npmVersion } from "drizzle-orm/version";
 import { drizzle, migrate } from "quorumlite/drizzle";
 import { cluster, directory, standalone } from "./support.mjs";
 
@@ -27,9 +28,17 @@ const REBUILD = `
 /** A folder as drizzle-kit writes it. */
 function migrations(t, ...texts) {
   const migrationsFolder = directory(t);
+  if (!npmVersion.startsWith("0.")) {
+    texts.forEach((text, i) => {
+      const folder = join(migrationsFolder, `1970010100000${i + 1}_step`);
+      mkdirSync(folder);
+      writeFileSync(join(folder, "migration.sql"), text);
+    });
+    return { migrationsFolder };
+  }
   const entries = texts.map((text, i) => {
     writeFileSync(join(migrationsFolder, `${i}.sql`), text);
-    return { tag: String(i), when: 1000 + i, breakpoints: true };
+    return { tag: String(i), when: 1000 * (i + 1), breakpoints: true };
   });
   mkdirSync(join(migrationsFolder, "meta"));
   writeFileSync(join(migrationsFolder, "meta", "_journal.json"), JSON.stringify({ entries }));
@@ -50,8 +59,8 @@ test("members migrate concurrently, and a table rebuild keeps child rows", async
     assert.deepEqual(await db.select().from(post), [{ id: 7, author: 1 }]);
     assert.deepEqual(await db.values(sql`SELECT created_at FROM __drizzle_migrations`), [
       [1000],
-      [1001],
-      [1002],
+      [2000],
+      [3000],
     ]);
   }
 });
@@ -76,6 +85,20 @@ test("a batch is atomic and preserves duplicate column names", async (t) => {
   assert.deepEqual([added.rowsAffected, added.lastInsertRowid, none], [1, 2n, undefined]);
   assert.deepEqual(rows, [{ person: { id: 1, name: "ann" }, post: { id: 7, author: 1 } }]);
   assert.deepEqual(await joined, rows);
+});
+
+test("columns are converted, and raw SQL returns objects", async (t) => {
+  const db = await database(t);
+  const typed = sqliteTable("person", {
+    id: integer({ mode: "timestamp" }),
+    name: text({ mode: "json" }),
+  });
+  const row = { id: new Date(5000), name: { a: [1] } };
+  assert.deepEqual(await db.transaction((tx) => tx.insert(typed).values(row).returning()), [row]);
+  const raw = sql`SELECT id FROM post`;
+  const expected = [[{ id: 7 }], { id: 7 }];
+  assert.deepEqual([await db.all(raw), await db.transaction((tx) => tx.get(raw))], expected);
+  assert.deepEqual(await db.batch([db.all(raw), db.get(raw)]), expected);
 });
 
 test("sibling nested transactions roll back independently", async (t) => {

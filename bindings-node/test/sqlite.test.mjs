@@ -10,8 +10,8 @@ import { directory, scratch, standalone } from "./support.mjs";
 
 const require = createRequire(import.meta.url);
 const modules = { "quorumlite/sqlite": ours };
-const theirs = parseInt(process.versions.node) >= 24 ? require("node:sqlite") : undefined;
-if (theirs?.DatabaseSync.prototype.serialize) modules["node:sqlite"] = theirs;
+const theirs = parseInt(process.versions.node) >= 26 ? require("node:sqlite") : undefined;
+if (theirs?.Database) modules["node:sqlite"] = theirs;
 
 const PATIENT = { node: { timeoutMs: 60_000 } };
 const row = (columns) => ({ __proto__: null, ...columns });
@@ -33,6 +33,24 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
       const gone = new Uint8Array(2);
       structuredClone(gone.buffer, { transfer: [gone.buffer] });
       assert.equal(db.prepare("SELECT typeof(?) AS type").get(gone).type, "blob");
+    });
+
+    test("the names of Node.js 26", (t) => {
+      const { Database, Statement, constants } = modules[name];
+      assert.deepEqual([Database, Statement], [DatabaseSync, StatementSync]);
+      assert.equal(constants.SQLITE_RECURSIVE, 33);
+      const db = database(t);
+      db.enableLoadExtension(false);
+      db.setAuthorizer(null);
+      assert.equal(db[Symbol.for("sqlite-type")], "node:sqlite");
+    });
+
+    test("run returns the counters of the last write, and no rounded rowid", (t) => {
+      const db = database(t);
+      assert.deepEqual(db.prepare("SELECT 1").run(), { changes: 2, lastInsertRowid: 2 });
+      assert.equal(db.prepare("DELETE FROM t WHERE 0").run().changes, 0);
+      const large = db.prepare("INSERT INTO t(id) VALUES (1 << 60)");
+      assert.throws(() => large.run(), { code: "ERR_OUT_OF_RANGE" });
     });
 
     test("opening or closing twice is an error", (t) => {
@@ -63,10 +81,11 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
       const a = Uint8Array.of(1, 2);
       assert.deepEqual(echo.get(Buffer.from(a), 5n, 5), row({ a, b: 5, c: "real", d: null }));
       assert.equal(echo.expandedSQL, "SELECT x'0102' AS a, 5 AS b, typeof(5.0) AS c, NULL AS d;");
-      // node:sqlite 26 binds undefined as NULL; 24 refuses it, as we do.
-      const isLenient = name === "node:sqlite" && parseInt(process.versions.node) > 24;
-      const invalid = isLenient ? Symbol() : undefined;
-      assert.throws(() => echo.get(1, invalid), { code: "ERR_INVALID_ARG_TYPE" });
+      assert.deepEqual(
+        echo.get(undefined, 1, undefined),
+        row({ a: null, b: 1, c: "null", d: null }),
+      );
+      assert.throws(() => echo.get(1, Symbol()), { code: "ERR_INVALID_ARG_TYPE" });
       assert.throws(() => echo.get(1, 2, 3, 4, 5), { errcode: 25 });
       const large = db.prepare("SELECT 1, 1 << 53");
       assert.throws(() => large.all(), { name: "RangeError", code: "ERR_OUT_OF_RANGE" });

@@ -30,7 +30,8 @@ export class Connection {
   }
 
   /** As one write. */
-  async batch(statements: Sql[]): Promise<Executed[]> {
+  async batch(queries: Sql[]): Promise<Executed[]> {
+    const statements = queries.map(({ sql, params }) => ({ sql, params }));
     if (statements.length === 0) return [];
     const results = await this.#within((session) => session.executeBatch(statements));
     let last: number | bigint = 0;

@@ -1,10 +1,13 @@
 /** `migrate`: the migrations that drizzle-kit has written, recorded as Drizzle records them. */
 
-import { type MigrationConfig, readMigrationFiles } from "drizzle-orm/migrator";
+import type { MigrationConfig } from "drizzle-orm/migrator";
+import type { SqliteRemoteDatabase } from "drizzle-orm/sqlite-proxy";
+import { migrate as migrateProxy } from "drizzle-orm/sqlite-proxy/migrator";
 import { native } from "../native.js";
 import type { Node } from "../node.js";
 import type { Session } from "../session.js";
-import { sql } from "../sql.js";
+import { Connection } from "./connection.mjs";
+import { proxyDatabase } from "./proxy.mjs";
 
 /** A longer wait means a hung process, or a migration too slow to run at startup. */
 const WAIT_MS = 600_000;
@@ -25,27 +28,20 @@ async function dangling(session: Session): Promise<Map<string, number>> {
  */
 export async function migrate(db: { $client: Node }, config: MigrationConfig): Promise<void> {
   const node = db.$client;
-  const migrations = readMigrationFiles(config);
-  const history = sql.identifier(config.migrationsTable ?? "__drizzle_migrations");
   await using _lock = await node.lock("drizzle migrations", { timeoutMs: WAIT_MS });
   await using session = node.session({ consistency: "linearizable", busyTimeoutMs: WAIT_MS });
   await session.execute("PRAGMA foreign_keys = OFF");
   await session.execute("BEGIN IMMEDIATE");
-  await session.execute(
-    sql`CREATE TABLE IF NOT EXISTS ${history} (id SERIAL PRIMARY KEY, hash text NOT NULL, created_at numeric)`,
-  );
-  const { rows } = await session.execute(sql`SELECT max(created_at) AS last FROM ${history}`);
-  const due = migrations.filter(({ folderMillis }) => folderMillis > Number(rows[0]?.last ?? -1));
-  if (due.length === 0) return;
-  const before = await dangling(session);
-  for (const { sql: parts, hash, folderMillis } of due) {
-    for (const statement of parts.flatMap((part) => native.splitScript(part))) {
+  let before: Map<string, number> | undefined;
+  const apply = async (scripts: string[]) => {
+    for (const statement of scripts.flatMap((script) => native.splitScript(script))) {
+      before ??= await dangling(session);
       await session.execute(statement);
     }
-    await session.execute(
-      sql`INSERT INTO ${history} (hash, created_at) VALUES (${hash}, ${folderMillis})`,
-    );
-  }
+  };
+  const inside = proxyDatabase(new Connection(node, {}, session)) as SqliteRemoteDatabase;
+  await migrateProxy(inside, apply, config);
+  if (before === undefined) return;
   for (const [table, count] of await dangling(session)) {
     if (count <= (before.get(table) ?? 0)) continue;
     throw new Error(

@@ -16,7 +16,7 @@ function violated(message: string): object {
   return { table: named[0]?.[1], constraint: { fields: named.map((match) => match[2]) } };
 }
 
-function meaning(error: QuorumliteError): object {
+function meaning(error: QuorumliteError, shown: string): object {
   const { code, kind, message } = error;
   if (code === "SQLITE_CONSTRAINT_UNIQUE" || code === "SQLITE_CONSTRAINT_PRIMARYKEY") {
     return { kind: "UniqueConstraintViolation", ...violated(message) };
@@ -34,18 +34,23 @@ function meaning(error: QuorumliteError): object {
   if (kind === "Closed") return { kind: "ConnectionClosed" };
   if (kind === "Timeout" || code === "SQLITE_BUSY") return { kind: "SocketTimeout" };
   if (kind === "Unavailable" && error.retryable) return { kind: "DatabaseNotReachable" };
-  const table = /^no such table: (.*)/.exec(message)?.[1];
+  const table = /^no such table: (.*)/.exec(shown)?.[1];
   if (table !== undefined) return { kind: "TableDoesNotExist", table };
-  const column = /(?:^no such column:|has no column named) (.*)/.exec(message)?.[1];
+  const column = /(?:^no such column:|has no column named) (.*)/.exec(shown)?.[1];
   if (column !== undefined) return { kind: "ColumnNotFound", column };
-  return { kind: "sqlite", extendedCode: resultCode(error)[1], message };
+  return { kind: "sqlite", extendedCode: resultCode(error)[1], message: shown };
 }
 
-/** For `catch`. */
-export function rethrow(error: unknown): never {
+/** Throws Prisma's form of an error. libSQL puts the primary result code before each message. */
+export function throwConverted(error: unknown, asLibsql: boolean): never {
   if (!(error instanceof QuorumliteError)) throw error;
-  const original = { originalCode: error.code, originalMessage: error.message };
-  const thrown = adapterError(error.message, { ...original, ...meaning(error) });
+  const [name, number] = resultCode(error);
+  const message = asLibsql ? `${name.split("_", 2).join("_")}: ${error.message}` : error.message;
+  const original = {
+    originalCode: asLibsql ? String(number) : error.code,
+    originalMessage: message,
+  };
+  const thrown = adapterError(message, { ...original, ...meaning(error, message) });
   // Prisma hands the error of a COMMIT on as it is, and programs look at the code to try again.
   const mayRetry = error.kind === "Conflict" && error.retryable;
   throw mayRetry ? Object.assign(thrown, { code: "P2034" }) : thrown;

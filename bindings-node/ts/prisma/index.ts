@@ -7,7 +7,7 @@ import { type Node, open } from "../node.js";
 import { inOrder } from "../order.js";
 import { type Session, executeUnlimited } from "../session.js";
 import type { NodeOptions, SessionOptions } from "../types.js";
-import { adapterError, rethrow } from "./errors.js";
+import { adapterError, throwConverted } from "./errors.js";
 import type {
   Adapter,
   AdapterTransaction,
@@ -24,11 +24,17 @@ const NAMES = { provider: "sqlite", adapterName: "quorumlite" } as const;
 /** Runs `work` with a session. */
 type Within = <T>(work: (session: Session) => Promise<T>) => Promise<T>;
 
-function queryable(within: Within, timesAsNumbers: boolean): Queryable {
+/** The form of the values and errors of one adapter. */
+interface Format {
+  timesAsNumbers: boolean;
+  rethrow(error: unknown): never;
+}
+
+function queryable(within: Within, format: Format): Queryable {
   const execute = (query: SqlQuery) =>
     within((session) =>
-      executeUnlimited(session, query.sql, parameters(query, timesAsNumbers)),
-    ).catch(rethrow);
+      executeUnlimited(session, query.sql, parameters(query, format.timesAsNumbers)),
+    ).catch(format.rethrow);
   return {
     ...NAMES,
     queryRaw: async (query) => resultSet((await execute(query)).rows),
@@ -39,7 +45,7 @@ function queryable(within: Within, timesAsNumbers: boolean): Queryable {
 async function transaction(
   node: Node,
   options: SessionOptions,
-  timesAsNumbers: boolean,
+  format: Format,
 ): Promise<AdapterTransaction> {
   const session = node.session(options);
   const close = () => session.close();
@@ -53,9 +59,9 @@ async function transaction(
       checkInTransaction(session);
       return work(session);
     });
-  const inside = (sql: string) => within(() => session.execute(sql)).then(() => {}, rethrow);
+  const inside = (sql: string) => within(() => session.execute(sql)).then(() => {}, format.rethrow);
   return {
-    ...queryable(within, timesAsNumbers),
+    ...queryable(within, format),
     // COMMIT and ROLLBACK are sent here, not by Prisma.
     options: { usePhantomQuery: true },
     commit: () => inside("COMMIT").finally(close),
@@ -66,7 +72,7 @@ async function transaction(
   };
 }
 
-function adapter(node: Node, timesAsNumbers: boolean, given?: SessionOptions): Adapter {
+function adapter(node: Node, format: Format, given?: SessionOptions): Adapter {
   const options = driverOptions(node, given);
   // A session for each call: they do not wait for each other.
   const within: Within = async (work) => {
@@ -85,11 +91,11 @@ function adapter(node: Node, timesAsNumbers: boolean, given?: SessionOptions): A
       return result;
     });
   return {
-    ...queryable(alone, timesAsNumbers),
+    ...queryable(alone, format),
     executeScript: (script) =>
       within(async (session) => {
         for (const sql of native.splitScript(script)) await session.execute(sql);
-      }).catch(rethrow),
+      }).catch(format.rethrow),
     async startTransaction(level = "SERIALIZABLE") {
       if (level !== "SERIALIZABLE") {
         throw adapterError("transactions are serializable", {
@@ -97,7 +103,7 @@ function adapter(node: Node, timesAsNumbers: boolean, given?: SessionOptions): A
           level,
         });
       }
-      return transaction(node, options, timesAsNumbers).catch(rethrow);
+      return transaction(node, options, format).catch(format.rethrow);
     },
     dispose: () => node.close(),
   };
@@ -110,7 +116,7 @@ export class PrismaQuorumlite {
   readonly #dir: string;
   readonly #options: NodeOptions | undefined;
   readonly #session: SessionOptions | undefined;
-  readonly #timesAsNumbers: boolean;
+  readonly #format: Format;
 
   constructor(config: PrismaQuorumliteConfig) {
     const o = check.options(config, "PrismaQuorumlite", [
@@ -118,6 +124,7 @@ export class PrismaQuorumlite {
       "node",
       "session",
       "timestampFormat",
+      "libsqlErrors",
     ]);
     const format = o.timestampFormat ?? "iso8601";
     if (format !== "iso8601" && format !== "unixepoch-ms") {
@@ -126,17 +133,21 @@ export class PrismaQuorumlite {
     this.#dir = check.directory(o.dir);
     this.#options = config.node;
     this.#session = config.session;
-    this.#timesAsNumbers = format === "unixepoch-ms";
+    const asLibsql = check.boolean(o.libsqlErrors ?? false, "libsqlErrors");
+    this.#format = {
+      timesAsNumbers: format === "unixepoch-ms",
+      rethrow: (error) => throwConverted(error, asLibsql),
+    };
   }
 
   /** Opens the node. The adapter's `dispose()` closes it. */
   async connect(): Promise<Adapter> {
     const node = await open(this.#dir, { ...this.#options, bigint: true });
-    return adapter(node, this.#timesAsNumbers, this.#session);
+    return adapter(node, this.#format, this.#session);
   }
 
   /** An empty database in memory. */
   async connectToShadowDb(): Promise<Adapter> {
-    return adapter(await open(":memory:", { bigint: true }), this.#timesAsNumbers);
+    return adapter(await open(":memory:", { bigint: true }), this.#format);
   }
 }

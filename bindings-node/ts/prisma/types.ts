@@ -12,6 +12,11 @@ export interface PrismaQuorumliteConfig {
   session?: SessionOptions;
   /** How a `DateTime` is stored: as text by default, as Prisma's adapters do; as milliseconds, as its engine did before. */
   timestampFormat?: "iso8601" | "unixepoch-ms";
+  /**
+   * Reports errors like Prisma's adapter for libSQL instead of the one for better-sqlite3: a missing
+   * table is `SQLITE_ERROR: no such table: t`, not P2021.
+   */
+  libsqlErrors?: boolean;
 }
 
 export interface SqlQuery {

@@ -68,6 +68,9 @@ export class DatabaseSync {
   constructor(source: Path | Node, options?: DatabaseSyncOptions) {
     this.#source = source instanceof Node ? source : path(source) || ":memory:";
     const o = check.options(options);
+    if (Object.keys(o.limits ?? {}).length > 0) {
+      throw unsupported("limits for one connection", "COMPAT.md lists the limits of every node");
+    }
     const timeout = o.timeout ?? 0;
     if (!Number.isInteger(timeout)) throw invalidType("options.timeout", "an integer", timeout);
     const keys = check.flag(o, "enableForeignKeyConstraints", true);
@@ -79,6 +82,11 @@ export class DatabaseSync {
     this.#settings = check.settings(o, check.DEFAULT_SETTINGS);
     this.#allowsExtensions = this.#loadsExtensions = check.flag(o, "allowExtension");
     if (check.flag(o, "open", true)) this.open();
+  }
+
+  /** Libraries identify node:sqlite by this property. */
+  get [Symbol.for("sqlite-type")](): string {
+    return "node:sqlite";
   }
 
   get isOpen(): boolean {
@@ -214,7 +222,12 @@ export class DatabaseSync {
     return this.createSession();
   }
 
-  setAuthorizer(_authorize: unknown): never {
+  createModule(_name: string, _options: unknown): never {
+    throw unsupported("virtual tables in JavaScript", "pass the rows as JSON, to json_each(?)");
+  }
+
+  setAuthorizer(authorize: unknown): void {
+    if (authorize === null) return;
     throw unsupported("authorizer in Node.js", "the option readOnly refuses all writes");
   }
 

@@ -1,3 +1,11 @@
 // For `import`: the same module that `require` returns, so that there is one of each class.
-export { DatabaseSync, StatementSync, backup, default } from "./index.js";
+export {
+  Database,
+  DatabaseSync,
+  Statement,
+  StatementSync,
+  backup,
+  constants,
+  default,
+} from "./index.js";
 export type * from "./index.js";

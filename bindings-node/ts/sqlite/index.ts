@@ -1,7 +1,8 @@
-/** `quorumlite/sqlite`: the API of node:sqlite, on every supported Node.js version. */
+/** `quorumlite/sqlite`: the API of node:sqlite in Node.js 26, on every supported version. */
 
 export type { ColumnDefinition as StatementColumnMetadata } from "../blocking/prepared.js";
-export { DatabaseSync, backup } from "./database.js";
-export { StatementSync } from "./statement.js";
+export { constants } from "./constants.js";
+export { DatabaseSync as Database, DatabaseSync, backup } from "./database.js";
+export { StatementSync as Statement, StatementSync } from "./statement.js";
 export type { SQLTagStore } from "./tags.js";
 export type * from "./types.js";

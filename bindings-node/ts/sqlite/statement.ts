@@ -5,12 +5,14 @@ import { type ColumnDefinition, type Cursor, Prepared } from "../blocking/prepar
 import { type Plain, native } from "../native.js";
 import { coded, invalidState } from "./errors.js";
 import type { SQLOutputValue, SQLParameters, StatementResultingChanges } from "./types.js";
-import { type Settings, boolean, bound, form } from "./values.js";
+import { type Settings, boolean, bound, checked, form } from "./values.js";
 
 type Row = Record<string, SQLOutputValue>;
 
 /** `Iterator.prototype`, which has `map`, `toArray` and their like from Node.js 22 on. */
 const ITERATOR: object = Object.getPrototypeOf(Object.getPrototypeOf([].values()));
+
+const safeNumber = checked as (integer: number | bigint) => number;
 
 // Only this package can make a StatementSync.
 const MADE_BY_PREPARE = Symbol("made by prepare");
@@ -67,8 +69,11 @@ export class StatementSync {
 
   /** Runs the statement and returns its counters. */
   run(...params: SQLParameters): StatementResultingChanges {
-    const count = this.#settings.readBigInts ? BigInt : Number;
-    return this.#prepared.run(this.#begin(params), count, count);
+    const count = this.#settings.readBigInts ? BigInt : safeNumber;
+    const result = this.#prepared.run(this.#begin(params), count, count);
+    // Other statements leave the count of the last INSERT, UPDATE or DELETE.
+    result.changes ||= count(this.#connection.native.changes());
+    return result;
   }
 
   /** The first row, or undefined. A SELECT ends there, unless it has a LIMIT of its own. */

@@ -2,9 +2,9 @@
 
 import type { ConnectionOptions } from "../blocking/options.js";
 
-/** A bindable value. A boolean is 0 or 1, and every number a REAL. */
+/** A bindable value. `undefined` is NULL, a boolean is 0 or 1, and every number a REAL. */
 export type SQLInputValue =
-  null | boolean | number | bigint | string | ArrayBufferView | ArrayBufferLike;
+  null | undefined | boolean | number | bigint | string | ArrayBufferView | ArrayBufferLike;
 
 /** A value in a result. */
 export type SQLOutputValue = null | number | bigint | string | Uint8Array;
@@ -48,7 +48,7 @@ export interface DatabaseSyncOptions extends PrepareOptions, ConnectionOptions {
 
 /** The result of `statement.run`. */
 export interface StatementResultingChanges {
-  /** Rows that the statement itself inserted, updated or deleted. */
+  /** The rows changed by this connection's last INSERT, UPDATE or DELETE. */
   readonly changes: number | bigint;
   /** The rowid of the last row that this connection has inserted. */
   readonly lastInsertRowid: number | bigint;

@@ -88,7 +88,7 @@ function isNamedParameters(value: unknown): value is object {
 }
 
 function parameter(value: unknown, index: number): Plain {
-  const stored = plain(value);
+  const stored = plain(value ?? null);
   if (stored !== undefined) return stored;
   const message = `Provided value cannot be bound to SQLite parameter ${index + 1}.`;
   throw coded(new TypeError(message), "ERR_INVALID_ARG_TYPE");
