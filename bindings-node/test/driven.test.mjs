@@ -52,6 +52,18 @@ async function counter(t, driver, session) {
   return { node, all, transaction: await driver(node, session, dir, t) };
 }
 
+test("Prisma: a missing table is reported as by either of Prisma's adapters", async () => {
+  for (const [libsqlErrors, ...expected] of [
+    [false, "TableDoesNotExist", "no such table: t"],
+    [true, "sqlite", "SQLITE_ERROR: no such table: t"],
+  ]) {
+    const adapter = await new PrismaQuorumlite({ dir: ":memory:", libsqlErrors }).connect();
+    const { cause } = await adapter.executeScript("DELETE FROM t").catch((e) => e);
+    await adapter.dispose();
+    assert.deepEqual([cause.kind, cause.originalMessage], expected);
+  }
+});
+
 describe("transactions", { concurrency: true }, () => {
   for (const [name, driver] of Object.entries(DRIVERS)) {
     test(`${name}: a burst that outlasts SQLite's usual busy timeout succeeds`, SLOW, async (t) => {

@@ -5,6 +5,7 @@ import { open } from "quorumlite";
 import Database, { type RunResult, SqliteError, type Statement } from "quorumlite/compat";
 import { QuorumliteDialect } from "quorumlite/kysely";
 import { DatabaseSync, type SQLOutputValue, backup } from "quorumlite/sqlite";
+import sqlite3 from "quorumlite/sqlite3";
 
 function is<T>(_: T): void {}
 
@@ -43,3 +44,9 @@ interface Person {
 }
 
 new Kysely<{ person: Person }>({ dialect: new QuorumliteDialect({ node: () => open("d") }) });
+
+new sqlite3.Database("data", { node: { listen: "127.0.0.1:7001" } })
+  .run("INSERT …", [1], function (error) {
+    is<[Error | null, number]>([error, this.lastID]);
+  })
+  .all<Person>("SELECT …", { $id: 1 }, (_, rows) => is<Person[]>(rows));

@@ -53,7 +53,11 @@ export class Statement extends EventEmitter {
     this.sql = sql;
     this.#database = database;
     this.#singleUse = callback === SINGLE_USE;
-    if (callback === SINGLE_USE) return;
+    if (callback === SINGLE_USE) {
+      // The application cannot listen on this statement.
+      this.on("error", (error) => database.emit("error", error));
+      return;
+    }
     const { scheduler, executor } = database[SHARED];
     scheduler.add("query", this, callback, async () => {
       this.#parsed = await executor().parse(sql, true);
@@ -124,7 +128,7 @@ export class Statement extends EventEmitter {
       }
       scheduler.notify(() => complete?.call(this, null, count));
       return null;
-    });
+    }, complete !== undefined);
   }
 
   /** Makes `get` start at the first row again, with the same parameters. */
@@ -145,16 +149,18 @@ export class Statement extends EventEmitter {
     return this.#database;
   }
 
+  /** With `validate`, invalid SQL fails before `work` starts. */
   #call(
     args: unknown[],
     work: (executor: Executor, parsed: Parsed, values: Plain[]) => Promise<unknown[] | null>,
+ validate = false
   ): this {
     const callback = popCallback(args);
     const given = bindings(args);
     const { scheduler, executor } = this.#database[SHARED];
     scheduler.add(this.#singleUse ? "query" : "statement", this, callback, async () => {
       if (this.#finalized) throw sqlError(MISUSE, "Statement is already finalized");
-      const parsed = this.#singleUse ? await executor().parse(this.sql, false) : this.#parsed;
+      const parsed = this.#singleUse ? await executor().parse(this.sql, validate) : this.#parsed;
       if (parsed === undefined) return null;
       if (given.length > 0) this.#cursor = this.#values = undefined;
       this.#values ??= bound(parsed.parameters, given);
