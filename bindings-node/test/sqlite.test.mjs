@@ -198,6 +198,7 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
       assert.deepEqual(sql.get`SELECT name FROM t WHERE id = ${3}`, row({ name: "'; --" }));
       assert.equal(sql.all`SELECT * FROM t`.length, 3);
       assert.deepEqual([sql.size, sql.capacity], [2, 2]);
+      assert.throws(() => sql.get`SELECT ?, ${1}`, { code: "ERR_INVALID_ARG_VALUE" });
     });
 
     test("copies", async (t) => {

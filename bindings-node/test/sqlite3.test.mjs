@@ -91,7 +91,7 @@ for (const [name, sqlite3] of Object.entries(modules)) {
       const double = ({ id }) => db.run("UPDATE t SET n = 2 * n WHERE id = ?", id);
       db.all("SELECT id FROM t", (_, rows) => rows.forEach(double));
       await call(db, "close");
-      const reader = new sqlite3.Database(path, OPEN_READONLY);
+      const reader = new sqlite3.Database(`file:${path}?mode=ro`, sqlite3.OPEN_URI | sqlite3.OPEN_READWRITE);
       const seen = [];
       const count = await call(reader, "each", "SELECT n FROM t", (_, { n }) => seen.push(n));
       assert.deepEqual([count, seen], [2, [20, 40]]);

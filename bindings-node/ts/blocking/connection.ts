@@ -1,6 +1,6 @@
 /**
  * `Connection`: a blocking session. `compat/` and `sqlite/` build the APIs of better-sqlite3 and
- * node:sqlite on it; this folder depends on neither.
+ * node:sqlite on it, and `sqlite3/` opens its sessions with it. This folder depends on none of them.
  */
 
 import { statSync } from "node:fs";

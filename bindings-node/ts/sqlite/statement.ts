@@ -20,6 +20,8 @@ const MADE_BY_PREPARE = Symbol("made by prepare");
 /** Compiles the first statement of `sql`. */
 export let prepare: (connection: Connection, sql: string, settings: Settings) => StatementSync;
 
+export let parameterCount: (statement: StatementSync) => number;
+
 /** A session runs one statement at a time. */
 export function checkNotBusy(connection: Connection): void {
   if (!connection.isBusy) return;
@@ -38,6 +40,7 @@ export class StatementSync {
   #isClosed = false;
 
   static {
+    parameterCount = (statement) => statement.#prepared.info.parameters.length;
     prepare = (connection, sql, settings) =>
       new StatementSync(MADE_BY_PREPARE, connection, sql, settings);
   }

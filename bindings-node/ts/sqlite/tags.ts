@@ -1,8 +1,8 @@
 /** `SQLTagStore`: statements as tagged templates, whose values become parameters. */
 
 import type { DatabaseSync } from "./database.js";
-import { invalidType } from "./errors.js";
-import type { StatementSync } from "./statement.js";
+import { coded, invalidType } from "./errors.js";
+import { type StatementSync, parameterCount } from "./statement.js";
 import type { SQLInputValue } from "./types.js";
 
 type Template = [strings: TemplateStringsArray, ...values: SQLInputValue[]];
@@ -51,6 +51,10 @@ export class SQLTagStore {
     if (!Array.isArray(strings)) throw invalidType("strings", "those of a template", strings);
     const sql = strings.join("?");
     const statement = this.#statements.get(sql) ?? this.db.prepare(sql);
+    if (parameterCount(statement) !== strings.length - 1) {
+      const message = "a template must have one parameter for each of its ${} values";
+      throw coded(new TypeError(message), "ERR_INVALID_ARG_VALUE");
+    }
     this.#statements.delete(sql);
     this.#statements.set(sql, statement);
     for (const oldest of this.#statements.keys()) {

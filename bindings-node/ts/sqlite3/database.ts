@@ -5,6 +5,7 @@ import { existsSync } from "node:fs";
 import { dirname } from "node:path";
 import { Connection, cannotOpen } from "../blocking/connection.js";
 import type { ConnectionOptions } from "../blocking/options.js";
+import { parseLocation } from "../blocking/redirected.js";
 import { Node } from "../node.js";
 import { MISUSE, OPEN_CREATE, OPEN_FULLMUTEX, OPEN_READWRITE } from "./constants.js";
 import { sqlError, translate } from "./errors.js";
@@ -23,12 +24,15 @@ export interface Options extends ConnectionOptions {
   mode?: number | undefined;
 }
 
-function connect(source: string | Node, mode: number, options: Options): Connection {
-  if (typeof source === "string" && source !== ":memory:" && !source.startsWith("file:")) {
-    const needed = mode & OPEN_CREATE ? dirname(source) : source;
-    if (!existsSync(needed)) throw cannotOpen(`there is no ${needed}`);
-  }
-  return new Connection(source, options, !(mode & OPEN_READWRITE), translate);
+/** Applies the open flags and the `mode` of a URI. */
+function locate(source: string | Node, flags: number): [source: string | Node, readOnly: boolean] {
+  const readOnly = !(flags & OPEN_READWRITE);
+  if (typeof source !== "string") return [source, readOnly];
+  const { path, mode } = parseLocation(source);
+  if (path === ":memory:" || mode === "memory") return [source, readOnly];
+  const needed = flags & OPEN_CREATE && mode === "rwc" ? dirname(path) : path;
+  if (!existsSync(needed)) throw cannotOpen(`there is no ${needed}`);
+  return [path, readOnly || mode === "ro"];
 }
 
 /**
@@ -62,12 +66,13 @@ export class Database extends EventEmitter {
     this.mode = options.mode ?? OPEN_READWRITE | OPEN_CREATE | OPEN_FULLMUTEX;
     this.on("newListener", (name) => name === "change" && this.configure(name, true));
     this.#transition("open", callback, async () => {
-      const executor = new Executor(connect(source || ":memory:", this.mode, options), this);
+      const [where, readOnly] = locate(source || ":memory:", this.mode);
+const executor = new Executor(new Connection(where, options, readOnly, translate), this);
       try {
         const { session } = executor;
         await session.execute(`PRAGMA busy_timeout = ${BUSY_TIMEOUT_MS}`);
         await session.execute("PRAGMA foreign_keys = OFF");
-        if (!(this.mode & OPEN_READWRITE)) await session.execute("PRAGMA query_only = ON");
+        if (readOnly) await session.execute("PRAGMA query_only = ON");
       } catch (e) {
         await executor.close();
         throw e;
