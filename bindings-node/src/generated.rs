@@ -47,6 +47,7 @@ pub struct Config {
     pub exclusive: Option<bool>,
     pub accepted_secrets: Option<Vec<String>>,
     pub max_database_bytes: Option<f64>,
+    pub import_file: Option<String>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -173,6 +174,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.max_database_bytes {
             out = out.max_database_bytes(v as u64);
+        }
+        if let Some(v) = from.import_file {
+            out = out.import_file(v);
         }
         out.validate()?;
         Ok(out)

@@ -19,6 +19,7 @@ mod node;
 mod operation;
 mod outcome;
 mod queue;
+mod redirect;
 mod rows;
 mod runtime;
 mod session;

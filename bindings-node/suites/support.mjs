@@ -47,7 +47,7 @@ export function link(target, path) {
   symlinkSync(target, path);
 }
 
-/** Replaces `better-sqlite3` in a project with the two-file shim from docs/node.md. */
+/** Replaces `better-sqlite3` in a project with `quorumlite/compat`, for every path. */
 export function installShim(dir) {
   const folder = join(dir, "node_modules", "better-sqlite3");
   write(join(folder, "package.json"), '{ "name": "better-sqlite3", "version": "12.99.0" }\n');

@@ -127,6 +127,9 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::get(from, "max_database_bytes", convert::byte_count)? {
         out = out.max_database_bytes(v);
     }
+    if let Some(v) = options::optional(from, "import_file", convert::path)? {
+        out = out.import_file(v);
+    }
     Ok(out)
 }
 

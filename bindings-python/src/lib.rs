@@ -27,6 +27,7 @@ mod outcome;
 mod poll;
 mod process;
 mod queue;
+mod redirect;
 mod relay;
 mod rows;
 mod session;
@@ -63,6 +64,8 @@ mod _quorumlite {
     #[pymodule_export]
     use crate::migrations::{NativeMigrator, migrator};
     #[pymodule_export]
+    use crate::node::redirect_open;
+    #[pymodule_export]
     use crate::node::{NativeNode, close_lingering, open};
     #[pymodule_export]
     use crate::operation::Operation;
@@ -70,6 +73,10 @@ mod _quorumlite {
     use crate::process::shutdown;
     #[pymodule_export]
     use crate::queue::NativeQueuedWrite;
+    #[pymodule_export]
+    use crate::redirect::{
+        redirect_finish, redirect_install, redirect_is_member, redirect_resolve,
+    };
     #[pymodule_export]
     use crate::relay::{Relay, unraisable};
     #[pymodule_export]

@@ -61,6 +61,25 @@ pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>, shared: bool) -> PyResu
     .map_err(|f| f.into_py(py))
 }
 
+/// Starts to open the node of a redirected file.
+#[pyfunction]
+pub(crate) fn redirect_open(
+    py: Python<'_>,
+    file: std::path::PathBuf,
+    position: usize,
+    is_connecting: bool,
+) -> PyResult<Operation> {
+    let process = Process::current();
+    let _call = Call::begin(process).map_err(|f| f.into_py(py))?;
+    #[cfg(feature = "http")]
+    quorumlite_http::install();
+    Operation::start_abandonable(process, async move {
+        let node = quorumlite_cli::redirect::open(&file, position, is_connecting).await?;
+        Ok(Success::new(NativeNode { handle: Handle::shared(process, node) }))
+    })
+    .map_err(|f| f.into_py(py))
+}
+
 /// Starts to close the shared nodes that no connection uses.
 #[pyfunction]
 pub(crate) fn close_lingering(py: Python<'_>) -> PyResult<Operation> {

@@ -107,6 +107,7 @@ pub struct Config {
     pub exclusive: Option<bool>,
     pub accepted_secrets: Option<Vec<String>>,
     pub max_database_bytes: Option<u64>,
+    pub import_file: Option<String>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -233,6 +234,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.max_database_bytes {
             out = out.max_database_bytes(v);
+        }
+        if let Some(v) = from.import_file {
+            out = out.import_file(v);
         }
         out.validate()?;
         Ok(out)

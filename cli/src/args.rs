@@ -41,6 +41,21 @@ Examples:
 sqlite3-style options also work: -header, -csv, -box and so on.")]
     #[command(args_override_self = true)]
     Shell(ShellArgs),
+    /// Run a Python or Node.js application with its SQLite files replicated.
+    ///
+    /// The data of PATH is kept in PATH.quorumlite. An existing file is imported once and left
+    /// unchanged. Cluster options come from the same environment variables as for `serve`. The exit
+    /// status is the command's. See docs/existing-applications.md.
+    #[command(after_help = "\
+Examples:
+  quorumlite run --database db.sqlite3 -- python manage.py runserver
+  quorumlite run --database app.db -- node server.js")]
+    Run(crate::redirect::run::RunArgs),
+    /// Turn a database of `quorumlite run` back into a plain SQLite file.
+    ///
+    /// Stop the application first. The previous file and the data directory move to PATH.ejected.
+    #[command(after_help = "Example:\n  quorumlite eject app.db")]
+    Eject(crate::redirect::eject::EjectArgs),
     /// Run a node without an application, until SIGINT or SIGTERM.
     ///
     /// The directory and every option of the node can also come from the environment: --http-users

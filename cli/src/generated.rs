@@ -131,6 +131,12 @@ pub struct Flags {
     /// default there is no limit.
     #[arg(long, value_name = "BYTES", hide_short_help = true)]
     pub max_database_bytes: Option<u64>,
+    /// The SQLite file that an application has used so far. The node that creates the cluster
+    /// imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and
+    /// the file may be missing or empty. If it holds other data than was imported, opening
+    /// fails with `CONFIG_IMPORT_DIFFERS`.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub import_file: Option<PathBuf>,
 }
 
 impl Flags {
@@ -221,6 +227,9 @@ impl Flags {
         }
         if let Some(v) = self.max_database_bytes {
             out = out.max_database_bytes(v);
+        }
+        if let Some(v) = &self.import_file {
+            out = out.import_file(v);
         }
         out
     }

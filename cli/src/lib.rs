@@ -25,6 +25,8 @@ mod overview;
 #[cfg(feature = "http")]
 mod password;
 mod recover;
+#[doc(hidden)]
+pub mod redirect;
 mod restore;
 mod run;
 mod serve;
@@ -77,6 +79,8 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
     let json = cli.json;
     match cli.command {
         Command::Shell(shell) => shell::start(shell, json),
+        Command::Run(run) => redirect::run::run(run, json),
+        Command::Eject(eject) => redirect::eject::eject(eject, json),
         Command::Serve(serve) => serve::serve(serve, json),
         Command::Console { port, node } => console::console(node, port, json),
         #[cfg(feature = "http")]

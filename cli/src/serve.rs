@@ -16,7 +16,7 @@ use crate::run::threads;
 use crate::system;
 
 /// Long enough for an operator to start the other nodes by hand.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of buffered output lines. Further lines are dropped.
 const LINES: usize = 1000;
 /// How long to wait at exit for buffered lines to be written.

@@ -5,6 +5,11 @@ pub use quorumlite_base::env::runtime::{Runtime, runtime};
 #[doc(hidden)]
 pub use quorumlite_base::{
     env::threads::start as spawn_thread,
-    host::{absolute, system::open_before_removal},
+    host::{
+        absolute,
+        system::{canonicalize, open_before_removal, sync_dir},
+    },
     logging::{LogRecord, start_logging},
 };
+#[doc(hidden)]
+pub use quorumlite_cluster::{canonical as create_data_directory, file_stamp};

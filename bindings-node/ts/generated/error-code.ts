@@ -443,6 +443,15 @@ export const ErrorCode = {
    * that cannot be replicated.
    */
   CONFIG_LOAD: "CONFIG_LOAD",
+  /** `import_file` is not a readable SQLite database, or was written during the import. */
+  CONFIG_IMPORT: "CONFIG_IMPORT",
+  /**
+   * `import_file` changed after the import, or differs from the file that the cluster started
+   * from.
+   */
+  CONFIG_IMPORT_DIFFERS: "CONFIG_IMPORT_DIFFERS",
+  /** A path or environment variable for redirecting SQLite is missing or unusable. */
+  CONFIG_REDIRECT: "CONFIG_REDIRECT",
   /**
    * `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
    * combined with `join`, `peers` or the learner role.

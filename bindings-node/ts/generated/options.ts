@@ -43,6 +43,7 @@ export const OPTIONS = {
     ["exclusive", "exclusive", "bool"],
     ["acceptedSecrets", "accepted_secrets", "addresses"],
     ["maxDatabaseBytes", "max_database_bytes", "bytes"],
+    ["importFile", "import_file", "path"],
   ],
   Backups: [
     ["url", "url", "url"],

@@ -201,6 +201,13 @@ export interface NodeOptions {
    * there is no limit.
    */
   maxDatabaseBytes?: number | undefined;
+  /**
+   * The SQLite file that an application has used so far. The node that creates the cluster
+   * imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and
+   * the file may be missing or empty. If it holds other data than was imported, opening fails
+   * with `CONFIG_IMPORT_DIFFERS`.
+   */
+  importFile?: string | URL | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */

@@ -356,6 +356,13 @@ class ErrorCode:
     CONFIG_LOAD: Final = "CONFIG_LOAD"
     """The SQLite file given to ``load`` or ``boot`` is unreadable, is damaged, or contains
     something that cannot be replicated."""
+    CONFIG_IMPORT: Final = "CONFIG_IMPORT"
+    """``import_file`` is not a readable SQLite database, or was written during the import."""
+    CONFIG_IMPORT_DIFFERS: Final = "CONFIG_IMPORT_DIFFERS"
+    """``import_file`` changed after the import, or differs from the file that the cluster
+    started from."""
+    CONFIG_REDIRECT: Final = "CONFIG_REDIRECT"
+    """A path or environment variable for redirecting SQLite is missing or unusable."""
     CONFIG_BOOT: Final = "CONFIG_BOOT"
     """``boot`` or ``restore`` was interrupted or found other files in the directory; or
     ``boot`` is combined with ``join``, ``peers`` or the learner role."""

@@ -156,6 +156,11 @@ class Options(TypedDict, total=False):
     """An approximate limit in bytes for the database's used pages. Above it, writes that add
     data fail with ``SQLITE_FULL``, and deleting still works. The leader's value applies. By
     default there is no limit."""
+    import_file: Path | None
+    """The SQLite file that an application has used so far. The node that creates the cluster
+    imports it once and leaves it unchanged. Unlike ``boot``, it may be set on every node, and
+    the file may be missing or empty. If it holds other data than was imported, opening fails
+    with ``CONFIG_IMPORT_DIFFERS``."""
 
 
 _ARGUMENTS = """
@@ -254,7 +259,11 @@ _ARGUMENTS = """
             accept the old one; drop the old one.
         max_database_bytes: An approximate limit in bytes for the database's used pages. Above
             it, writes that add data fail with ``SQLITE_FULL``, and deleting still works. The
-            leader's value applies. By default there is no limit."""
+            leader's value applies. By default there is no limit.
+        import_file: The SQLite file that an application has used so far. The node that creates
+            the cluster imports it once and leaves it unchanged. Unlike ``boot``, it may be set
+            on every node, and the file may be missing or empty. If it holds other data than was
+            imported, opening fails with ``CONFIG_IMPORT_DIFFERS``."""
 
 
 def expand_options(function: _F) -> _F:
@@ -303,6 +312,7 @@ def expand_options(function: _F) -> _F:
         exclusive: bool = False,
         accepted_secrets: Sequence[str] | None = None,
         max_database_bytes: int | None = None,
+        import_file: Path | None = None,
     ) -> Any:
         return function(
             dir,
@@ -346,6 +356,7 @@ def expand_options(function: _F) -> _F:
             exclusive=exclusive,
             accepted_secrets=accepted_secrets,
             max_database_bytes=max_database_bytes,
+            import_file=import_file,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__

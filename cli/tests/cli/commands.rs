@@ -159,7 +159,7 @@ fn every_command_has_help() {
         );
         count += 1;
     }
-    assert_eq!(count, 20 + usize::from(cfg!(feature = "http")));
+    assert_eq!(count, 22 + usize::from(cfg!(feature = "http")));
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
     // The program itself and the three actions of `feeds` also have pages.

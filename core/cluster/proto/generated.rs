@@ -765,6 +765,9 @@ pub struct JoinRequest {
     /// The last entry that the node has applied, if any.
     #[prost(message, optional, tag = "11")]
     pub applied: ::core::option::Option<LogId>,
+    /// The content hash of the node's `import_file`, unless that is empty.
+    #[prost(string, optional, tag = "12")]
+    pub import_hash: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A change of the membership or of the leadership that names one member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

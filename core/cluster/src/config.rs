@@ -23,6 +23,7 @@ use sha2::{Digest, Sha256};
 
 use crate::archive::{Backups, Restore};
 use crate::http_options::HttpOptions;
+use crate::import_file::ImportFile;
 use crate::webhook::{self, WebhookOptions};
 
 /// The options for opening a node. Every default is safe.
@@ -32,6 +33,9 @@ pub struct Config {
     pub dir: PathBuf,
     #[doc(hidden)]
     pub boot: Option<PathBuf>,
+    pub(crate) import_file: Option<PathBuf>,
+    /// The state of `import_file` when the node started, unless it was empty.
+    pub(crate) inspected: Option<ImportFile>,
     pub(crate) backups: Option<Backups>,
     #[doc(hidden)]
     pub restore: Option<Restore>,
@@ -400,6 +404,15 @@ impl Config {
         self.max_database_bytes = Some(bytes);
         self
     }
+
+    /// The SQLite file that an application has used so far. The node that creates the cluster
+    /// imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and the
+    /// file may be missing or empty. If it holds other data than was imported, opening fails with
+    /// `CONFIG_IMPORT_DIFFERS`.
+    pub fn import_file(mut self, file: impl Into<PathBuf>) -> Self {
+        self.import_file = Some(host::absolute(file.into()));
+        self
+    }
 }
 
 impl Config {
@@ -410,6 +423,8 @@ impl Config {
         Config {
             dir: if MemoryFolder::is_named(&dir) { dir } else { host::absolute(dir) },
             boot: None,
+            import_file: None,
+            inspected: None,
             backups: None,
             restore: None,
             node_id: None,
@@ -526,7 +541,18 @@ impl Config {
     /// The options for a takeover, which never initializes the directory.
     #[doc(hidden)]
     pub fn for_takeover(&self, previous: Ports) -> Config {
-        Config { boot: None, restore: None, takeover: Some(previous), ..self.clone() }
+        Config {
+            boot: None,
+            import_file: None,
+            restore: None,
+            takeover: Some(previous),
+            ..self.clone()
+        }
+    }
+
+    /// Whether a cluster that this node creates starts from a backup or an imported file.
+    pub(crate) fn has_initial_data(&self) -> bool {
+        self.restore.is_some() || self.inspected.is_some()
     }
 
     /// The address to bind for other nodes.

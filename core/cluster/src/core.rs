@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::archive::Restored;
-use crate::bootstrap::boot::boot;
+use crate::bootstrap::boot::{boot, import};
 use crate::bootstrap::context::Bootstrap;
 use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::{begin_timeline, clear_first_peer, clear_interrupted, restore};
@@ -28,6 +28,7 @@ use crate::directory::DataDirectory;
 use crate::dispatch::{Dispatcher, Services};
 use crate::http_options::HttpOptions;
 use crate::identity::load_identity;
+use crate::import_file::ImportFile;
 use crate::maintenance::backups::BackupService;
 use crate::maintenance::engine_switch::EngineSwitch;
 use crate::maintenance::load::Loader;
@@ -102,26 +103,35 @@ impl ClusterCore {
         deadline: Instant,
         abandoned: impl Future<Output = ()>,
     ) -> Result<Arc<ClusterCore>> {
-        let begun = env::now();
+        let (mut config, begun) = (config.clone(), env::now());
+        config.inspected = ImportFile::inspect(&config).await?;
+        let config = &config;
+        // Time spent reading or loading a file does not count towards the deadline.
+        let is_filled = config.boot.is_some() || config.has_initial_data();
+        let extended = || if is_filled { deadline + env::since(begun) } else { deadline };
         let archive = backups::prepare(config.backups.as_ref()).await?;
         let given = config.clone();
         let directory = blocking::run(move || boot(&directory, &given).map(|()| directory));
         let directory = directory.await.map_err(|e| Error::closed().with_source(e))??;
         let directory = Arc::new(directory);
         let mut abandoned = std::pin::pin!(abandoned);
-        if config.restore.is_some() && !config.peers.is_empty() {
+        if config.has_initial_data() && !config.peers.is_empty() {
             clear_interrupted(&directory).await?;
             let (shared, url, store) = (directory.clone(), http_url.clone(), archive.clone());
-            match Self::start(config, shared, url, store, None, deadline, abandoned.as_mut()).await
+            match Self::start(config, shared, url, store, None, extended(), abandoned.as_mut())
+                .await
             {
                 Err(e) if e.code() == "CONFIG_RESTORE" => clear_first_peer(&directory).await?,
                 started => return started,
             }
         }
         let restored = restore(&directory, config, abandoned.as_mut()).await?;
-        // Time spent loading a file does not count towards the deadline.
-        let is_filled = config.boot.is_some() || config.restore.is_some();
-        let deadline = if is_filled { deadline + env::since(begun) } else { deadline };
+        if let Some(file) = config.inspected.clone() {
+            let (directory, config) = (directory.clone(), config.clone());
+            let imported = blocking::run(move || import(&directory, &config, &file));
+            imported.await.map_err(|e| Error::closed().with_source(e))??;
+        }
+        let deadline = extended();
         let mut config = config.clone();
         config.restore = None;
         Self::start(&config, directory, http_url, archive, restored, deadline, abandoned).await
@@ -289,7 +299,8 @@ impl ClusterCore {
             entered = core.bootstrap.enter_cluster(&entering, deadline) => entered,
             () = abandoned => Err(Error::closed()),
         };
-        match entered {
+        let accept = |()| config.inspected.iter().try_for_each(|file| file.accept(&core.replica));
+        match entered.and_then(accept) {
             Ok(()) => {
                 rejoin.finish(&core.consensus).await;
                 core.replica.identity.set_address(core.replica.address.clone());

@@ -26,6 +26,7 @@ mod dispatch;
 mod http;
 pub mod http_options;
 mod identity;
+mod import_file;
 mod lock_file;
 mod maintenance;
 mod membership;
@@ -40,6 +41,7 @@ pub mod webhook;
 
 pub use bootstrap::probe::check_same_cluster;
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
+pub use import_file::{check_import_file, file_stamp};
 pub use lock_file::LockFile;
 pub use registry::{Registry, Slot};
 pub use routing::{

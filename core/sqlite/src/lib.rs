@@ -38,7 +38,7 @@ mod tests;
 
 pub use apply::command::Command;
 pub use apply::entry::{Entry, EntryKind};
-pub use apply::import::content;
+pub use apply::import::{content, file_hash};
 pub use apply::load_step::{CHUNK as LOAD_CHUNK, LoadAction, LoadStep};
 pub use apply::locked::{Chunk, Locked};
 pub use apply::scratch::{ScratchSummary, run_on_scratch};

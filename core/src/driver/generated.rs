@@ -38,4 +38,5 @@ pub(super) const URL_OPTIONS: &[(&str, &str)] = &[
     ("exclusive", "bool"),
     ("accepted_secrets", "list"),
     ("max_database_bytes", "u64"),
+    ("import_file", "path"),
 ];

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use quorumlite_base::error::{Error, Result};
-use quorumlite_cluster::check_same_cluster;
 use quorumlite_cluster::config::Config;
+use quorumlite_cluster::{check_import_file, check_same_cluster};
 
 use super::takeover::{self, Succession};
 use crate::backend::Backend;
@@ -51,6 +51,7 @@ async fn compare(config: &Config, owner: &Owner) -> Result<()> {
         );
         return Err(Error::config("CONFIG_NODE_ID", message));
     }
+    check_import_file(config).await?;
     let differing = differing_options(config, owner);
     if differing.contains(&"join") || differing.contains(&"peers") {
         check_same_cluster(config, &owner.cluster_id).await?;

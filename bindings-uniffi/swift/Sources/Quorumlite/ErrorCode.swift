@@ -342,6 +342,13 @@ public enum ErrorCode {
     /// The SQLite file given to `load` or `boot` is unreadable, is damaged, or contains
     /// something that cannot be replicated.
     public static let `configLoad` = "CONFIG_LOAD"
+    /// `import_file` is not a readable SQLite database, or was written during the import.
+    public static let `configImport` = "CONFIG_IMPORT"
+    /// `import_file` changed after the import, or differs from the file that the cluster
+    /// started from.
+    public static let `configImportDiffers` = "CONFIG_IMPORT_DIFFERS"
+    /// A path or environment variable for redirecting SQLite is missing or unusable.
+    public static let `configRedirect` = "CONFIG_REDIRECT"
     /// `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
     /// combined with `join`, `peers` or the learner role.
     public static let `configBoot` = "CONFIG_BOOT"

@@ -198,6 +198,11 @@ public struct Config: Sendable, Hashable {
     /// data fail with `SQLITE_FULL`, and deleting still works. The leader's value applies. By
     /// default there is no limit.
     public var maxDatabaseBytes: UInt64?
+    /// The SQLite file that an application has used so far. The node that creates the cluster
+    /// imports it once and leaves it unchanged. Unlike `boot`, it may be set on every node, and
+    /// the file may be missing or empty. If it holds other data than was imported, opening
+    /// fails with `CONFIG_IMPORT_DIFFERS`.
+    public var importFile: String?
 
     public init(
         directory: String,
@@ -240,7 +245,8 @@ public struct Config: Sendable, Hashable {
         rqliteDefaults: Bool = false,
         exclusive: Bool = false,
         acceptedSecrets: [String] = [],
-        maxDatabaseBytes: UInt64? = nil
+        maxDatabaseBytes: UInt64? = nil,
+        importFile: String? = nil
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -283,6 +289,7 @@ public struct Config: Sendable, Hashable {
         self.exclusive = exclusive
         self.acceptedSecrets = acceptedSecrets
         self.maxDatabaseBytes = maxDatabaseBytes
+        self.importFile = importFile
     }
 
     var native: QuorumliteFFI.Config {
@@ -327,7 +334,8 @@ public struct Config: Sendable, Hashable {
             rqliteDefaults: rqliteDefaults,
             exclusive: exclusive,
             acceptedSecrets: acceptedSecrets,
-            maxDatabaseBytes: maxDatabaseBytes
+            maxDatabaseBytes: maxDatabaseBytes,
+            importFile: importFile
         )
     }
 }

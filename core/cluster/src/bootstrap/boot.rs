@@ -8,6 +8,7 @@ use std::path::Path;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::files;
+use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_log::{Log, LogOptions};
 use quorumlite_sqlite::Database;
@@ -18,6 +19,7 @@ use crate::config::Config;
 use crate::consensus::MemberInfo;
 use crate::consensus::integrity::repair;
 use crate::directory::{DataDirectory, STAGING_DIR, StoredIdentity, directory_error};
+use crate::import_file::ImportFile;
 use crate::random::{random_id, random_node_id};
 
 /// The subfolder in which the database is prepared.
@@ -31,10 +33,10 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
     let path = directory.path();
     // A killed process may have left this folder.
     let made = path.join(FOLDER);
-    let will_initialize = config.boot.is_some() || config.restore.is_some();
+    let will_initialize = config.boot.is_some() || config.has_initial_data();
     if !will_initialize && files::exists(&made) && directory.identity()?.is_none() {
         let message = format!(
-            "initializing {} was interrupted: open it with boot or restore again, or remove it",
+            "initializing {} was interrupted: open it with boot, restore or import_file again, or remove it",
             path.display()
         );
         return Err(Error::config("CONFIG_BOOT", message));
@@ -53,10 +55,33 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
     begin(directory, config, stored, None)
 }
 
+/// Initializes an empty `directory` from `file`, unless the node will join a cluster. Blocks.
+///
+/// # Errors
+/// As [`boot`], and `CONFIG_IMPORT` if the file changes meanwhile.
+pub(crate) fn import(directory: &DataDirectory, config: &Config, file: &ImportFile) -> Result<()> {
+    // Startup reports this, and the data must not be mistaken for stray files.
+    let lost_identity =
+        directory.identity()?.is_none() && files::exists(&directory.path().join("state"));
+    if lost_identity || !config.join.is_empty() || config.role == Role::Learner {
+        return Ok(());
+    }
+    let Some(stored) = vacant(directory)? else { return Ok(()) };
+    let made = directory.path().join(FOLDER);
+    files::create_dir_all(&made).map_err(|e| directory_error(&made, e))?;
+    let adopted = Database::adopt(&made, &file.path, Some(&file.hash));
+    if let Err(e) = adopted.and_then(|()| file.check_unchanged()) {
+        return remove(&made).and(Err(e));
+    }
+    begin(directory, config, stored, None)?;
+    tracing::info!(file = %file.path.display(), "the SQLite file was imported");
+    Ok(())
+}
+
 /// Creates a database in `folder` from an SQLite file, which may be gzip. Blocks.
 pub(super) fn adopt(folder: &Path, file: &Path) -> Result<()> {
     files::create_dir_all(folder).map_err(|e| directory_error(folder, e))?;
-    with_decompressed(file, folder, &Cancel::new(), |file| Database::adopt(folder, file))
+    with_decompressed(file, folder, &Cancel::new(), |file| Database::adopt(folder, file, None))
 }
 
 /// The stored identity, or `None` if the directory already has a database.

@@ -32,4 +32,6 @@ pub(crate) struct JoinOptions {
     pub join: Vec<String>,
     /// The voter policy, if this node creates the cluster.
     pub voter_policy: Option<VoterPolicy>,
+    /// The content hash of `import_file`, unless that is empty.
+    pub import_hash: Option<String>,
 }

@@ -4,6 +4,9 @@
 //! other, none has a cluster, and all report the same set of nodes. So two nodes can never each
 //! create a cluster. A node that lost its directory either learns of the existing cluster from a
 //! peer, or waits for the peers that do not respond.
+//!
+//! Nodes with a file to import take precedence. They append its hash to the digest that they
+//! report, so all peers choose the same node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -12,7 +15,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::role::Role;
-use quorumlite_transport::{Local, Peer};
+use quorumlite_transport::Local;
 use sha2::{Digest, Sha256};
 
 use super::context::{Bootstrap, JoinOptions};
@@ -30,6 +33,8 @@ enum Discovery {
     Cluster,
     /// No peer has a cluster. `first` is true if this node must create it.
     Complete { first: bool },
+    /// The nodes with these IDs have different files to import.
+    DifferentFiles(String, String),
     /// The reason why some peer is not ready.
     Waiting(String),
 }
@@ -40,7 +45,7 @@ impl Bootstrap {
     /// # Errors
     /// `Config` (`CONFIG_PEERS`) if the list names no other node, `Forbidden` if a peer rejects
     /// this node permanently, `Unavailable` (`PEERS_MISSING`) at the deadline. `CONFIG_RESTORE`
-    /// tells the caller to restore this directory and start again.
+    /// tells the caller to restore or import into this directory and start again.
     pub(super) async fn bootstrap_or_join(
         &self,
         config: &Config,
@@ -49,13 +54,22 @@ impl Bootstrap {
     ) -> Result<()> {
         let (peers, mut pause) = (&config.peers, MIN_BACKOFF);
         loop {
-            let missing = match self.discover(peers).await? {
+            let missing = match self.discover(peers, wanted.import_hash.as_deref()).await? {
                 Discovery::Cluster => {
                     self.join(wanted, deadline).await?;
                     self.wait_for_all(peers, deadline).await;
                     return Ok(());
                 }
-                Discovery::Complete { first: true } if config.restore.is_some() => {
+                Discovery::DifferentFiles(one, other) => {
+                    // Stay for another round, so that the other peers find the reason too.
+                    env::sleep(MAX_BACKOFF * 2).await;
+                    let message = format!(
+                        "the peers {one:?} and {other:?} have different SQLite files to import: keep \
+                         the one that the cluster should start from, and move the others away"
+                    );
+                    return Err(Error::config("CONFIG_IMPORT_DIFFERS", message));
+                }
+                Discovery::Complete { first: true } if config.has_initial_data() => {
                     return Err(Error::config("CONFIG_RESTORE", "this peer must restore first"));
                 }
                 Discovery::Complete { first: true } => {
@@ -111,7 +125,7 @@ impl Bootstrap {
         }
     }
 
-    async fn discover(&self, peers: &[String]) -> Result<Discovery> {
+    async fn discover(&self, peers: &[String], import_hash: Option<&str>) -> Result<Discovery> {
         let me = self.replica.node_id();
         let instance = self.replica.identity.instance();
         let addresses = distinct(peers);
@@ -160,23 +174,29 @@ impl Bootstrap {
             return Ok(Discovery::Complete { first: true });
         }
         let peers_digest = missing.is_empty().then(|| digest(&names));
-        self.replica.identity.set_peers_digest(peers_digest.clone());
+        let import_hash = import_hash.unwrap_or_default();
+        self.replica.identity.set_peers_digest(peers_digest.clone().map(|d| d + import_hash));
         let Some(peers_digest) = peers_digest else {
             return Ok(Discovery::Waiting(missing.join("; ")));
         };
-        let differs =
-            |(_, peer): &&(String, Peer)| peer.peers_digest.as_ref() != Some(&peers_digest);
-        Ok(match discovered.iter().find(differs) {
+        let mut files = BTreeMap::from([(me, import_hash)]);
+        for (address, peer) in &discovered {
+            let reported = peer.peers_digest.as_deref().unwrap_or_default();
+            let Some(hash) = reported.strip_prefix(&peers_digest) else {
+                return Ok(Discovery::Waiting(format!(
+                    "{:?} at {address} has not discovered the same nodes; was it opened with the same peers?",
+                    peer.node_id
+                )));
+            };
+            files.insert(&peer.node_id, hash);
+        }
+        let mut importers = files.iter().filter(|(_, hash)| !hash.is_empty());
+        let (first, hash) = importers.next().or(files.first_key_value()).unwrap_or((&me, &""));
+        Ok(match importers.find(|(_, other)| *other != hash) {
+            Some((other, _)) => Discovery::DifferentFiles(first.to_string(), other.to_string()),
             None => Discovery::Complete {
-                first: names
-                    .keys()
-                    .next()
-                    .is_some_and(|first| first == me || InjectedBug::DoubleBootstrap.is_active()),
+                first: *first == me || InjectedBug::DoubleBootstrap.is_active(),
             },
-            Some((address, peer)) => Discovery::Waiting(format!(
-                "{:?} at {address} has not discovered the same nodes; was it opened with the same peers?",
-                peer.node_id
-            )),
         })
     }
 }

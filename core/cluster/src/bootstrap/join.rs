@@ -330,6 +330,7 @@ impl Bootstrap {
     ) -> proto::JoinRequest {
         let applied = self.consensus.database().applied().position;
         proto::JoinRequest {
+            import_hash: wanted.import_hash.clone(),
             node_id: self.replica.identity.node_id(),
             address: wanted.address.clone(),
             learner: wanted.role == Role::Learner,

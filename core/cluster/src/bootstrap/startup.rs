@@ -116,6 +116,7 @@ impl Bootstrap {
                 None => [&config.join[..], &config.peers].concat(),
             },
             voter_policy: config.voters.map(VoterPolicy::new),
+            import_hash: config.inspected.as_ref().map(|file| file.hash.clone()),
         }
     }
 

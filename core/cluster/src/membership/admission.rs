@@ -38,6 +38,12 @@ impl MembershipService {
         if self.replica.identity.feature_version() == 0 {
             return Err(no_feature_version_yet());
         }
+        // Refuse now: a voter that joined and then failed to open would count towards the quorum.
+        if request.import_hash.is_some()
+            && request.import_hash != self.consensus.database().imported_hash()?
+        {
+            return Err(crate::import_file::differs("the joining node's SQLite file"));
+        }
         if request.prepare {
             return self.remove_predecessor(request, index).await;
         }

@@ -6,11 +6,14 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::files;
 use quorumlite_base::host::files::File;
+use rusqlite::types::Value;
 use rusqlite::{Connection, OpenFlags, OptionalExtension};
 
 use crate::apply::command::Command;
@@ -30,8 +33,8 @@ use crate::runtime::limits::MAX_VALUE_BYTES;
 use crate::runtime::stack::with_deep_stack;
 use crate::runtime::{error, internal};
 use crate::sql::{offset_in, quote, tokens};
-use crate::state::meta::{Applied, Position};
-use crate::storage::content_hash::rowid_name;
+use crate::state::meta::{self, Applied, Position};
+use crate::storage::content_hash::{content_hash, rowid_name};
 use crate::storage::copy::{
     INSTRUCTIONS, check_free_space, on_copy, set_journal_mode, vacuum_replica_into, with_copy,
 };
@@ -43,19 +46,23 @@ use crate::vfs::paths::{Files, beside, disk_error};
 /// snapshot.
 pub(crate) const FIRST: Position = Position { term: 1, index: 1 };
 
+/// The key in `_quorumlite_meta` of the imported file's hash.
+const IMPORTED: &str = "imported";
+
 impl Database {
     /// Creates a database at position [`FIRST`] with the content of `file`, and syncs it. `dir`
-    /// must not contain a database.
+    /// must not contain a database. `hash` is stored for [`Database::imported_hash`].
     ///
     /// # Errors
     /// As [`content`], or a disk error.
-    pub fn adopt(dir: &Path, file: &Path) -> Result<()> {
+    pub fn adopt(dir: &Path, file: &Path, hash: Option<&str>) -> Result<()> {
         let files = Files::prepare(dir)?;
         let cancel = Cancel::new();
         content(dir, file, &files.main, FeatureVersions::default().newest, &cancel)?;
         on_copy(&files.main, &cancel, prepare_to_check, |conn| {
             internal::run(conn, "BEGIN")?;
             Applied::create(conn)?;
+            hash.map_or(Ok(()), |hash| meta::put(conn, IMPORTED, hash))?;
             let applied = Applied { position: Some(FIRST), ..Applied::default() };
             applied.store(&Applied::default(), false, conn)?;
             internal::run(conn, "COMMIT")
@@ -63,6 +70,31 @@ impl Database {
         files::sync(&files.main).map_err(|e| disk_error("sync", &files.main, e))?;
         files.sync_dir()
     }
+
+    /// The [`file_hash`] of the file that the cluster imported, if any. A load does not change it.
+    pub fn imported_hash(&self) -> Result<Option<String>> {
+        let deadline = env::now() + Duration::from_secs(10);
+        let stored = self
+            .readers()
+            .with_connection(deadline, &Cancel::new(), |conn| meta::get(conn, IMPORTED))?;
+        Ok(if let Some(Value::Text(hash)) = stored { Some(hash) } else { None })
+    }
+}
+
+/// The content hash of an external SQLite file, including its WAL, or `None` if its schema is empty.
+/// A checkpoint does not change it. Reads every row.
+///
+/// # Errors
+/// SQLite's errors.
+pub fn file_hash(file: &Path) -> Result<Option<String>> {
+    with_deep_stack(|| {
+        let conn = open(file, file)?;
+        if !internal::with(&conn, "SELECT 1 FROM sqlite_schema", |s| s.exists([]))? {
+            return Ok(None);
+        }
+        content_hash(&conn).map(|(hash, _)| Some(hash))
+    })
+    .map_err(error::internal)?
 }
 
 /// Rewrites `file` as a replica into `main`, which is empty or missing. Validates the schema in a

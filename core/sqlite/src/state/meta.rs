@@ -353,7 +353,7 @@ pub(crate) fn integer(conn: &Connection, key: &str) -> Result<Option<i64>> {
     }
 }
 
-fn get(conn: &Connection, key: &str) -> Result<Option<SqlValue>> {
+pub(crate) fn get(conn: &Connection, key: &str) -> Result<Option<SqlValue>> {
     internal::with(conn, "SELECT value FROM _quorumlite_meta WHERE key = ?1", |s| {
         s.query_row([key], |r| r.get(0)).optional()
     })

@@ -142,7 +142,7 @@ fn an_import_ignores_stale_checksums_and_gets_new_ones() {
     // This exceeds SQLite's cache, so page 1 is not written first.
     let grow = "INSERT INTO t VALUES (zeroblob(3000000))";
     Connection::open(&copy).unwrap().execute_batch(grow).unwrap();
-    Database::adopt(dir.path(), &copy).unwrap();
+    Database::adopt(dir.path(), &copy, None).unwrap();
     assert_sound(&Replica::open(dir, Default::default()));
 }
 

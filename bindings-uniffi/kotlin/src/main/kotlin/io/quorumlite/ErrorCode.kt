@@ -454,6 +454,15 @@ public object ErrorCode {
      * something that cannot be replicated.
      */
     public const val CONFIG_LOAD: String = "CONFIG_LOAD"
+    /** `import_file` is not a readable SQLite database, or was written during the import. */
+    public const val CONFIG_IMPORT: String = "CONFIG_IMPORT"
+    /**
+     * `import_file` changed after the import, or differs from the file that the cluster started
+     * from.
+     */
+    public const val CONFIG_IMPORT_DIFFERS: String = "CONFIG_IMPORT_DIFFERS"
+    /** A path or environment variable for redirecting SQLite is missing or unusable. */
+    public const val CONFIG_REDIRECT: String = "CONFIG_REDIRECT"
     /**
      * `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
      * combined with `join`, `peers` or the learner role.

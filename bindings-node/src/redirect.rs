@@ -1,0 +1,56 @@
+//! The native side of `quorumlite/register`. See [`quorumlite_cli::redirect`].
+
+use std::collections::HashMap;
+use std::path::Path;
+
+use napi::bindgen_prelude::Object;
+use napi::{Env, Result};
+use napi_derive::napi;
+use quorumlite_cli::redirect;
+
+use crate::node::NativeNode;
+use crate::operation::{ended, wait};
+use crate::outcome::given;
+use crate::runtime::Handle;
+
+/// Returns the environment variables to set.
+#[napi]
+pub fn redirect_install(env: &Env) -> Result<Object<'_>> {
+    let variables: HashMap<String, String> = match redirect::install(&[]) {
+        Ok(all) => all.into_iter().map(|(k, v)| (k.into(), v.to_string_lossy().into())).collect(),
+        Err(e) => return ended(env, e),
+    };
+    given(env, variables)
+}
+
+/// Opens the node of a redirected file. Blocks.
+#[napi]
+pub fn redirect_open(
+    env: &Env,
+    file: String,
+    position: u32,
+    is_connecting: bool,
+) -> Result<Object<'_>> {
+    wait(env, async {
+        let shared = redirect::open(Path::new(&file), position as usize, is_connecting).await?;
+        Ok(NativeNode::success(Handle::Shared(shared)))
+    })
+}
+
+/// The absolute path without symbolic links.
+#[napi]
+pub fn redirect_resolve(path: String) -> String {
+    redirect::resolve(Path::new(&path)).to_string_lossy().into_owned()
+}
+
+/// Whether the database at this position is a member of a cluster.
+#[napi]
+pub fn redirect_is_member(position: u32) -> bool {
+    redirect::is_member(position as usize)
+}
+
+/// Prints the remaining warnings.
+#[napi]
+pub fn redirect_finish() {
+    redirect::finish();
+}

@@ -1,0 +1,106 @@
+//! `quorumlite eject`: turns a redirected database back into a plain SQLite file.
+//!
+//! Nothing is deleted. The data directory moves last, so an interrupted command can be repeated.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use quorumlite::host::sync_dir;
+use quorumlite::{BackupOptions, Config, Consistency, ReadOptions, recover_lost_quorum};
+use serde_json::json;
+
+use super::paths::{self, DATABASES, with_suffix};
+use super::{invalid, options, unusable};
+use crate::connect::NodeConnection;
+use crate::failure::{Failure, RETRY_LATER};
+
+#[derive(Debug, clap::Args)]
+pub struct EjectArgs {
+    /// The path that was given to `quorumlite run`.
+    path: PathBuf,
+    /// Use this member's data without asking its cluster. Writes that it has not received are
+    /// missing from the file, and its directory cannot rejoin the cluster.
+    #[arg(long)]
+    force: bool,
+}
+
+pub fn eject(args: EjectArgs, json: bool) -> Result<(), Failure> {
+    let file = paths::resolve(&args.path);
+    let dir = paths::directory(&file);
+    if !dir.join("node").is_file() {
+        let message = format!("there is nothing to eject: {} holds no database", dir.display());
+        return Err(invalid(message).into());
+    }
+    let kept = export(&file, &dir, args.force).map_err(with_advice)?;
+    move_into(&kept, &dir).map_err(|e| unusable(&dir, e))?;
+    let (file, kept) = (file.to_string_lossy(), kept.to_string_lossy());
+    let report = match json {
+        true => json!({ "file": file, "kept": kept }).to_string(),
+        false => format!("{file} is a plain SQLite file again. The previous files are in {kept}"),
+    };
+    Ok(writeln!(io::stdout(), "{report}")?)
+}
+
+/// Replaces `file` with the current data. Returns the folder with the previous file.
+fn export(file: &Path, dir: &Path, force: bool) -> Result<PathBuf, Failure> {
+    let config = if force {
+        recover_lost_quorum(dir)?;
+        Config::new(dir)
+    } else {
+        let position = paths::listed(DATABASES).iter().position(|listed| listed == file);
+        options::config(dir, position.unwrap_or(0))?.keep_role()
+    };
+    // Without a socket, no other process on this machine can write meanwhile.
+    NodeConnection::open(config.socket(false))?.once(async |node| {
+        let fresh =
+            ReadOptions { consistency: Some(Consistency::Linearizable), ..ReadOptions::default() };
+        node.query_with("SELECT 1 FROM sqlite_schema LIMIT 1".into(), fresh).await?;
+        let new = with_suffix(file, ".ejecting");
+        node.backup(&new, BackupOptions { overwrite: true, ..Default::default() }).await?;
+        Ok(replace(file, &new).map_err(|e| unusable(file, e))?)
+    })
+}
+
+fn replace(file: &Path, new: &Path) -> io::Result<PathBuf> {
+    let mut kept = with_suffix(file, ".ejected");
+    for number in 2.. {
+        if !kept.exists() {
+            break;
+        }
+        kept = with_suffix(file, &format!(".ejected-{number}"));
+    }
+    fs::create_dir(&kept)?;
+    if let Ok(previous) = fs::metadata(file) {
+        fs::set_permissions(new, previous.permissions())?;
+    }
+    // SQLite would apply the previous WAL or journal to the new file.
+    for previous in ["", "-wal", "-shm", "-journal"].map(|suffix| with_suffix(file, suffix)) {
+        if previous.try_exists()? {
+            move_into(&kept, &previous)?;
+        }
+    }
+    fs::rename(new, file)?;
+    file.parent().map_or(Ok(()), sync_dir).map(|()| kept)
+}
+
+fn move_into(folder: &Path, path: &Path) -> io::Result<()> {
+    fs::rename(path, folder.join(path.file_name().unwrap_or_default()))?;
+    sync_dir(folder)?;
+    path.parent().map_or(Ok(()), sync_dir)
+}
+
+fn with_advice(failure: Failure) -> Failure {
+    let is_unavailable = failure.status() == RETRY_LATER;
+    match failure {
+        Failure::Node(e) if e.code() == "CONFIG_IN_USE" => {
+            e.context("stop the application first").into()
+        }
+        Failure::Node(e) if is_unavailable || e.code() == "CONFIG_NEEDS_LISTEN" => {
+            let advice = "cannot confirm that this member has all writes (set its QUORUMLITE_* \
+                          variables while a majority runs, or use --force)";
+            e.context(advice).into()
+        }
+        failure => failure,
+    }
+}

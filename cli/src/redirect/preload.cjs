@@ -1,0 +1,26 @@
+// Redirects the SQLite drivers in each Node.js process and worker under `quorumlite run`.
+
+const { createRequire } = require("node:module");
+const { resolve } = require("node:path");
+
+/** Finds the application's quorumlite, or else the one that started this process. */
+function find() {
+  for (const folder of [process.argv[1], ".", process.env.QUORUMLITE_NODE_PACKAGE]) {
+    try {
+      if (folder) return createRequire(resolve(folder, "index.js")).resolve("quorumlite/register");
+    } catch {
+      // Try the next folder.
+    }
+  }
+}
+
+if (process.env.QUORUMLITE_DATABASES) {
+  const register = find();
+  if (register) require(register);
+  else {
+    console.error(
+      `quorumlite: warning: SQLite is not redirected in ${process.argv[1] ?? process.execPath}: ` +
+        "install the package quorumlite there",
+    );
+  }
+}

@@ -1,0 +1,53 @@
+"""Redirects sqlite3 in each Python process under `quorumlite run`."""
+
+import os
+import sys
+
+
+def _run_shadowed():
+    """Run the sitecustomize module that this one hides, if there is one."""
+    here = os.path.dirname(__file__)
+    sys.path[:] = [folder for folder in sys.path if folder != here]
+    this = sys.modules.pop(__name__)
+    try:
+        __import__(__name__)
+    except ImportError as error:
+        if error.name != __name__:
+            raise
+    finally:
+        sys.modules.setdefault(__name__, this)
+
+
+def _package():
+    """Import the application's quorumlite, or else the one that started this process."""
+    from importlib import util
+
+    fallback = os.environ.get("QUORUMLITE_PYTHON_PACKAGE")
+    if fallback and sys.version_info >= (3, 10) and not util.find_spec("quorumlite"):
+        spec = util.spec_from_file_location("quorumlite", os.path.join(fallback, "__init__.py"))
+        sys.modules["quorumlite"] = module = util.module_from_spec(spec)
+        spec.loader.exec_module(module)
+    return __import__("quorumlite")
+
+
+def _redirect():
+    try:
+        _package().install()
+    except ImportError as error:
+        # This may be a helper that uses no database.
+        sys.stderr.write(
+            "quorumlite: warning: sqlite3 is not redirected in %s (%s): install the package "
+            "quorumlite there\n" % (sys.executable, error)
+        )
+    except Exception as error:
+        # Python would report an exception and then run the application on the plain file.
+        sys.stderr.write("quorumlite: error: %s (%s)\n" % (error, getattr(error, "code", "")))
+        sys.stderr.flush()
+        os._exit(1)
+
+
+try:
+    _run_shadowed()
+finally:
+    if os.environ.get("QUORUMLITE_DATABASES"):
+        _redirect()

@@ -1,0 +1,123 @@
+//! [`ImportFile`]: checks that the SQLite file of the option `import_file` has no data that the
+//! cluster lacks.
+//!
+//! The import stores the file's content hash in the database, so every replica has it. A file is
+//! accepted if it is empty or has that hash. Hashing reads every row, so each directory records the
+//! size and time of the file that it last accepted.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::files;
+use quorumlite_sqlite::file_hash;
+
+use crate::config::Config;
+use crate::replica::Replica;
+
+/// The file with the content hash and the [`file_stamp`] that were last accepted.
+const ACCEPTED: &str = "quorumlite.imported";
+
+/// An `import_file` that is not empty.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct ImportFile {
+    pub path: PathBuf,
+    pub hash: String,
+    stamp: String,
+    /// Whether this directory has already found that the cluster imported this content.
+    is_accepted: bool,
+}
+
+impl ImportFile {
+    /// Returns `None` if the option is not set, or the file is missing or empty.
+    ///
+    /// # Errors
+    /// `CONFIG_IMPORT` if the file cannot be read as a database.
+    pub(crate) async fn inspect(config: &Config) -> Result<Option<ImportFile>> {
+        let Some(path) = config.import_file.clone() else { return Ok(None) };
+        let record = config.dir.join(ACCEPTED);
+        let inspect = move || {
+            let unreadable = |reason: &str| {
+                let message = format!("{} cannot be imported: {reason}", path.display());
+                Error::config("CONFIG_IMPORT", message)
+            };
+            let exists = path.try_exists().map_err(|e| unreadable(&e.to_string()))?;
+            let stamp = file_stamp(&path);
+            if !exists || stamp.is_empty() {
+                return Ok(None);
+            }
+            let record = files::read(&record).unwrap_or_default();
+            let record = String::from_utf8_lossy(&record);
+            let (accepted, accepted_stamp) = record.split_once('\n').unwrap_or_default();
+            let hash = match stamp == accepted_stamp {
+                true => Some(accepted.to_owned()),
+                false => file_hash(&path).map_err(|e| unreadable(e.message()).with_source(e))?,
+            };
+            Ok(hash.map(|hash| ImportFile { is_accepted: hash == accepted, path, hash, stamp }))
+        };
+        blocking::run(inspect).await.map_err(|e| Error::closed().with_source(e))?
+    }
+
+    /// Fails if the file was written after it was hashed.
+    pub(crate) fn check_unchanged(&self) -> Result<()> {
+        if file_stamp(&self.path) == self.stamp {
+            return Ok(());
+        }
+        let message = format!(
+            "{} changed during the import: stop the programs that write to it, and try again",
+            self.path.display()
+        );
+        Err(Error::config("CONFIG_IMPORT", message))
+    }
+
+    /// Fails unless the cluster, which this node has entered, imported this content.
+    pub(crate) fn accept(&self, replica: &Replica) -> Result<()> {
+        if !self.is_accepted
+            && replica.consensus.database().imported_hash()?.as_ref() != Some(&self.hash)
+        {
+            return Err(differs(self.path.display()));
+        }
+        let record = format!("{}\n{}", self.hash, self.stamp);
+        // A node with a full disk must still open.
+        if let Err(error) = replica.identity.save_file(ACCEPTED, &record, false) {
+            tracing::warn!(%error, "cannot record the check of import_file");
+        }
+        Ok(())
+    }
+}
+
+/// Checks the `import_file` of a client against the one that the owner has accepted.
+///
+/// # Errors
+/// `CONFIG_IMPORT`, `CONFIG_IMPORT_DIFFERS`.
+pub async fn check_import_file(config: &Config) -> Result<()> {
+    match ImportFile::inspect(config).await? {
+        Some(file) if !file.is_accepted => Err(differs(file.path.display())),
+        _ => Ok(()),
+    }
+}
+
+/// The sizes and modification times of an SQLite file and its WAL. It is empty if both are missing
+/// or empty, because merely opening a database can create them.
+pub fn file_stamp(file: &Path) -> String {
+    let stamp = |suffix| {
+        // SQLite puts the WAL beside the target of a symbolic link.
+        let mut name = fs::canonicalize(file).ok()?.into_os_string();
+        name.push(suffix);
+        let found = fs::metadata(name).ok().filter(|found| found.len() > 0)?;
+        let time = found.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Some(format!("{} {}\n", found.len(), time.unwrap_or_default().as_nanos()))
+    };
+    ["", "-wal"].into_iter().filter_map(stamp).collect()
+}
+
+pub(crate) fn differs(file: impl std::fmt::Display) -> Error {
+    let message = format!(
+        "{file} has data that is not replicated: it changed after the import, or the cluster did \
+         not start from it. Move it and its -wal file away to use the cluster's data; \
+         `quorumlite load --replace` can then replace that data with the file's"
+    );
+    Error::config("CONFIG_IMPORT_DIFFERS", message)
+}
