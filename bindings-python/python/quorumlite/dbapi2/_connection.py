@@ -200,7 +200,7 @@ class Connection:
             self._queries.clear()
         self._queries.add(sql)
 
-    def _read_plain(self, sql: str, parameters: Parameters) -> Tuples | None:
+    def _read_plain(self, sql: str, parameters: Parameters, adapted: bool = False) -> Tuples | None:
         """Try the fast path for one of `_queries`. Return ``None`` if it does not apply."""
         session = self._session
         if (
@@ -209,12 +209,12 @@ class Connection:
             or self._executor.trace is not None
             or self._executor.lost is not None
             or self._executor.autocommit is False
-            or adapts_plain()
+            or (adapts_plain() and not adapted)
         ):
             return None
         interrupts = self._executor.interrupts
         try:
-            return session._native.read_plain(sql, parameters)
+            return session._native.read_plain(sql, parameters, adapted)
         except errors.Error as error:
             if error.code == "SQL_PARAMETERS":
                 return None

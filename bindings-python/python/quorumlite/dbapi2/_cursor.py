@@ -135,20 +135,24 @@ class Cursor:
         statement = connection._cached(sql) if type(sql) is str else connection._statement(sql)
         if statement.is_blank:
             return
+        result = rows = None
         if adapts_plain() or plain_size(values) is None:
             values = statement.bound(values, connection._describe)
-        executor = connection._executor
-        with executor.lock:
-            is_open = executor.lost is None and connection._native.in_transaction
-            began = not is_open and executor.begin_for(statement)
-            try:
-                result, rows, self._stream = executor.execute(statement, values)
-            except BaseException as error:
-                if began:
-                    executor.undo_begin(error)
-                raise
+            if type(sql) is str and sql in connection._queries:
+                rows = connection._read_plain(sql, values, adapted=True)
+        if rows is None:
+            executor = connection._executor
+            with executor.lock:
+                is_open = executor.lost is None and connection._native.in_transaction
+                began = not is_open and executor.begin_for(statement)
+                try:
+                    result, rows, self._stream = executor.execute(statement, values)
+                except BaseException as error:
+                    if began:
+                        executor.undo_begin(error)
+                    raise
         self._rows, self._last, self._has_run = rows, result, True
-        if statement.changes_rows:
+        if statement.changes_rows and result is not None:
             self._counted = (result,)
         elif statement.keyword in ("SELECT", "WITH") and sql not in connection._queries:
             connection._has_read(sql)
