@@ -109,6 +109,18 @@ def test_loading_is_opt_in_and_reports_failures(library: str) -> None:
             db.load_extension(library, entrypoint="nothing")
 
 
+def test_probes_for_missing_features_get_an_operational_error() -> None:
+    with closing(dbapi2.connect(":memory:")) as db:
+        for sql in (
+            "CREATE VIRTUAL TABLE probe USING spellfix1",
+            "CREATE VIRTUAL TABLE temp.probe USING fts5(a)",
+            "SELECT load_extension('missing')",
+            "ATTACH ':memory:' AS other",
+        ):
+            with pytest.raises(dbapi2.OperationalError):
+                db.execute(sql)
+
+
 def test_a_vector_chunk_must_fit_in_a_value() -> None:
     with closing(dbapi2.connect(":memory:", isolation_level=None)) as db:
         db.execute("CREATE VIRTUAL TABLE large USING vec0(e float[4096])")

@@ -21,6 +21,12 @@ class Warning(standard.Warning):  # noqa: A001
     """Part of PEP 249; nothing raises it."""
 
 
+class MissingFeatureError(_own.ForbiddenError, OperationalError):
+    """A refused feature of SQLite. Libraries probe for one by catching `OperationalError`."""
+
+
+_MISSING = ("FORBIDDEN_ATTACH", "FORBIDDEN_FUNCTION", "FORBIDDEN_MODULE", "FORBIDDEN_TEMP")
+
 # By SQLite's primary result codes.
 _CLASSES: dict[int, type[Error]] = {
     **dict.fromkeys((codes.SQLITE_CONSTRAINT, codes.SQLITE_MISMATCH), IntegrityError),
@@ -99,6 +105,8 @@ def translated(error: Error) -> Error:
         message = _MISUSED[error.code] or message
     elif error.sqlite_code is not None:
         made = _CLASSES.get(error.sqlite_code & 0xFF, DatabaseError)
+    elif error.code in _MISSING:
+        made = MissingFeatureError
     elif error.kind in ("Sql", "Config"):
         made = OperationalError
     else:
