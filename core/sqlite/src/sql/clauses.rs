@@ -26,6 +26,9 @@ pub fn first_row_only(sql: &str) -> Option<String> {
     let prevents_limit = |token: &&str| is_one_of(token, &["LIMIT", "VALUES"]);
     let accepts_limit =
         verb(sql).eq_ignore_ascii_case("SELECT") && !outermost(sql)?.iter().any(prevents_limit);
+    // sqlite-vec refuses a search that has both `k = N` and a LIMIT.
+    let has = |name| tokens(sql).any(|token| super::is_name(token, name));
+    let is_vector_search = has("MATCH") && has("k");
     // On a line of its own, as a comment may come last.
-    accepts_limit.then(|| format!("{sql}\nLIMIT 1"))
+    (accepts_limit && !is_vector_search).then(|| format!("{sql}\nLIMIT 1"))
 }
