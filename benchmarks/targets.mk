@@ -58,6 +58,12 @@ bench-python: python-release
 	$(PIP) aiosqlite
 	$(BIN)/python benchmarks/python_calls.py
 
+# Compares the CPU time of ORM calls and of a vector search with sqlite3's. See BENCH_FLAGS=--help.
+.PHONY: bench-orm
+bench-orm: python-release
+	$(PIP) peewee sqlite-vec 'pysqlite3-binary; sys_platform == "linux" and platform_machine == "x86_64"'
+	$(BIN)/python benchmarks/orm.py --dir $(TARGET) $(BENCH_FLAGS)
+
 # Compares PEP 249 transactions with sqlite3 and Debian's PostgreSQL. See BENCH_FLAGS=--help.
 bench-transactions: python-release $(TARGET)/slow_disk.so
 	$(PIP) psycopg2-binary
