@@ -2,7 +2,6 @@
 /** The command line tool: `npx quorumlite --help`. */
 
 import { native } from "./native.js";
-import "./register/minimal.js";
 
 // `run` falls back on this copy for an application that does not depend on the package.
 process.env.QUORUMLITE_NODE_PACKAGE = __dirname;

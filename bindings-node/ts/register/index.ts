@@ -10,7 +10,6 @@ import { RedirectedFile, redirectedFiles } from "../blocking/redirected.js";
 import { native } from "../native.js";
 import { unwrap } from "../outcome.js";
 import { patchDrivers } from "./drivers.js";
-import "./minimal.js";
 
 /** These only start the application, whose reads are faster if it owns the node. */
 const LAUNCHER = /^(npm|npx|pnpm|pnpx|yarn|corepack)(-cli)?(\.[cm]?js)?$/;

@@ -8,7 +8,7 @@ import sys
 
 from .. import _quorumlite
 from .._types import Path
-from . import files, minimal  # noqa: F401
+from . import files
 
 
 def install(*paths: Path) -> None:

@@ -52,7 +52,7 @@ fn documents() -> impl Iterator<Item = String> {
 
 fn imported(file: &Path) -> Replica {
     let dir = tempfile::tempdir().unwrap();
-    Database::adopt(dir.path(), file).unwrap();
+    Database::adopt(dir.path(), file, None).unwrap();
     Replica::open(dir, Default::default())
 }
 
