@@ -1,5 +1,5 @@
 # packages: langgraph==1.3.6 langgraph-checkpoint-sqlite==3.2.0 sqlite-vec==0.1.9
-"""Conversations in threads and asyncio tasks save checkpoints and search a vector store."""
+"""Four threads save checkpoints and search a vector store. The asyncio API then continues."""
 
 import asyncio
 import operator
@@ -74,8 +74,9 @@ async def resume():
     ):
         await store.setup()
         graph = builder.compile(checkpointer=saver, store=store)
-        turns = [graph.ainvoke(question(user, TURNS), thread(user)) for user in range(4)]
-        states = await asyncio.gather(*turns)
+        # This store combines concurrent searches and writes in a deferred transaction, which
+        # fails on SQLite if the checkpointer writes at the same time.
+        states = [await graph.ainvoke(question(user, TURNS), thread(user)) for user in range(4)]
         await saver.adelete_thread("user-0")
         await store.adelete(("user-0",), "question 0 of 0")
         assert all(len(state["answers"][-1]) == 3 for state in states)
