@@ -739,6 +739,8 @@ pub struct StatementResult {
     /// Present if the counters are provisional: the statement's position in an optimistic commit.
     #[prost(uint64, optional, tag = "4")]
     pub step: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "5")]
+    pub indirect_changes: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatementResults {

@@ -45,6 +45,7 @@ pub(crate) fn execute_batch(
         let index = transaction.commit().await?;
         let committed = |mut result: TransactionResult| ExecuteResult {
             rows_affected: result.rows_affected(),
+            indirect_changes: result.indirect_changes(),
             last_insert_rowid: result.last_insert_rowid(),
             index,
             rows: result.take_rows(),

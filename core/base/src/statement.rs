@@ -264,7 +264,7 @@ impl Index<usize> for Row<'_> {
 }
 
 /// The result of one write.
-#[derive(Debug, Clone, PartialEq, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct ExecuteResult {
     /// Rows inserted, updated or deleted by the statement itself, as `sqlite3_changes()` counts;
     /// 0 for statements that are none of these.
@@ -275,6 +275,17 @@ pub struct ExecuteResult {
     pub index: u64,
     /// The rows of a RETURNING clause (or of a SELECT sent as a write).
     pub rows: Rows,
+    /// Rows changed by triggers, foreign key actions and virtual tables, which only
+    /// `sqlite3_total_changes()` counts. Replicas neither compare nor store this number, so it is 0
+    /// in the result of a deduplicated write, and `==` ignores it.
+    pub indirect_changes: u64,
+}
+
+impl PartialEq for ExecuteResult {
+    fn eq(&self, other: &ExecuteResult) -> bool {
+        let numbers = |r: &ExecuteResult| (r.rows_affected, r.last_insert_rowid, r.index);
+        numbers(self) == numbers(other) && self.rows == other.rows
+    }
 }
 
 #[cfg(test)]

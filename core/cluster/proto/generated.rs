@@ -227,6 +227,8 @@ pub struct ExecuteResult {
     pub index: u64,
     #[prost(message, optional, tag = "4")]
     pub rows: ::core::option::Option<Rows>,
+    #[prost(uint64, tag = "5")]
+    pub indirect_changes: u64,
 }
 /// The body of an entry that executes a step of a load.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -119,7 +119,7 @@ impl Counters {
     }
 
     pub(super) fn total_changes(&self) -> u64 {
-        let open: u64 = self.open.iter().map(TransactionResult::rows_affected).sum();
+        let open: u64 = self.open.iter().map(|r| r.rows_affected() + r.indirect_changes()).sum();
         self.settled.total_changes + open
     }
 }

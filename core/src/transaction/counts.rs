@@ -21,6 +21,8 @@ pub(super) type Observations = Arc<Mutex<Vec<Observation>>>;
 pub(super) struct WriteCounts {
     pub(super) speculative: (u64, i64),
     pub(super) committed: OnceLock<(u64, i64)>,
+    /// See [`ExecuteResult::indirect_changes`]. A commit neither validates nor updates it.
+    pub(super) indirect: u64,
     /// Indexed by [`Counter`].
     observed: [AtomicBool; 2],
     /// The write's position in the record, which is fixed until the transaction takes the lock.
@@ -30,10 +32,11 @@ pub(super) struct WriteCounts {
 }
 
 impl WriteCounts {
-    pub(super) fn new(rows_affected: u64, last_insert_rowid: i64) -> WriteCounts {
+    pub(super) fn new(rows_affected: u64, last_insert_rowid: i64, indirect: u64) -> WriteCounts {
         WriteCounts {
             speculative: (rows_affected, last_insert_rowid),
             committed: OnceLock::new(),
+            indirect,
             observed: Default::default(),
             step: OnceLock::new(),
             observations: None,

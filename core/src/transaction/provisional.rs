@@ -26,8 +26,9 @@ impl SentResults {
             let step = result.counts.provisional_step();
             self.0.extend(step.map(|step| (step, result.counts.clone())));
             let (rows_affected, last_insert_rowid) = result.counts.peek();
+            let indirect_changes = result.indirect_changes();
             let rows = Some(rows_to_proto(result.rows()));
-            StatementResult { rows, rows_affected, last_insert_rowid, step }
+            StatementResult { rows, rows_affected, indirect_changes, last_insert_rowid, step }
         };
         let results = results.iter().map(encode).collect();
         Body::Results(StatementResults { results, needs_transaction: false })
@@ -49,7 +50,12 @@ impl SentResults {
                 break;
             };
             let step = Some(first.remove_entry().0);
-            settled.push(StatementResult { rows: None, rows_affected, last_insert_rowid, step });
+            settled.push(StatementResult {
+                rows_affected,
+                last_insert_rowid,
+                step,
+                ..Default::default()
+            });
         }
         settled
     }
@@ -71,13 +77,20 @@ impl ReceivedResults {
     }
 
     fn decode_one(&mut self, result: StatementResult) -> Result<TransactionResult> {
-        let StatementResult { rows, rows_affected, last_insert_rowid, step } = result;
+        let StatementResult { rows, rows_affected, indirect_changes, last_insert_rowid, step } =
+            result;
         let rows = rows_from_proto(rows)?;
         let Some(step) = step else {
-            let result = ExecuteResult { rows, rows_affected, last_insert_rowid, index: 0 };
+            let result = ExecuteResult {
+                rows,
+                rows_affected,
+                indirect_changes,
+                last_insert_rowid,
+                index: 0,
+            };
             return Ok(TransactionResult::committed(result));
         };
-        let counts = WriteCounts::new(rows_affected, last_insert_rowid)
+        let counts = WriteCounts::new(rows_affected, last_insert_rowid, indirect_changes)
             .reporting(step, self.observations.clone());
         let result = TransactionResult::new(rows, counts);
         self.by_step.insert(step, Arc::downgrade(&result.counts));
@@ -126,7 +139,8 @@ mod tests {
 
     fn inserted(received: &mut ReceivedResults, step: u64) -> TransactionResult {
         let step = Some(step);
-        let result = StatementResult { rows: None, rows_affected: 1, last_insert_rowid: 5, step };
+        let result =
+            StatementResult { rows_affected: 1, last_insert_rowid: 5, step, ..Default::default() };
         received.decode_one(result).unwrap()
     }
 

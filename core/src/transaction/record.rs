@@ -37,7 +37,7 @@ impl TransactionResult {
 
     /// The result of an autocommitted statement.
     pub(crate) fn committed(result: ExecuteResult) -> TransactionResult {
-        let counts = WriteCounts::new(0, 0);
+        let counts = WriteCounts::new(0, 0, result.indirect_changes);
         counts.commit(&result);
         TransactionResult::new(result.rows, counts)
     }
@@ -58,6 +58,7 @@ impl TransactionResult {
         let mut rowids = results.iter().map(TransactionResult::last_insert_rowid);
         TransactionResult::committed(ExecuteResult {
             rows_affected: results.iter().map(TransactionResult::rows_affected).sum(),
+            indirect_changes: results.iter().map(TransactionResult::indirect_changes).sum(),
             last_insert_rowid: rowids.rfind(|rowid| *rowid != 0).unwrap_or(0),
             ..ExecuteResult::default()
         })
@@ -72,6 +73,10 @@ impl TransactionResult {
     pub(crate) fn without_rows(&self) -> TransactionResult {
         let rows = self.rows.like(Vec::new());
         TransactionResult { rows, counts: self.counts.clone(), rest: None }
+    }
+
+    pub(crate) fn indirect_changes(&self) -> u64 {
+        self.counts.indirect
     }
 
     /// Whether the counters are final.
@@ -175,7 +180,11 @@ impl Recorded {
             _ => Validation::Locally,
         };
         let result = outcome.map(|outcome| TransactionResult {
-            counts: Arc::new(WriteCounts::new(outcome.rows_affected, outcome.last_insert_rowid)),
+            counts: Arc::new(WriteCounts::new(
+                outcome.rows_affected,
+                outcome.last_insert_rowid,
+                outcome.indirect_changes,
+            )),
             rows: outcome.rows,
             rest: None,
         });

@@ -53,8 +53,8 @@ impl From<TransactionResult> for Outcome {
     fn from(mut result: TransactionResult) -> Outcome {
         let (rows_affected, last_insert_rowid) =
             (result.rows_affected(), result.last_insert_rowid());
-        ExecuteResult { rows_affected, last_insert_rowid, index: 0, rows: result.take_rows() }
-            .into()
+        let rows = result.take_rows();
+        ExecuteResult { rows_affected, last_insert_rowid, rows, ..ExecuteResult::default() }.into()
     }
 }
 

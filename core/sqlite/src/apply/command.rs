@@ -289,6 +289,7 @@ impl CommandRun<'_> {
                     result_left = result_left.saturating_sub(o.result_bytes);
                     results.push(ExecuteResult {
                         rows_affected: o.rows_affected,
+                        indirect_changes: o.indirect_changes,
                         last_insert_rowid: o.last_insert_rowid,
                         index,
                         rows: o.rows,

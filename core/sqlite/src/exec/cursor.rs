@@ -42,6 +42,8 @@ const VALUE_SIZE: usize = 32;
 pub struct StatementOutcome {
     /// `sqlite3_changes()` for INSERT, UPDATE and DELETE, 0 for all others.
     pub rows_affected: u64,
+    /// What `sqlite3_total_changes()` counts in addition. It must not affect the replicated state.
+    pub indirect_changes: u64,
     /// The rowid of the last row that this statement inserted, else 0.
     pub last_insert_rowid: i64,
     /// The rows of SELECT or RETURNING.

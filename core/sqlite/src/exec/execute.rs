@@ -83,9 +83,12 @@ pub(crate) fn run_reusing<'conn>(
     // As in SQLite, rows inserted by the triggers of other statements do not count.
     let inserts = || begins_with(&statement.sql, &["INSERT", "REPLACE", "WITH"]);
     let inserted = rowid != rowid_before || (watch.reused_rowid() && inserts());
+    // Only INSERT, UPDATE and DELETE move the total, and each sets the number of changes.
+    let all_changes = conn.total_changes().wrapping_sub(total_before);
+    let rows_affected = if all_changes == 0 { 0 } else { conn.changes() };
     Ok(StatementOutcome {
-        // Only INSERT, UPDATE and DELETE move the total, and each sets the number of changes.
-        rows_affected: if conn.total_changes() == total_before { 0 } else { conn.changes() },
+        rows_affected,
+        indirect_changes: all_changes.saturating_sub(rows_affected),
         last_insert_rowid: if inserted { rowid } else { 0 },
         rows,
         result_bytes,
@@ -195,6 +198,7 @@ pub(crate) fn run_repeated(
         loop {
             let outcome = run_reusing(conn, &statement, COMMAND_RESULT_LIMIT, &mut held)?;
             total.rows_affected += outcome.rows_affected;
+            total.indirect_changes += outcome.indirect_changes;
             if outcome.last_insert_rowid != 0 {
                 total.last_insert_rowid = outcome.last_insert_rowid;
             }

@@ -269,6 +269,7 @@ impl ResultMessage {
             .collect();
         ExecuteResult {
             rows_affected: self.rows_affected,
+            indirect_changes: 0,
             last_insert_rowid: self.last_insert_rowid,
             index,
             rows: Rows::new(self.columns.clone(), rows),

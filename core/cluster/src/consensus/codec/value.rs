@@ -107,6 +107,7 @@ pub fn results_to_proto(results: &[ExecuteResult]) -> proto::ExecuteResponse {
             .iter()
             .map(|r| proto::ExecuteResult {
                 rows_affected: r.rows_affected,
+                indirect_changes: r.indirect_changes,
                 last_insert_rowid: r.last_insert_rowid,
                 index: r.index,
                 rows: (!r.rows.columns().is_empty()).then(|| rows_to_proto(&r.rows)),
@@ -122,6 +123,7 @@ pub fn results_from_proto(response: proto::ExecuteResponse) -> Result<Vec<Execut
         .map(|r| {
             Ok(ExecuteResult {
                 rows_affected: r.rows_affected,
+                indirect_changes: r.indirect_changes,
                 last_insert_rowid: r.last_insert_rowid,
                 index: r.index,
                 rows: rows_from_proto(r.rows)?,
