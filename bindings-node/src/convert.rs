@@ -108,7 +108,7 @@ pub(crate) fn plain_statement(
         None => Params::Positional(values.collect()),
         Some(names) => Params::Named(names.into_iter().zip(values).collect()),
     };
-    Statement { sql, params }
+    Statement::new(sql, params)
 }
 
 /// The parameters of a statement as `ts/arguments.ts` returns them: `[names or null, values]`.
@@ -149,5 +149,5 @@ impl ValidateNapiValue for Parameters {}
 
 /// A statement.
 pub(crate) fn statement(sql: String, params: Parameters) -> Statement {
-    Statement { sql, params: params.0 }
+    Statement::new(sql, params.0)
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use napi::bindgen_prelude::Object;
 use napi::{Env, Result};
 use napi_derive::napi;
+use quorumlite::ConnectionSetting::{DqsDdl, DqsDml, ForeignKeys};
 use quorumlite::{Node, RowStream, Session, TransactionResult, driver};
 use tokio::sync::OnceCell;
 
@@ -27,6 +28,8 @@ pub struct SessionOptions {
     pub lossy_text: Option<bool>,
     pub transaction_mode: Option<String>,
     pub busy_timeout: Option<f64>,
+    pub foreign_keys: Option<bool>,
+    pub double_quoted_strings: Option<bool>,
 }
 
 impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
@@ -45,6 +48,11 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
             transaction_mode: o
                 .transaction_mode
                 .map_or(Ok(default.transaction_mode), |mode| mode.parse())?,
+            settings: default
+                .settings
+                .with(ForeignKeys, o.foreign_keys)
+                .with(DqsDml, o.double_quoted_strings)
+                .with(DqsDdl, o.double_quoted_strings),
         })
     }
 }

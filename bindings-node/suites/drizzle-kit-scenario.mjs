@@ -72,10 +72,9 @@ it("migrate of quorumlite/drizzle rebuilds a table, and keeps the rows that refe
     await migrate(drizzle(opened), CONFIG).finally(() => opened.close());
   }));
 
-it("Drizzle's migrate on compat keeps child rows with foreign keys off", () =>
+it("Drizzle's migrate on compat keeps child rows", () =>
   rebuild(() =>
     withDatabase((db) => {
-      db.pragma("foreign_keys = OFF");
       theirMigrate(theirs.drizzle(db), CONFIG);
     }),
   ));
@@ -90,13 +89,7 @@ it("drizzle-kit push works while the application has the database open", () =>
     assert.equal(db.prepare("SELECT name FROM person").pluck().get(), "ann");
   }));
 
-it("drizzle-kit migrate applies migrations, but none that would delete those rows", async () => {
-  await assert.rejects(rebuild(() => kit("migrate")));
-  withDatabase((db) => {
-    assert.equal(db.prepare("SELECT count(*) FROM __drizzle_migrations").pluck().get(), 1);
-    assert.deepEqual(db.prepare("SELECT * FROM post").all(), [{ id: 1, author: 1 }]);
-  });
-});
+it("drizzle-kit migrate keeps child rows", () => rebuild(() => kit("migrate")));
 
 it("the types follow the schema", () => {
   schema("text().notNull()");

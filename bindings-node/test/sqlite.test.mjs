@@ -146,6 +146,10 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
       assert.throws(() => db.exec(orphan), { errcode: 787, message: /^FOREIGN KEY constraint/ });
       const lax = database(t, { enableForeignKeyConstraints: false });
       lax.exec(orphan);
+      const quoted = 'SELECT "text" AS a';
+      assert.throws(() => db.prepare(quoted), { message: /^no such column/ });
+      const legacy = database(t, { enableDoubleQuotedStringLiterals: true });
+      assert.equal(legacy.prepare(quoted).get().a, "text");
       assert.throws(() => lax.exec("INSERT INTO t VALUES (1, 'x')"), {
         message: "UNIQUE constraint failed: t.id",
       });

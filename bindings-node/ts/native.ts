@@ -162,7 +162,13 @@ export interface NativeSession {
   readonly index: number;
 }
 
-export interface NativeSessionOptions {
+/** A driver's initial settings. Omitted ones follow the database's defaults. */
+export interface ConnectionSettings {
+  foreignKeys?: boolean;
+  doubleQuotedStrings?: boolean;
+}
+
+export interface NativeSessionOptions extends ConnectionSettings {
   consistency: string | undefined;
   timeout: Seconds;
   idleTimeout: Seconds;

@@ -226,7 +226,7 @@ fn sql(s: Any<'_, '_>, statement: Option<usize>) -> PyResult<String> {
 
 /// One statement.
 pub(crate) fn statement(s: Any<'_, '_>, p: Any<'_, '_>) -> PyResult<Statement> {
-    Ok(Statement { sql: sql(s, None)?, params: params(p, None)? })
+    Ok(Statement::new(sql(s, None)?, params(p, None)?))
 }
 
 /// The statements of a batch: each is `"sql"` or `("sql", params)`.
@@ -243,7 +243,7 @@ pub(crate) fn statements(list: Any<'_, '_>) -> PyResult<Vec<Statement>> {
     for (i, item) in items.enumerate() {
         let item = item?;
         if item.is_instance_of::<PyString>() {
-            statements.push(Statement { sql: sql(&item, Some(i))?, params: Params::default() });
+            statements.push(Statement::new(sql(&item, Some(i))?, ()));
             continue;
         }
         let pair = match (item.cast::<PyTuple>(), item.cast::<PyList>()) {
@@ -262,7 +262,7 @@ pub(crate) fn statements(list: Any<'_, '_>) -> PyResult<Vec<Statement>> {
             Ok(p) => params(&p, Some(i))?,
             Err(_) => Params::default(),
         };
-        statements.push(Statement { sql, params });
+        statements.push(Statement::new(sql, params));
     }
     Ok(statements)
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
+use quorumlite::ConnectionSetting::{DqsDdl, DqsDml, ForeignKeys};
 use quorumlite::driver::{self, SharedNode};
 use quorumlite::host::absolute;
 use quorumlite::{
@@ -310,6 +311,7 @@ impl NativeNode {
     }
 
     #[expect(clippy::too_many_arguments, reason = "one per option of the Python API")]
+    #[pyo3(signature = (consistency, timeout, idle_timeout, total_timeout, after, transaction_mode, sqlite_defaults=false))]
     fn session(
         &self,
         py: Python<'_>,
@@ -319,6 +321,7 @@ impl NativeNode {
         total_timeout: Any<'_, '_>,
         after: u64,
         transaction_mode: Any<'_, '_>,
+        sqlite_defaults: bool,
     ) -> PyResult<NativeSession> {
         let (_call, node) = self.begin(py)?;
         let mut options = SessionOptions {
@@ -327,6 +330,10 @@ impl NativeNode {
             after,
             ..SessionOptions::default()
         };
+        if sqlite_defaults {
+            options.settings =
+                options.settings.with(ForeignKeys, false).with(DqsDml, true).with(DqsDdl, true);
+        }
         if let Some(idle) = convert::seconds("idle_timeout", idle_timeout)? {
             options.idle_timeout = idle;
         }

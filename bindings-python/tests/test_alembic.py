@@ -101,6 +101,7 @@ def follow_the_guide(directory: Path) -> str:
 def connect(tmp_path: Path) -> Iterator[Callable[[], Any]]:
     """Connections to one database, in which pets refer to persons."""
     engine = sqlalchemy.create_engine(f"sqlite+quorumlite:///{tmp_path}/app")
+    sqlalchemy.event.listen(engine, "connect", lambda db, _: db.execute("PRAGMA foreign_keys = ON"))
     with engine.begin() as connection:
         for sql in (
             "CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT)",

@@ -78,7 +78,7 @@ impl NativeNode {
         statement: Statement,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<Arc<NativeStream>>> {
-        let quorumlite::Statement { sql, params } = statement.into();
+        let quorumlite::Statement { sql, params, .. } = statement.into();
         let work = async move {
             let source = Source::Watch(Arc::new(self.node.watch(sql, params).await?));
             Ok(Arc::new(NativeStream { source, _node: Some(self) }))

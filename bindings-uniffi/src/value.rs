@@ -87,7 +87,7 @@ impl From<Statement> for quorumlite::Statement {
                 values.into_iter().map(|(name, v)| (name, v.into())).collect(),
             ),
         };
-        quorumlite::Statement { sql: s.sql, params }
+        quorumlite::Statement::new(s.sql, params)
     }
 }
 

@@ -400,9 +400,6 @@ pub mod subscription_call {
 pub struct DatabaseSettings {
     #[prost(uint32, tag = "1")]
     pub feature_version: u32,
-    /// False if that is not known, because the replica lags.
-    #[prost(bool, tag = "2")]
-    pub checks_foreign_keys: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Holder {
@@ -621,10 +618,14 @@ pub struct SessionCounters {
 pub struct SessionSettings {
     #[prost(message, repeated, tag = "1")]
     pub values: ::prost::alloc::vec::Vec<Setting>,
+    /// Repeats a part of `connection` for older versions.
     #[prost(bool, optional, tag = "2")]
     pub foreign_keys: ::core::option::Option<bool>,
     #[prost(bool, tag = "3")]
     pub defer_foreign_keys: bool,
+    /// As `Statement.settings`.
+    #[prost(uint32, tag = "4")]
+    pub connection: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Setting {

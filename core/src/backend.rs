@@ -109,8 +109,10 @@ impl Backend {
         may_block: bool,
     ) -> Result<Option<Rows>> {
         match self.route() {
-            Route::Local(node) => node.try_query(statement, options, may_block),
-            Route::Remote(node) => node.try_query(statement, options, may_block),
+            Route::Local(node) => node.try_query(statement, statement.settings, options, may_block),
+            Route::Remote(node) => {
+                node.try_query(statement, statement.settings, options, may_block)
+            }
         }
     }
 

@@ -97,6 +97,7 @@ pub use quorumlite_base::env::simulation;
 pub use quorumlite_base::error::{Error, ErrorKind, Result};
 pub use quorumlite_base::events::{Event, EventKind, EventStream};
 pub use quorumlite_base::role::Role;
+pub use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 pub use quorumlite_base::statement::{ExecuteResult, Params, Row, Rows, Statement};
 pub use quorumlite_base::status::{
     ContentHash, FeedInfo, Halted, Member, SnapshotProgress, Status,

@@ -85,9 +85,9 @@ impl Call<'_> {
             let message = "VACUUM INTO would write a file on the server: download /db/backup";
             return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_VACUUM", message));
         }
-        let params = self.statements[self.statements.len() - 1].params.clone();
+        let last = self.statements[self.statements.len() - 1].clone();
         // Like any backup, this needs no quorum.
-        let query = Statement::new(format!("SELECT {expression}"), params);
+        let query = Statement { sql: format!("SELECT {expression}"), ..last };
         let Some(Value::Text(path)) = self.read(query, Consistency::Session).await? else {
             return Err(sqlite_error("non-text filename"));
         };

@@ -7,6 +7,7 @@ import { statSync } from "node:fs";
 import * as check from "../arguments.js";
 import { type Failure, QuorumliteError } from "../errors.js";
 import {
+  type ConnectionSettings,
   type NativeConnection,
   type NativeNode,
   type NativeStream,
@@ -62,6 +63,7 @@ export class Connection {
     options: ConnectionOptions,
     readOnly: boolean,
     translate: Translate,
+    settings: ConnectionSettings = { foreignKeys: true, doubleQuotedStrings: false },
   ) {
     this.translate = translate;
     const redirected = typeof source === "string" && findRedirected(source);
@@ -77,7 +79,7 @@ export class Connection {
     const { consistency, idleTimeoutMs, transactionMode = mode } = options;
     const session = withSqliteDefaults(this.node, { consistency, idleTimeoutMs, transactionMode });
     try {
-      this.native = this.unwrap(native.connect(this.node, sessionOptions(session)));
+      this.native = this.unwrap(native.connect(this.node, { ...sessionOptions(session), ...settings }));
     } catch (e) {
       if (this.#ownsNode) native.closeBlocking(this.node);
       throw e;

@@ -561,11 +561,6 @@ export const ErrorCode = {
    */
   FORBIDDEN_TEMP_AFTER_WRITE: "FORBIDDEN_TEMP_AFTER_WRITE",
   /**
-   * Dropping the table would delete or change rows that refer to it, and `PRAGMA foreign_keys =
-   * OFF` came too late.
-   */
-  FORBIDDEN_DROP: "FORBIDDEN_DROP",
-  /**
    * The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below feature
    * version 9.
    */

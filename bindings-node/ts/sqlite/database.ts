@@ -6,6 +6,7 @@ import { fileURLToPath } from "node:url";
 import { Connection, cannotOpen } from "../blocking/connection.js";
 import * as image from "../blocking/image.js";
 import type { ConnectionOptions } from "../blocking/options.js";
+import type { ConnectionSettings } from "../native.js";
 import { Node } from "../node.js";
 import { coded, invalidState, invalidType, translate, unsupported } from "./errors.js";
 import { aggregate, scalar } from "./functions.js";
@@ -55,6 +56,7 @@ export class DatabaseSync {
   readonly #readOnly: boolean;
   /** The PRAGMAs to run on each new connection. */
   readonly #pragmas: string;
+  readonly #initial: ConnectionSettings;
   readonly #settings: check.Settings;
   readonly #allowsExtensions: boolean;
   #loadsExtensions: boolean;
@@ -73,12 +75,13 @@ export class DatabaseSync {
     }
     const timeout = o.timeout ?? 0;
     if (!Number.isInteger(timeout)) throw invalidType("options.timeout", "an integer", timeout);
-    const keys = check.flag(o, "enableForeignKeyConstraints", true);
+    this.#initial = {
+foreignKeys: check.flag(o, "enableForeignKeyConstraints", true), doubleQuotedStrings: check.flag(o, "enableDoubleQuotedStringLiterals") };
     this.#options = { ...o };
     this.#readOnly = check.flag(o, "readOnly");
     this.#pragmas =
       `PRAGMA busy_timeout = ${Math.max(0, Number(timeout))}; ` +
-      `PRAGMA foreign_keys = ${Number(keys)}; PRAGMA query_only = ${Number(this.#readOnly)}`;
+      `PRAGMA query_only = ${Number(this.#readOnly)}`;
     this.#settings = check.settings(o, check.DEFAULT_SETTINGS);
     this.#allowsExtensions = this.#loadsExtensions = check.flag(o, "allowExtension");
     if (check.flag(o, "open", true)) this.open();
@@ -104,7 +107,7 @@ export class DatabaseSync {
     const needed = dir === null || this.#readOnly ? dir : dirname(dir);
     if (needed !== null && !existsSync(needed))
       throw translate(cannotOpen(`there is no ${needed}`));
-    const connection = new Connection(this.#source, this.#options, this.#readOnly, translate);
+    const connection = new Connection(this.#source, this.#options, this.#readOnly, translate, this.#initial);
     try {
       connection.script(this.#pragmas);
     } catch (e) {

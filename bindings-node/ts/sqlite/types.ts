@@ -38,7 +38,7 @@ export interface DatabaseSyncOptions extends PrepareOptions, ConnectionOptions {
    * another node lasts at least the node's `timeoutMs`. This does not limit a running statement.
    */
   timeout?: number | undefined;
-  /** Has no effect: that is a setting of the database, the same on all nodes. */
+  /** Reads `"text"` as a string if no column has that name; false by default. */
   enableDoubleQuotedStringLiterals?: boolean | undefined;
   /** Allows `loadExtension()`. Default: false. */
   allowExtension?: boolean | undefined;

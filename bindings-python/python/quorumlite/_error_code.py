@@ -448,9 +448,6 @@ class ErrorCode:
     FORBIDDEN_TEMP_AFTER_WRITE: Final = "FORBIDDEN_TEMP_AFTER_WRITE"
     """A statement combines a temporary table or view with replicated tables or schema that the
     open transaction may have changed; the transaction stays open."""
-    FORBIDDEN_DROP: Final = "FORBIDDEN_DROP"
-    """Dropping the table would delete or change rows that refer to it, and ``PRAGMA
-    foreign_keys = OFF`` came too late."""
     FORBIDDEN_MODULE: Final = "FORBIDDEN_MODULE"
     """The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below
     feature version 9."""

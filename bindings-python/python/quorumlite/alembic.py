@@ -45,7 +45,7 @@ class QuorumliteImpl(SQLiteImpl):
         self._begin()
 
     def prep_table_for_batch(self, batch_impl: ApplyBatchImpl, table: Table) -> None:
-        """Have ``DROP TABLE`` refused if foreign keys are on and it would delete other rows."""
+        """Keep ``DROP TABLE`` from deleting referring rows, even in an open transaction."""
         if self.connection is not None:
             self.connection.exec_driver_sql("PRAGMA foreign_keys = OFF")
 

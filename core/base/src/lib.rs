@@ -31,6 +31,7 @@ pub mod host;
 pub mod logging;
 pub mod metrics;
 pub mod role;
+pub mod settings;
 pub mod statement;
 pub mod status;
 pub mod sync;

@@ -4,6 +4,7 @@ use std::ops::Index;
 use std::sync::{Arc, OnceLock};
 
 use crate::host::fork;
+use crate::settings::ConnectionSettings;
 use crate::value::Value;
 
 /// The parameters of one statement.
@@ -88,12 +89,26 @@ pub struct Statement {
     pub sql: String,
     /// Its parameters.
     pub params: Params,
+    /// The settings of the session that runs it. Only sessions and scripts set this.
+    #[doc(hidden)]
+    pub settings: ConnectionSettings,
 }
 
 impl Statement {
     /// A statement with parameters.
     pub fn new(sql: impl Into<String>, params: impl Into<Params>) -> Self {
-        Statement { sql: sql.into(), params: params.into() }
+        Statement {
+            sql: sql.into(),
+            params: params.into(),
+            settings: ConnectionSettings::default(),
+        }
+    }
+
+    /// The same statement, which takes its unset settings from `settings`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_settings(self, settings: ConnectionSettings) -> Self {
+        Statement { settings: self.settings.or(settings), ..self }
     }
 
     /// The size in bytes that counts towards limits: an upper bound on the encoded size.

@@ -60,6 +60,9 @@ pub struct Statement {
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "4")]
     pub named: bool,
+    /// `ConnectionSettings`: two bits for each setting. In the log only from feature version 9.
+    #[prost(uint32, tag = "5")]
+    pub settings: u32,
 }
 /// The statements of one client call, applied atomically.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -142,10 +142,7 @@ impl LocalNode {
 
     pub(crate) fn database_settings(&self) -> Result<DatabaseSettings> {
         let database = self.core()?.consensus.database();
-        Ok(DatabaseSettings {
-            feature_version: database.feature_version().load(Ordering::Acquire),
-            checks_foreign_keys: self.checks_foreign_keys(),
-        })
+        Ok(DatabaseSettings { feature_version: database.feature_version().load(Ordering::Acquire) })
     }
 
     pub(crate) fn lazy_timers(&self) -> &LazyTimers {

@@ -12,6 +12,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::{FOREVER, InjectedBug};
 use quorumlite_base::error::Result;
 use quorumlite_base::host::floats::StandardFloats;
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_cluster::ClusterCore;
 use quorumlite_sqlite::callbacks::Callbacks;
@@ -259,9 +260,11 @@ impl LocalNode {
         }
     }
 
+    /// `settings` replaces the statement's own, so that a session need not copy it.
     pub(crate) fn try_query(
         &self,
         statement: &Statement,
+        settings: ConnectionSettings,
         options: &ReadOptions,
         may_block: bool,
     ) -> Result<Option<Rows>> {
@@ -287,15 +290,26 @@ impl LocalNode {
         let readers = core.consensus.database().readers();
         let cancel = options.cancel.as_ref().unwrap_or(&self.handle.closing);
         let _limit = limit_results(options.max_bytes);
-        let answer = match readers.try_read_inline(statement, self.timeout(options.timeout), cancel)
-        {
+        let answer = match readers.try_read_inline(
+            statement,
+            settings,
+            self.timeout(options.timeout),
+            cancel,
+        ) {
             Some(answer) => Ok(answer),
             None if !may_block => return Ok(None),
             None => {
                 let _read_guard = self.handle.reads.token();
                 let Some(permit) = readers.try_permit() else { return Ok(None) };
                 let (read, _standard) = (self.begin_read(options), StandardFloats::new());
-                readers.read(statement, read.deadline, &read.cancel, permit)
+                let copy = (settings != statement.settings)
+                    .then(|| Statement { settings, ..statement.clone() });
+                readers.read(
+                    copy.as_ref().unwrap_or(statement),
+                    read.deadline,
+                    &read.cancel,
+                    permit,
+                )
             }
         };
         core.counters.read(&answer);
@@ -344,19 +358,10 @@ impl LocalNode {
         Ok(rows)
     }
 
-    /// Whether the database is known to enforce foreign keys.
-    pub(crate) fn checks_foreign_keys(&self) -> bool {
-        self.core().is_ok_and(|core| {
-            let database = core.consensus.database();
-            // A lagging replica may have an outdated setting.
-            database.applied_index() >= self.position() && database.readers().checks_foreign_keys()
-        })
-    }
-
     /// Returns a statement's parameters and columns, using a schema as fresh as `options` require.
     pub(crate) fn describe(
         &self,
-        sql: String,
+        statement: Statement,
         callbacks: Callbacks,
         options: ReadOptions,
     ) -> Boxed<'_, Result<StatementInfo>> {
@@ -372,7 +377,7 @@ impl LocalNode {
                         &read.cancel,
                         read_guard,
                         move |readers, cancel, _permit| {
-                            readers.describe(&sql, &callbacks, deadline, cancel)
+                            readers.describe(&statement, &callbacks, deadline, cancel)
                         },
                     )
                     .await

@@ -7,9 +7,10 @@ use std::time::Instant;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
 use quorumlite_base::error::Error;
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::{ClusterCore, ExternalId, GroupedWrite, WaitLimits};
-use quorumlite_sqlite::{CommandResult, Key, Maintenance, leases};
+use quorumlite_sqlite::{COMPATIBILITY_FEATURE_VERSION, CommandResult, Key, Maintenance, leases};
 
 use super::{LocalNode, WriteOptions};
 use crate::protocol::{Claim, ClaimAction};
@@ -41,6 +42,7 @@ impl LocalNode {
         if statements.is_empty() {
             return Ok(Vec::new());
         }
+        self.check_settings(&statements)?;
         if let Some(maintenance) = Maintenance::of(&statements) {
             return self.maintain(maintenance?, &statements, limits, id).await;
         }
@@ -51,6 +53,25 @@ impl LocalNode {
         core.counters.wrote(&result);
         self.advance_to(log_index(&result));
         result
+    }
+
+    /// Whether every member applies [`Statement::settings`].
+    pub(crate) fn replicates_settings(&self) -> bool {
+        let active =
+            self.handle.core.consensus.database().feature_version().load(Ordering::Acquire);
+        active >= COMPATIBILITY_FEATURE_VERSION
+    }
+
+    /// Keeps settings out of the log while a member would ignore them.
+    pub(crate) fn check_settings(&self, statements: &[Statement]) -> Result<(), Error> {
+        if statements.iter().all(|s| s.settings == ConnectionSettings::default())
+            || self.replicates_settings()
+        {
+            return Ok(());
+        }
+        let message =
+            "a PRAGMA of this connection needs a newer feature version: upgrade all members";
+        Err(Error::config("CONFIG_FEATURE", message))
     }
 
     /// Takes, renews or releases a lock. This works while the handle closes.

@@ -292,7 +292,7 @@ impl Run {
             }
         };
         for (statement, origin) in statements.all {
-            transaction.execute(statement.sql, statement.params).await.map_err(|e| origin.of(e))?;
+            transaction.execute_batch([statement]).await.map_err(|e| origin.of(e))?;
         }
         Ok(transaction)
     }

@@ -80,7 +80,8 @@ impl Statements {
                 return Ok(());
             }
         }
-        self.all.push((sql.into(), Origin::Line(line)));
+        self.all
+            .push((Statement::from(sql).with_settings(settings.connection), Origin::Line(line)));
         Ok(())
     }
 

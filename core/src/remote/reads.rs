@@ -6,6 +6,7 @@ use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_cluster::consensus::codec::{rows_from_proto, statement_to_proto};
 
@@ -50,6 +51,7 @@ impl RemoteNode {
     pub(crate) fn try_query(
         &self,
         statement: &Statement,
+        settings: ConnectionSettings,
         options: &ReadOptions,
         may_block: bool,
     ) -> Result<Option<Rows>> {
@@ -63,7 +65,7 @@ impl RemoteNode {
             return Ok(None);
         };
         let (link, cancel, started) = (self.last_link(), self.read_cancel(options), env::now());
-        let body = read_request(statement, options, mode);
+        let body = read_request(statement, settings, options, mode);
         let Some(mut reply) = link.call_blocking(&body, options.timeout, limit, &cancel) else {
             let timed_out = || (env::since(started) >= limit).then(|| link.shared().unresponsive());
             return cancel.reason().or_else(timed_out).filter(|_| may_block).map_or(Ok(None), Err);
@@ -82,7 +84,8 @@ impl RemoteNode {
         mode: ReadMode,
     ) -> Result<(reply::Body, Link)> {
         self.check_open()?;
-        let call = self.call(read_request(statement, options, mode), options.timeout);
+        let call =
+            self.call(read_request(statement, statement.settings, options, mode), options.timeout);
         let (reply, link) = match &options.cancel {
             Some(cancel) => cancel.unless(call).await?,
             None => call.await?,
@@ -95,9 +98,16 @@ impl RemoteNode {
     }
 }
 
-fn read_request(statement: &Statement, options: &ReadOptions, mode: ReadMode) -> request::Body {
+fn read_request(
+    statement: &Statement,
+    settings: ConnectionSettings,
+    options: &ReadOptions,
+    mode: ReadMode,
+) -> request::Body {
+    let mut statement = statement_to_proto(statement);
+    statement.settings = settings.to_bits();
     request::Body::Read(Read {
-        statement: Some(statement_to_proto(statement)),
+        statement: Some(statement),
         mode: mode.into(),
         consistency: options.consistency.map(|level| level.as_str().to_owned()),
         max_staleness_us: options.max_staleness.map(to_micros),

@@ -4,17 +4,17 @@ use std::io::Read;
 use std::mem;
 
 use quorumlite_base::error::Result;
+use quorumlite_base::settings::ConnectionSetting;
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::check_size;
 use quorumlite_sqlite::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, ScriptStatement, Statements,
-    first_keyword, identifier, invalid_script, parameterized, tokens, unfinished_script,
+    invalid_script, parameterized, unfinished_script,
 };
 
 use super::temporary::TemporaryTables;
 use crate::session::{
-    Control, PRAGMA_PREFIX, PragmaAction, Settings, Verb, cascading_drop, control, dropped_table,
-    pragma,
+    Control, PRAGMA_PREFIX, PragmaAction, Settings, Verb, control, keep_children, pragma,
 };
 
 pub(super) enum Next {
@@ -32,13 +32,9 @@ pub(super) struct Part {
     pub(super) statements: Vec<Statement>,
     /// The line of each statement.
     pub(super) lines: Vec<u64>,
-    pub(super) drops: Vec<Dropped>,
     /// This is the transaction's last part.
     pub(super) commits: bool,
 }
-
-/// A table dropped after an ineffective `foreign_keys = OFF`, its line, and earlier dropped tables.
-type Dropped = (String, u64, Vec<String>);
 
 pub(super) struct Loader<R> {
     source: Statements<R>,
@@ -53,15 +49,8 @@ pub(super) struct Loader<R> {
     before: Vec<&'static str>,
     /// Between BEGIN and COMMIT.
     in_transaction: bool,
-    /// Whether the database enforces foreign keys.
-    pub(super) checks_keys: bool,
-    /// Foreign keys were disabled after BEGIN, which has no effect.
+    /// Foreign keys were disabled after BEGIN: see [`keep_children`].
     foreign_keys_off_ignored: bool,
-    drops: Vec<Dropped>,
-    /// Tables dropped since the transaction's last CREATE or ALTER, which may reuse a name.
-    gone: Vec<String>,
-    /// The (child, parent) tables of the ON DELETE actions that the transaction has defined.
-    referring: Vec<(String, String)>,
     /// A part of the current transaction has been returned.
     is_split: bool,
     ended: bool,
@@ -79,11 +68,7 @@ impl<R: Read> Loader<R> {
             bytes: 0,
             before: Vec::new(),
             in_transaction: false,
-            checks_keys: true,
             foreign_keys_off_ignored: false,
-            drops: Vec::new(),
-            gone: Vec::new(),
-            referring: Vec::new(),
             is_split: false,
             ended: false,
         }
@@ -142,9 +127,6 @@ impl<R: Read> Loader<R> {
                 Control::Begin { .. } => {
                     self.temporary.end()?;
                     self.in_transaction = true;
-                    self.foreign_keys_off_ignored = false;
-                    self.gone.clear();
-                    self.referring.clear();
                     Ok(true)
                 }
                 Control::Commit if !self.in_transaction => {
@@ -160,7 +142,6 @@ impl<R: Read> Loader<R> {
                     self.is_split = false;
                     self.in_transaction = false;
                     self.foreign_keys_off_ignored = false;
-                    self.drops.clear();
                     self.statements.clear();
                     self.lines.clear();
                     self.bytes = 0;
@@ -182,12 +163,8 @@ impl<R: Read> Loader<R> {
             if self.settings.apply(&pragma, self.in_transaction)? == PragmaAction::Write {
                 self.push(sql.into(), line);
             }
-            if self.in_transaction
-                && let Some(on) = pragma.foreign_keys_value()
-                && self.settings.foreign_keys.unwrap_or(self.checks_keys)
-            {
-                self.foreign_keys_off_ignored = !on;
-            }
+            self.foreign_keys_off_ignored |=
+                self.in_transaction && pragma.foreign_keys_value() == Some(false);
             // Pending statements must run with the earlier settings.
             let ends = pragma.name.starts_with(PRAGMA_PREFIX) && !self.in_transaction;
             let foreign_keys = |of: &[&'static str]| {
@@ -201,35 +178,16 @@ impl<R: Read> Loader<R> {
             return Ok(ends);
         }
         let sql = self.temporary.translate(sql);
-        if self.in_transaction {
-            self.track_foreign_keys(&sql, line)?;
-        }
         self.push(parameterized(sql), line);
         Ok(false)
     }
 
-    /// Tracks foreign keys and dropped tables. As in a session, fails if a DROP would
-    /// unintentionally cascade to a table of this transaction.
-    fn track_foreign_keys(&mut self, sql: &str, line: u64) -> Result<()> {
-        let keyword = first_keyword(sql);
-        if ["CREATE", "ALTER"].iter().any(|word| keyword.eq_ignore_ascii_case(word)) {
-            self.gone.clear();
-            self.referring.extend(references(sql));
-        }
-        let Some(table) = dropped_table(sql) else { return Ok(()) };
+    fn push(&mut self, mut statement: Statement, line: u64) {
+        // Foreign keys use a directive, so that dumps also load while a member runs an older build.
+        statement.settings = self.settings.connection.with(ConnectionSetting::ForeignKeys, None);
         if self.foreign_keys_off_ignored {
-            let refers = |(_, to): &&(String, String)| to.eq_ignore_ascii_case(&table);
-            if let Some((child, _)) = self.referring.iter().find(refers) {
-                return Err(cascading_drop(&table, child));
-            }
-            self.drops.push((table.clone(), line, self.gone.clone()));
+            keep_children(&mut statement);
         }
-        self.referring.retain(|(child, _)| !child.eq_ignore_ascii_case(&table));
-        self.gone.push(table);
-        Ok(())
-    }
-
-    fn push(&mut self, statement: Statement, line: u64) {
         if !self.has_writes() {
             self.before = self.setup_statements();
             self.settings.defer_foreign_keys = false;
@@ -240,9 +198,13 @@ impl<R: Read> Loader<R> {
     }
 
     fn setup_statements(&self) -> Vec<&'static str> {
-        let Settings { foreign_keys, defer_foreign_keys, .. } = self.settings;
-        let keys = foreign_keys.map(|on| if on { FOREIGN_KEYS_ON } else { FOREIGN_KEYS_OFF });
-        keys.into_iter().chain(defer_foreign_keys.then_some(DEFER_FOREIGN_KEYS)).collect()
+        let keys = self
+            .settings
+            .foreign_keys()
+            .map(|on| if on { FOREIGN_KEYS_ON } else { FOREIGN_KEYS_OFF });
+        keys.into_iter()
+            .chain(self.settings.defer_foreign_keys.then_some(DEFER_FOREIGN_KEYS))
+            .collect()
     }
 
     /// Takes the pending statements.
@@ -252,25 +214,9 @@ impl<R: Read> Loader<R> {
             setup: self.before.iter().map(|sql| Statement::from(*sql)).collect(),
             statements: mem::take(&mut self.statements),
             lines: mem::take(&mut self.lines),
-            drops: mem::take(&mut self.drops),
             commits,
         }
     }
-}
-
-/// The (child, parent) tables in `sql`, if it has an ON DELETE action that changes rows.
-fn references(sql: &str) -> Vec<(String, String)> {
-    let words: Vec<&str> = tokens(sql).collect();
-    let is = |word: &str, wanted: &str| word.eq_ignore_ascii_case(wanted);
-    let acts =
-        words.windows(2).any(|w| is(w[0], "DELETE") && (is(w[1], "CASCADE") || is(w[1], "SET")));
-    let known = ["CREATE", "ALTER", "TABLE", "IF", "NOT", "EXISTS", "main", "."];
-    let own = words.iter().find(|word| !known.iter().any(|k| is(word, k)));
-    let Some(own) = own.and_then(|word| identifier(word)).filter(|_| acts) else {
-        return Vec::new();
-    };
-    let to = words.windows(2).filter(|w| is(w[0], "REFERENCES")).filter_map(|w| identifier(w[1]));
-    to.map(|to| (own.clone(), to)).collect()
 }
 
 /// Whether `sql` only reads. A read after a write must still join that write's command to see it.

@@ -10,14 +10,12 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
-use quorumlite_base::value::Value;
 use quorumlite_sqlite::{ScriptStatement, last_insert_rowid_directive, location, tokens};
 
 use super::load::{Loader, Next, Part};
 use crate::backend::Backend;
 use crate::bulk;
 use crate::local::{ReadOptions, WriteOptions};
-use crate::session::{CASCADING_TABLES, cascading_drop};
 use crate::transaction::{Attempts, Transaction};
 
 /// The default timeout for each of a script's commands, which may be large.
@@ -46,7 +44,6 @@ pub(crate) fn run_script(
         let timeout = Some(options.timeout.unwrap_or(TIMEOUT));
         let options = WriteOptions { timeout, ..options };
         let mut loader = Loader::new(script);
-        loader.checks_keys = node.database_settings().await?.checks_foreign_keys;
         let (current, committed) = (Progress::default(), Progress::default());
         let mut runner = Runner { node, options, transaction: None, current, committed };
         loop {
@@ -117,11 +114,7 @@ impl Runner<'_> {
     }
 
     async fn write(&mut self, part: Part) -> Result<()> {
-        let Part { mut setup, mut statements, lines, drops, commits } = part;
-        for (table, line, gone) in drops {
-            let checked = check_drop(self.node, &table, &gone, &self.options).await;
-            checked.map_err(|e| on_line(e, &[line]))?;
-        }
+        let Part { mut setup, mut statements, lines, commits } = part;
         let (is_first, rowid) = (self.transaction.is_none(), self.current.last_rowid);
         if is_first && rowid != 0 && (!commits || uses_last_rowid(&statements)) {
             setup.insert(0, last_insert_rowid_directive(rowid).into());
@@ -186,23 +179,6 @@ pub(crate) async fn run_read(node: &Backend, sql: String, options: &WriteOptions
     let rows = node.query_stream(sql.into(), read).await?;
     while rows.next_batch().await?.is_some() {}
     Ok(())
-}
-
-/// See [`cascading_drop`]. `gone` lists the tables that the script has already dropped.
-async fn check_drop(
-    node: &Backend,
-    table: &str,
-    gone: &[String],
-    options: &WriteOptions,
-) -> Result<()> {
-    let read = ReadOptions { timeout: options.timeout, ..ReadOptions::default() };
-    let referring = Statement::new(CASCADING_TABLES, [Value::from(table)]);
-    let rows = node.query_with(referring, read).await?;
-    let mut children = rows.iter().filter_map(|row| row[0].as_str().map(String::from));
-    let is_gone = |child: &str| gone.iter().any(|table| table.eq_ignore_ascii_case(child));
-    children
-        .find(|child| !is_gone(child))
-        .map_or(Ok(()), |child| Err(cascading_drop(table, &child)))
 }
 
 /// Whether the statements may need the rowid that an earlier command inserted.

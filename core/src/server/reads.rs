@@ -53,9 +53,9 @@ pub(super) async fn handle(
     };
     let node = &client.local;
     let rows = match mode {
-        ReadMode::TryInline => node.try_query(&statement, &options, false)?,
-        ReadMode::TryBlocking => node.try_query(&statement, &options, true)?,
-        ReadMode::Query => match node.try_query(&statement, &options, false) {
+        ReadMode::TryInline => node.try_query(&statement, statement.settings, &options, false)?,
+        ReadMode::TryBlocking => node.try_query(&statement, statement.settings, &options, true)?,
+        ReadMode::Query => match node.try_query(&statement, statement.settings, &options, false) {
             Ok(Some(rows)) => Some(rows),
             _ => Some(node.query_with(statement, options).await?),
         },

@@ -73,11 +73,11 @@ impl HostedTransaction {
         let transaction = &self.transaction;
         Ok(Some(match call {
             Call::Query(statement) => {
-                let Statement { sql, params } = statement_from_proto(statement)?;
+                let Statement { sql, params, .. } = statement_from_proto(statement)?;
                 Body::Rows(rows_to_proto(&transaction.query(sql, params).await?))
             }
             Call::QueryStream(statement) => {
-                let Statement { sql, params } = statement_from_proto(statement)?;
+                let Statement { sql, params, .. } = statement_from_proto(statement)?;
                 let stream = boxed(transaction.query_stream(sql, params)).await?;
                 Body::Cursor(client.cursor(stream).await?)
             }

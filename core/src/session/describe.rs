@@ -29,9 +29,9 @@ impl LocalSession {
                 return control.map(|_| StatementInfo::without_rows(tail));
             }
             let mut outside_transaction = is_independent_of_transaction(first);
-            if let Some(pragma) = pragma(first) {
+            if let Some(pragma) = pragma(first).transpose()? {
                 // Some PRAGMAs take effect when they are compiled.
-                match guard.state.settings.clone().apply(&pragma?, guard.state.open.is_some())? {
+                match guard.state.settings.clone().apply(&pragma, guard.state.open.is_some())? {
                     PragmaAction::Rows(rows) => return Ok(StatementInfo::of_rows(&rows, tail)),
                     PragmaAction::Write => {
                         let info = StatementInfo::without_rows(tail);
@@ -39,8 +39,8 @@ impl LocalSession {
                     }
                     PragmaAction::Read => {}
                     PragmaAction::ReadLocal => outside_transaction = true,
-                    PragmaAction::ForeignKeys => {
-                        let rows = Rows::new(vec!["foreign_keys".to_string()], Vec::new());
+                    PragmaAction::DatabaseDefault => {
+                        let rows = Rows::new(vec![pragma.name], Vec::new());
                         return Ok(StatementInfo::of_rows(&rows, tail));
                     }
                 }
@@ -55,14 +55,15 @@ impl LocalSession {
                 });
             }
             let sql = self.without_limit(&guard.state, &sql, false).await?.unwrap_or(sql);
+            let statement = Statement::from(sql).with_settings(guard.state.settings.connection);
             let info = match &guard.state.open {
                 Some(open) if open.begun && !outside_transaction => {
-                    open.transaction.describe(sql, self.callbacks()).await?
+                    open.transaction.describe(statement, self.callbacks()).await?
                 }
                 _ => {
                     self.catch_up().await?;
                     let options = self.read_options(self.inner.closing.clone());
-                    self.inner.node.describe(sql, self.callbacks(), options).await?
+                    self.inner.node.describe(statement, self.callbacks(), options).await?
                 }
             };
             Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info })
@@ -74,13 +75,21 @@ impl LocalSession {
         let mut version = None;
         if !private && DescriptionCache::accepts(sql) {
             let mut options = self.read_options(self.inner.closing.clone());
-            let (node, statement) = (&self.inner.node, Statement::from(SCHEMA_VERSION));
+            // Other settings would make the pooled connection discard its compiled statements.
+            let settings = self
+                .inner
+                .state
+                .try_lock()
+                .map(|state| state.settings.connection)
+                .unwrap_or_default();
+            let (node, statement) =
+                (&self.inner.node, Statement::from(SCHEMA_VERSION).with_settings(settings));
             if options.consistency.unwrap_or(node.consistency()) == Consistency::Acknowledged {
                 options.consistency = Some(Consistency::Session);
             }
             // This read takes microseconds. A thread switch would cost most of what the cache
             // saves.
-            let rows = match node.try_query(&statement, &options, true).transpose() {
+            let rows = match node.try_query(&statement, settings, &options, true).transpose() {
                 Some(rows) => rows,
                 None => node.query_with(statement, options).await,
             };

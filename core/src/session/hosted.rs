@@ -141,11 +141,11 @@ impl HostedSession {
         let session = &self.session;
         let results = match call {
             Call::Execute(statement) => {
-                let Statement { sql, params } = statement_from_proto(statement)?;
+                let Statement { sql, params, .. } = statement_from_proto(statement)?;
                 vec![session.execute(sql, params).await?]
             }
             Call::ExecuteStreaming(statement) => {
-                let Statement { sql, params } = statement_from_proto(statement)?;
+                let Statement { sql, params, .. } = statement_from_proto(statement)?;
                 let (result, stream) = session.execute_streaming(sql, params).await?;
                 return Ok((vec![result], stream));
             }

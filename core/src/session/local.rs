@@ -19,7 +19,7 @@ use super::description_cache::DescriptionCache;
 use super::limited::{COLUMNS, LimitedWrite};
 use super::open::{Form, OpenTransaction};
 use super::options::SessionOptions;
-use super::pragmas::{CONTENT_FOREIGN_KEYS, PragmaAction, Settings, pragma};
+use super::pragmas::{PRAGMA_PREFIX, PragmaAction, Settings, pragma};
 use super::temporary::Temporary;
 use crate::driver::numbered;
 use crate::local::{LocalNode, ReadOptions};
@@ -36,7 +36,7 @@ pub(super) struct Inner {
     pub(super) node: LocalNode,
     pub(super) options: SessionOptions,
     /// One statement at a time.
-    state: tokio::sync::Mutex<State>,
+    pub(super) state: tokio::sync::Mutex<State>,
     pub(super) counters: Mutex<Counters>,
     callbacks: Mutex<Callbacks>,
     pub(super) descriptions: Mutex<DescriptionCache>,
@@ -67,7 +67,8 @@ impl LocalSession {
     /// See [`Node::session`](crate::Node::session).
     pub(crate) fn new(node: &LocalNode, options: SessionOptions) -> Result<LocalSession> {
         let in_memory = node.core()?.consensus.database().is_in_memory();
-        Ok(LocalSession::with_state(node, options, Settings::new(in_memory), Counters::default()))
+        let settings = Settings::new(in_memory).with_connection(options.settings);
+        Ok(LocalSession::with_state(node, options, settings, Counters::default()))
     }
 
     /// Continues a session that began under another owner.
@@ -149,9 +150,11 @@ impl LocalSession {
         {
             return Ok(None);
         }
+        let settings = state.settings.connection;
         // Unlock first: `cancel` may run a callback on this thread that uses the session.
         drop(state);
-        match self.inner.node.try_query(statement, &self.read_options(cancel), may_block) {
+        match self.inner.node.try_query(statement, settings, &self.read_options(cancel), may_block)
+        {
             Err(error)
                 if callbacks.missing_callback(&error).is_some()
                     || self.inner.options.needs_lossy_retry(&error) =>
@@ -183,7 +186,8 @@ impl LocalSession {
             }
             self.catch_up().await?;
             let read = self.read_options(self.inner.closing.clone());
-            match self.inner.node.open_stream(statement.clone(), read, true).await {
+            let statement = statement.clone().with_settings(guard.state.settings.connection);
+            match self.inner.node.open_stream(statement, read, true).await {
                 Err(error) if callbacks.missing_callback(&error).is_some() => Ok(None),
                 stream => stream.map(Some),
             }
@@ -259,7 +263,10 @@ impl LocalSession {
         let Some((table, _)) = limited.table() else { return Ok(None) };
         let columns = match &state.open {
             Some(open) if open.begun => open.transaction.query(COLUMNS, [table.into()]).await?,
-            _ => boxed(self.read(&Statement::new(COLUMNS, [table.into()]))).await?,
+            _ => {
+                let query = Statement::new(COLUMNS, [table.into()]);
+                boxed(self.read(&query.with_settings(state.settings.connection))).await?
+            }
         };
         if by_position && limited.moves_parameters() {
             return Ok(
@@ -320,12 +327,11 @@ impl LocalSession {
                 let pragma = pragma?;
                 match state.settings.apply(&pragma, state.open.is_some())? {
                     PragmaAction::Rows(rows) => {
-                        let of_content = || self.inner.node.checks_foreign_keys();
                         if let Some(open) = &mut state.open
-                            && let Some(on) = pragma.foreign_keys_value()
-                            && state.settings.foreign_keys.unwrap_or_else(of_content)
+                            && state.settings.foreign_keys() != Some(false)
                         {
-                            open.foreign_keys_off_ignored = !on;
+                            open.foreign_keys_off_ignored |=
+                                pragma.foreign_keys_value() == Some(false);
                         }
                         return Ok(TransactionResult::of_rows(rows));
                     }
@@ -359,8 +365,9 @@ impl LocalSession {
                         }
                         writes = true;
                     }
-                    PragmaAction::ForeignKeys => {
-                        let rows = boxed(self.read(&CONTENT_FOREIGN_KEYS.into())).await?;
+                    PragmaAction::DatabaseDefault => {
+                        let query = format!("PRAGMA {PRAGMA_PREFIX}{}", pragma.name);
+                        let rows = boxed(self.read(&query.into())).await?;
                         let rows = Rows::new(vec![pragma.name], rows.into_values());
                         return Ok(TransactionResult::of_rows(rows));
                     }
@@ -372,9 +379,11 @@ impl LocalSession {
             {
                 return self.write(state, vec![statement], form).await?.pop().ok_or_else(no_result);
             }
+            let statement = statement.with_settings(state.settings.connection);
             match (boxed(self.read(&statement)).await, form) {
                 (Err(error), Form::Streaming) if error.code() == "BUSY_RESULT_TOO_LARGE" => {
-                    boxed(self.read_large(statement)).await
+                    let settings = self.replicated(&state.settings);
+                    boxed(self.read_large(Statement { settings, ..statement })).await
                 }
                 (rows, _) => rows.map(TransactionResult::of_rows),
             }

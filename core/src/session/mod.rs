@@ -30,7 +30,7 @@ mod writes;
 pub(crate) use control::{Control, control};
 pub use handle::Session;
 pub(crate) use hosted::HostedSession;
-pub(crate) use open::{CASCADING_TABLES, cascading_drop};
+pub(crate) use open::keep_children;
 pub use options::SessionOptions;
 pub(crate) use pragmas::{CONTENT_FOREIGN_KEYS, PRAGMA_PREFIX, PragmaAction, Settings, pragma};
 pub use quorumlite_sqlite::first_row_only;

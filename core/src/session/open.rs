@@ -1,8 +1,8 @@
 //! [`OpenTransaction`]: a session's open transaction and its named savepoints.
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::settings::ConnectionSetting;
 use quorumlite_base::statement::{Params, Statement};
-use quorumlite_base::value::Value;
 use quorumlite_sqlite::{dropped_table, last_insert_rowid_directive};
 
 use super::control::failed;
@@ -17,7 +17,7 @@ pub(super) struct OpenTransaction {
     /// The session's settings have been sent.
     pub(super) begun: bool,
     pub(super) changed_schema: bool,
-    /// Foreign keys were disabled inside the transaction, which has no effect.
+    /// Foreign keys were disabled inside the transaction: see [`keep_children`].
     pub(super) foreign_keys_off_ignored: bool,
     /// The last inserted rowid, if it is a temporary table's and the transaction lacks it.
     pub(super) temporary_rowid: Option<i64>,
@@ -47,9 +47,7 @@ impl OpenTransaction {
             self.transaction.execute(last_insert_rowid_directive(rowid), ()).await?;
         }
         if self.foreign_keys_off_ignored {
-            for statement in &statements {
-                self.check_drop(&statement.sql).await?;
-            }
+            statements.iter_mut().for_each(keep_children);
         }
         match form {
             Form::Batch => self.transaction.execute_batch(statements).await,
@@ -92,35 +90,18 @@ impl OpenTransaction {
         }
         Ok(())
     }
+}
 
-    /// Some migration tools disable foreign keys after BEGIN. Their table rebuild would then
-    /// silently delete the referencing rows.
-    async fn check_drop(&self, sql: &str) -> Result<()> {
-        let Some(table) = dropped_table(sql) else { return Ok(()) };
-        let rows = self.transaction.query(CASCADING_TABLES, [Value::from(&*table)]).await?;
-        match rows.get(0).and_then(|row| row[0].as_str().map(String::from)) {
-            Some(child) => Err(cascading_drop(&table, &child)),
-            None => Ok(()),
-        }
+/// Runs DROP TABLE without foreign keys. Call this for the rest of a transaction that tried to
+/// disable them. SQLite ignores that PRAGMA, so a table rebuild would delete the referencing rows.
+///
+/// A later `ON` does not end this, because drizzle-kit sends it after the first of several rebuilds.
+pub(crate) fn keep_children(statement: &mut Statement) {
+    if dropped_table(&statement.sql).is_some() {
+        statement.settings = statement.settings.with(ConnectionSetting::ForeignKeys, false);
     }
 }
 
-/// The tables whose rows would be changed or deleted by dropping table `?1`.
-pub(crate) const CASCADING_TABLES: &str = "SELECT s.name FROM sqlite_schema AS s, pragma_foreign_key_list(s.name) AS f \
-     WHERE s.type = 'table' AND lower(f.\"table\") = lower(?1) AND lower(s.name) <> lower(?1) \
-     AND f.on_delete IN ('CASCADE', 'SET NULL', 'SET DEFAULT') ORDER BY s.name";
-
 pub(super) fn no_savepoint(name: &str) -> Error {
     failed(format!("no such savepoint: {name}"))
-}
-
-pub(crate) fn cascading_drop(table: &str, child: &str) -> Error {
-    Error::new(
-        ErrorKind::Forbidden,
-        "FORBIDDEN_DROP",
-        format!(
-            "dropping {table} would change or delete the rows of {child} that refer to it: PRAGMA foreign_keys = OFF \
-             has no effect within a transaction, so send it before BEGIN"
-        ),
-    )
 }

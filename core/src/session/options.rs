@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::Error;
+use quorumlite_base::settings::ConnectionSettings;
 
 use crate::local::{ReadOptions, STREAM_IDLE};
 use crate::transaction::{TransactionMode, TransactionOptions};
@@ -31,6 +32,8 @@ pub struct SessionOptions {
     pub lossy_text: bool,
     /// The mode of a plain BEGIN; [`TransactionMode::Deferred`] by default, as in SQLite.
     pub transaction_mode: TransactionMode,
+    /// The initial settings, which PRAGMAs can change. Unset ones follow the database's defaults.
+    pub settings: ConnectionSettings,
 }
 
 impl Default for SessionOptions {
@@ -43,6 +46,7 @@ impl Default for SessionOptions {
             after: 0,
             lossy_text: false,
             transaction_mode: TransactionMode::Deferred,
+            settings: ConnectionSettings::default(),
         }
     }
 }

@@ -1,13 +1,14 @@
 //! [`Settings`]: per-connection PRAGMAs (<https://www.sqlite.org/pragma.html>), which tools set and
 //! read back when they connect.
 //!
-//! The node does its own tuning, so most values are only stored. A value that would change the
-//! meaning of SQL is rejected.
+//! The node does its own tuning, so most values are only stored. Those that change the meaning of
+//! SQL are [`ConnectionSettings`], or else rejected.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::Rows;
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::{journal_mode, multiple_statements, tokens, unquote};
@@ -46,8 +47,8 @@ pub(crate) enum PragmaAction {
     ReadLocal,
     /// Replicate it as a write.
     Write,
-    /// Query the database's default with [`CONTENT_FOREIGN_KEYS`].
-    ForeignKeys,
+    /// Query the database's default, whose name has [`PRAGMA_PREFIX`].
+    DatabaseDefault,
 }
 
 pub(crate) const CONTENT_FOREIGN_KEYS: &str = "PRAGMA quorumlite_foreign_keys";
@@ -104,14 +105,11 @@ const STORED: &[StoredPragma] = &[
 
 /// PRAGMAs that affect SQL semantics or the file format. Only these values are accepted.
 const FIXED: &[(&str, Kind, i64)] = &[
-    ("recursive_triggers", Kind::Switch, 0),
     ("reverse_unordered_selects", Kind::Switch, 0),
     ("full_column_names", Kind::Switch, 0),
     ("short_column_names", Kind::Switch, 1),
     ("empty_result_callbacks", Kind::Switch, 0),
-    ("legacy_alter_table", Kind::Switch, 0),
     ("ignore_check_constraints", Kind::Switch, 0),
-    ("case_sensitive_like", Kind::Switch, 0),
     ("page_size", Kind::Number, 4096),
     ("encoding", Kind::Name(&["utf-8"]), 0),
 ];
@@ -154,8 +152,7 @@ pub(crate) struct Settings {
     values: HashMap<&'static str, i64>,
     /// The node is in memory.
     in_memory: bool,
-    /// The session's override of foreign key enforcement.
-    pub(crate) foreign_keys: Option<bool>,
+    pub(crate) connection: ConnectionSettings,
     /// The next transaction checks foreign keys at commit.
     pub(crate) defer_foreign_keys: bool,
 }
@@ -163,14 +160,29 @@ pub(crate) struct Settings {
 impl Settings {
     pub(crate) fn new(in_memory: bool) -> Settings {
         let values = HashMap::new();
-        Settings { values, in_memory, foreign_keys: None, defer_foreign_keys: false }
+        Settings {
+            values,
+            in_memory,
+            connection: ConnectionSettings::default(),
+            defer_foreign_keys: false,
+        }
+    }
+
+    pub(super) fn with_connection(self, connection: ConnectionSettings) -> Settings {
+        Settings { connection, ..self }
+    }
+
+    /// The session's override of foreign key enforcement.
+    pub(crate) fn foreign_keys(&self) -> Option<bool> {
+        self.connection.get(ConnectionSetting::ForeignKeys)
     }
 
     pub(super) fn to_proto(&self) -> SessionSettings {
         let values = self.values.iter().map(|(&name, &value)| Setting { name: name.into(), value });
         SessionSettings {
             values: values.collect(),
-            foreign_keys: self.foreign_keys,
+            foreign_keys: self.foreign_keys(),
+            connection: self.connection.to_bits(),
             defer_foreign_keys: self.defer_foreign_keys,
         }
     }
@@ -183,7 +195,7 @@ impl Settings {
         Settings {
             values: settings.values.iter().filter_map(known).collect(),
             in_memory: false,
-            foreign_keys: settings.foreign_keys,
+            connection: settings.connection(),
             defer_foreign_keys: settings.defer_foreign_keys,
         }
     }
@@ -208,9 +220,11 @@ impl Settings {
         if let Some(stored) = STORED.iter().find(|r| r.name == name) {
             return Ok(PragmaAction::Rows(self.store(stored, value)));
         }
+        if let Some(setting) = ConnectionSetting::named(name) {
+            return Ok(self.connection_setting(setting, pragma, in_transaction));
+        }
         if let Some((_, kind, holds)) = FIXED.iter().find(|(fixed, ..)| *fixed == name) {
             return match value {
-                None if name == "case_sensitive_like" => Ok(nothing()),
                 None if matches!(name, "page_size" | "encoding") => Ok(PragmaAction::ReadLocal),
                 None => Ok(PragmaAction::Rows(one(name, kind.shown(*holds)))),
                 Some(value) if kind.parsed(value) == Some(*holds) => Ok(nothing()),
@@ -226,16 +240,9 @@ impl Settings {
             ("schema_version", Some(_)) => return Err(fixed(name)),
             _ if READ.contains(&name) => PragmaAction::Read,
             _ if READ_LOCAL.contains(&name) => PragmaAction::ReadLocal,
-            ("foreign_keys", None) => match self.foreign_keys {
-                Some(on) => PragmaAction::Rows(one(name, on.into())),
-                None => PragmaAction::ForeignKeys,
-            },
-            ("foreign_keys", Some(value)) => {
-                // As in SQLite, this is silently ignored in a transaction.
-                if !in_transaction {
-                    self.foreign_keys = switch(value).or(self.foreign_keys);
-                }
-                nothing()
+            // For `SQLITE_DBCONFIG_ENABLE_FKEY`, which also takes effect in a transaction.
+            ("enable_fkey", Some(_)) => {
+                self.connection_setting(ConnectionSetting::ForeignKeys, pragma, false)
             }
             ("defer_foreign_keys", None) if !in_transaction => {
                 PragmaAction::Rows(one(name, self.defer_foreign_keys.into()))
@@ -271,6 +278,29 @@ impl Settings {
         })
     }
 
+    fn connection_setting(
+        &mut self,
+        setting: ConnectionSetting,
+        pragma: &Pragma,
+        in_transaction: bool,
+    ) -> PragmaAction {
+        let has_default = ConnectionSetting::WITH_DATABASE_DEFAULT.contains(&setting);
+        match (&pragma.value, self.connection.get(setting)) {
+            // As in SQLite, this one cannot be read, and the next is ignored in a transaction.
+            (None, _) if setting == ConnectionSetting::CaseSensitiveLike => nothing(),
+            (Some(_), _) if setting == ConnectionSetting::ForeignKeys && in_transaction => {
+                nothing()
+            }
+            (None, None) if has_default => PragmaAction::DatabaseDefault,
+            (None, on) => PragmaAction::Rows(one(&pragma.name, (on == Some(true)).into())),
+            (Some(value), before) => {
+                let on = switch(value).or(before).filter(|on| *on || has_default);
+                self.connection = self.connection.with(setting, on);
+                nothing()
+            }
+        }
+    }
+
     fn store(&mut self, stored: &StoredPragma, value: Option<&str>) -> Rows {
         let StoredPragma { name, kind, returns_row, .. } = *stored;
         if let Some(value) = value {
@@ -283,6 +313,13 @@ impl Settings {
         // The only one whose column has another name.
         let column = if name == "busy_timeout" { "timeout" } else { name };
         one(column, kind.shown(self.get(name)))
+    }
+}
+
+impl SessionSettings {
+    pub(super) fn connection(&self) -> ConnectionSettings {
+        ConnectionSettings::from_bits(self.connection)
+            .with(ConnectionSetting::ForeignKeys, self.foreign_keys)
     }
 }
 
@@ -401,7 +438,10 @@ mod tests {
     #[test]
     fn foreign_keys_default_to_the_database_setting() {
         let mut settings = Settings::new(false);
-        assert_eq!(ask(&mut settings, "PRAGMA foreign_keys").unwrap(), PragmaAction::ForeignKeys);
+        assert_eq!(
+            ask(&mut settings, "PRAGMA foreign_keys").unwrap(),
+            PragmaAction::DatabaseDefault
+        );
     }
 
     /// The expected results come from running the same sequence in sqlite3 3.5x.
@@ -436,8 +476,7 @@ mod tests {
     #[test]
     fn pragmas_that_change_semantics_are_rejected() {
         for sql in [
-            "PRAGMA recursive_triggers = ON",
-            "PRAGMA case_sensitive_like = 1",
+            "PRAGMA ignore_check_constraints = ON",
             "PRAGMA encoding = 'UTF-16'",
             "PRAGMA key = 'secret'",
             "PRAGMA cipher_page_size = 4096",

@@ -82,10 +82,11 @@ impl LocalSession {
             let reads_replicated = state.temporary.scope(&sql) == Scope::Both;
             let sql = self.unlimited(state, &sql, false).await?.unwrap_or(sql);
             let changed_schema = state.open.as_ref().is_some_and(|open| open.changed_schema);
+            let statement = Statement::from(sql).with_settings(state.settings.connection);
             let (in_use, callbacks) = (state.temporary.take().await, self.callbacks());
             self.with_snapshot(reads_replicated, move |snapshot, deadline, cancel| {
                 in_use.tables().describe(
-                    &sql,
+                    &statement,
                     &callbacks,
                     changed_schema,
                     snapshot,
@@ -129,9 +130,11 @@ impl LocalSession {
             renames || statements.iter().any(|s| state.temporary.scope(&s.sql) != Scope::Temporary);
         let call = TemporaryCall {
             counted: self.counted_for(&statements),
-            statements,
+            statements: statements
+                .into_iter()
+                .map(|s| s.with_settings(state.settings.connection))
+                .collect(),
             callbacks: self.callbacks(),
-            foreign_keys: state.settings.foreign_keys,
             lossy: self.inner.options.lossy_text,
             depth: state.open.as_ref().map(|open| open.savepoints.len()),
             changed_schema: state.open.as_ref().is_some_and(|open| open.changed_schema),

@@ -25,6 +25,8 @@ impl SessionOptions {
             after: message.after,
             lossy_text: start.lossy_text,
             transaction_mode: options.mode,
+            // They arrive with the session's state.
+            settings: Default::default(),
         })
     }
 }

@@ -6,13 +6,14 @@ use std::time::Duration;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_cluster::consensus::stopped_maybe_applied;
 use quorumlite_cluster::{ExternalId, WaitLimits};
 use quorumlite_sqlite::callbacks::Callbacks;
 use quorumlite_sqlite::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, Maintenance, Verb,
-    last_insert_rowid_directive, mentions,
+    last_insert_rowid_directive, mentions, tokens,
 };
 
 use super::counters::Replaced;
@@ -42,6 +43,12 @@ impl LocalSession {
                 return self.run_temporary(state, statements).await;
             }
             for statement in &mut statements {
+                if creates_sequence_table(&statement.sql)
+                    && state.settings.get("writable_schema") != 0
+                {
+                    // The dump's tables have created it. This only checks that it exists.
+                    statement.sql = "DELETE FROM sqlite_sequence WHERE 0".into();
+                }
                 let by_position = matches!(statement.params, Params::Positional(_));
                 if let Some(sql) = self.without_limit(state, &statement.sql, by_position).await? {
                     statement.sql = sql;
@@ -68,10 +75,17 @@ impl LocalSession {
             let mut results = match open {
                 None => {
                     let asks = |s: &Statement| mentions(&s.sql, "last_insert_rowid");
-                    let before = self.before(settings, statements.iter().any(asks));
+                    let replicated = self.replicated(settings);
+                    let before = self.before(settings, replicated, statements.iter().any(asks));
+                    let skipped = before.len();
+                    let all = before
+                        .into_iter()
+                        .chain(statements)
+                        .map(|s| s.with_settings(replicated))
+                        .collect();
                     let written = self.autocommit(
-                        before,
-                        statements,
+                        all,
+                        skipped,
                         &callbacks,
                         settings.busy_timeout(),
                         request_id.take(),
@@ -106,14 +120,16 @@ impl LocalSession {
         })
     }
 
-    /// Sends the session's settings before the transaction's first statement.
+    /// Passes the settings to the transaction, and sends the directives before its first statement.
     pub(super) async fn begin_once(
         &self,
         open: &mut OpenTransaction,
         settings: &mut Settings,
     ) -> Result<()> {
+        let replicated = self.replicated(settings);
+        open.transaction.set_settings(replicated);
         if !open.begun {
-            for statement in self.before(settings, true) {
+            for statement in self.before(settings, replicated, true) {
                 open.transaction.execute(statement.sql, ()).await?;
             }
             settings.defer_foreign_keys = false;
@@ -124,17 +140,16 @@ impl LocalSession {
 
     /// Sends one command if possible, and otherwise runs a transaction. With the request `id` of a
     /// client it returns `None` instead, because the client needs the results before the commit.
+    /// The first `skipped` statements are directives.
     async fn autocommit(
         &self,
-        before: Vec<Statement>,
-        statements: Vec<Statement>,
+        all: Arc<[Statement]>,
+        skipped: usize,
         callbacks: &Callbacks,
         busy_timeout: Duration,
         id: Option<ExternalId>,
     ) -> Result<Option<Vec<TransactionResult>>> {
         let Inner { node, options, closing, .. } = &*self.inner;
-        let skipped = before.len();
-        let all: Arc<[_]> = before.into_iter().chain(statements).collect();
         if !callbacks.has_hooks() || Maintenance::of(&all).is_some() {
             let limits = WaitLimits {
                 deadline: node.deadline(options.timeout),
@@ -181,15 +196,28 @@ impl LocalSession {
         Attempts::new(&Backend::Local(node.clone()), options).run(attempt).await.map(Some)
     }
 
+    /// The settings for statements that may enter the log. While a member runs an older build,
+    /// foreign keys use a directive, and double-quoted strings follow the database.
+    pub(super) fn replicated(&self, settings: &Settings) -> ConnectionSettings {
+        if self.inner.node.replicates_settings() {
+            return settings.connection;
+        }
+        let unset = ConnectionSetting::WITH_DATABASE_DEFAULT.into_iter();
+        unset.fold(settings.connection, |all, setting| all.with(setting, None))
+    }
+
     /// Statements that set up the session's state, including its last rowid if `rowid` is set.
-    fn before(&self, settings: &Settings, rowid: bool) -> Vec<Statement> {
+    fn before(
+        &self,
+        settings: &Settings,
+        replicated: ConnectionSettings,
+        rowid: bool,
+    ) -> Vec<Statement> {
         let mut before = Vec::new();
-        match settings.foreign_keys {
-            // Most tools set this when they connect, although it is already on.
-            Some(true) if self.inner.node.checks_foreign_keys() => {}
-            Some(true) => before.push(FOREIGN_KEYS_ON.into()),
-            Some(false) => before.push(FOREIGN_KEYS_OFF.into()),
-            None => {}
+        if let Some(on) = settings.foreign_keys()
+            && replicated.get(ConnectionSetting::ForeignKeys).is_none()
+        {
+            before.push(if on { FOREIGN_KEYS_ON } else { FOREIGN_KEYS_OFF }.into());
         }
         if settings.defer_foreign_keys {
             before.push(DEFER_FOREIGN_KEYS.into());
@@ -200,4 +228,9 @@ impl LocalSession {
         }
         before
     }
+}
+
+/// Whether `sql` is the statement that `.dump` writes for AUTOINCREMENT since SQLite 3.51.
+fn creates_sequence_table(sql: &str) -> bool {
+    tokens(sql).take(6).eq(["CREATE", "TABLE", "IF", "NOT", "EXISTS", "sqlite_sequence"])
 }

@@ -162,3 +162,31 @@ async fn a_downgraded_member_receives_nothing_of_a_newer_feature_version() {
         node.close().await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_foreign_keys_can_be_set_for_writes_while_a_member_is_old() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, nodes) = mixed::<2>(dir.path()).await;
+    let session = nodes[0].session(Default::default()).unwrap();
+    let orphan = "INSERT INTO child VALUES (1)";
+    for sql in [
+        "CREATE TABLE child(a REFERENCES missing)",
+        "PRAGMA foreign_keys = OFF",
+        "PRAGMA dqs_dml = ON",
+        "PRAGMA legacy_alter_table = OFF",
+        orphan,
+        "BEGIN",
+        orphan,
+        "COMMIT",
+        "PRAGMA recursive_triggers = ON",
+    ] {
+        session.execute(sql, ()).await.expect(sql);
+    }
+    for next in ["BEGIN", "ROLLBACK"] {
+        assert_eq!(session.execute(orphan, ()).await.unwrap_err().code(), "CONFIG_FEATURE");
+        session.execute(next, ()).await.unwrap();
+    }
+    for node in nodes {
+        node.close().await.unwrap();
+    }
+}

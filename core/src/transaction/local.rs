@@ -10,6 +10,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::ClusterCore;
@@ -48,6 +49,7 @@ pub(super) struct Inner {
     pub(super) committed: OnceLock<u64>,
     /// The session's callbacks.
     pub(super) callbacks: Mutex<Callbacks>,
+    pub(super) settings: Mutex<ConnectionSettings>,
     pub(super) clock: Mutex<Clock>,
     pub(super) seeds: AtomicU64,
 }
@@ -78,6 +80,7 @@ impl LocalTransaction {
                 conflict: Mutex::new(None),
                 committed: OnceLock::new(),
                 callbacks: Mutex::default(),
+                settings: Mutex::default(),
                 clock: Mutex::new(Clock::new()),
                 seeds: AtomicU64::new(seed),
             }),
@@ -133,6 +136,11 @@ impl LocalTransaction {
         *self.inner.callbacks.lock() = callbacks;
     }
 
+    /// Sets the connection settings for subsequent statements.
+    pub(crate) fn set_settings(&self, settings: ConnectionSettings) {
+        *self.inner.settings.lock() = settings;
+    }
+
     /// A token that cancels the running statement and the transaction.
     pub(crate) fn canceller(&self) -> Cancel {
         self.inner.cancel.clone()
@@ -152,7 +160,7 @@ impl LocalTransaction {
     /// Returns a statement's parameters and columns, using this transaction's schema.
     pub(crate) fn describe(
         &self,
-        sql: String,
+        statement: Statement,
         callbacks: Callbacks,
     ) -> Boxed<'_, Result<StatementInfo>> {
         boxed(async move {
@@ -164,11 +172,11 @@ impl LocalTransaction {
                 let cancel = Some(inner.cancel.clone());
                 let options =
                     ReadOptions { consistency, timeout, cancel, ..ReadOptions::default() };
-                return inner.node.describe(sql, callbacks, options).await;
+                return inner.node.describe(statement, callbacks, options).await;
             };
             let (deadline, cancel) = (inner.deadline(), inner.cancel.clone());
             let work =
-                blocking::run(move || snapshot.describe(&sql, &callbacks, deadline, &cancel));
+                blocking::run(move || snapshot.describe(&statement, &callbacks, deadline, &cancel));
             work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
         })
     }

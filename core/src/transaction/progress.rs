@@ -9,7 +9,7 @@ use quorumlite_base::env::simulation::simulator;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::{WaitLimits, WriteGuard, check_size};
-use quorumlite_sqlite::{Backpressure, FOREIGN_KEYS_ON, Snapshot, Step};
+use quorumlite_sqlite::{Backpressure, Snapshot, Step};
 
 use super::call::CallResult;
 use super::record::Recorded;
@@ -81,7 +81,7 @@ impl Summary {
     }
 
     fn add_writes(&mut self, recorded: &[Recorded]) {
-        let writes = recorded.iter().filter(|r| r.writes || r.statement.sql == FOREIGN_KEYS_ON);
+        let writes = recorded.iter().filter(|r| r.writes);
         writes.for_each(|write| self.add(&write.statement.sql));
     }
 }

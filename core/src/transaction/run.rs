@@ -53,7 +53,7 @@ impl Inner {
     async fn run(
         self: &Arc<Self>,
         progress: &mut Progress,
-        statements: Vec<Statement>,
+        mut statements: Vec<Statement>,
         kind: CallKind,
     ) -> Result<Vec<TransactionResult>> {
         self.check()?;
@@ -70,8 +70,11 @@ impl Inner {
         }
         let (core, read_only) = (self.node.core()?.clone(), self.options.read_only);
         core.replica.check_running()?;
+        let settings = *self.settings.lock();
+        statements.iter_mut().for_each(|s| s.settings = s.settings.or(settings));
         if !read_only {
             precheck_statements(&statements)?;
+            self.node.check_settings(&statements)?;
             statements.iter().try_for_each(|s| check_size(s.size() + RECORD_OVERHEAD, 1))?;
             let texts = statements.iter().map(|s| s.sql.as_str());
             core.writes.preflight(texts, self.limits().deadline).await?;

@@ -177,35 +177,19 @@ async fn a_folder_of_scripts_gives_the_same_result_as_sqlite() {
 
 /// SQLite ignores the PRAGMA there, and deletes the rows of the other table.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_referenced_table_is_not_dropped_if_disabling_foreign_keys_had_no_effect() {
+async fn a_drop_keeps_child_rows_if_foreign_keys_were_disabled_after_begin() {
     let (_dir, node) = standalone().await;
     let schema = "CREATE TABLE parent(id INTEGER PRIMARY KEY); CREATE TABLE lonely(a); INSERT INTO parent VALUES (1);\
                   CREATE TABLE child(p REFERENCES parent ON DELETE CASCADE); INSERT INTO child VALUES (1);";
     load(&node, schema).await.expect("it runs");
     let drops = "BEGIN;\nPRAGMA foreign_keys=OFF;\nDROP TABLE lonely;\nDROP TABLE parent;\nCOMMIT;";
-    let error = load(&node, drops).await.unwrap_err();
-    assert_eq!(error.code(), "FORBIDDEN_DROP");
-    assert!(error.message().starts_with("line 4: dropping parent"), "{error}");
+    load(&node, drops).await.expect("it runs");
     assert_eq!(count(&node, "SELECT count(*) FROM child").await, 1);
-    // The referencing table may be dropped first.
-    let both = "BEGIN; PRAGMA foreign_keys=OFF; DROP TABLE child; DROP TABLE parent; CREATE TABLE parent(id); COMMIT;";
-    load(&node, both).await.expect("it runs");
-    assert_eq!(count(&node, "SELECT count(*) FROM parent").await, 0);
-    let again = "DROP TABLE parent; DROP TABLE lonely;";
-    load(&node, &format!("{again} {schema}")).await.expect("it runs");
-    load(&node, "DELETE FROM parent; INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1)")
-        .await
-        .expect("it runs");
-    // The table exists again once it is recreated.
-    let rebuilt = "BEGIN; PRAGMA foreign_keys=OFF; \
-                   CREATE TABLE new_child(p REFERENCES parent ON DELETE CASCADE); INSERT INTO new_child SELECT * FROM child; \
-                   DROP TABLE child; ALTER TABLE new_child RENAME TO child; DROP TABLE parent; COMMIT;";
-    assert_eq!(load(&node, rebuilt).await.unwrap_err().code(), "FORBIDDEN_DROP");
-    load(&node, "DELETE FROM child; INSERT INTO child VALUES (1)").await.expect("it runs");
-    let before =
-        drops.replace("BEGIN;\nPRAGMA foreign_keys=OFF;", "PRAGMA foreign_keys=OFF;\nBEGIN;");
-    load(&node, &before).await.expect("it runs");
-    assert_eq!(count(&node, "SELECT count(*) FROM child").await, 1);
+    let later = format!(
+        "BEGIN; PRAGMA foreign_keys=OFF; DROP TABLE child; COMMIT; {schema} DROP TABLE parent"
+    );
+    load(&node, &later).await.expect("it runs");
+    assert_eq!(count(&node, "SELECT count(*) FROM child").await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

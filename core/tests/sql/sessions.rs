@@ -281,11 +281,11 @@ async fn a_rebuild_that_switches_too_late_deletes_nothing() {
     run(&session, FAMILY).await;
     run(&session, &["BEGIN", "PRAGMA foreign_keys=OFF"]).await;
     assert_eq!(one(&session, "PRAGMA foreign_keys").await, 1.into(), "as in SQLite");
-    run(&session, &REBUILD[1..3]).await;
-    let error = session.execute(REBUILD[3], ()).await.expect_err("it would cascade");
-    assert_eq!(error.code(), "FORBIDDEN_DROP");
-    assert!(error.message().contains("before BEGIN"), "{error}");
-    run(&session, &["ROLLBACK"]).await;
+    run(&session, &REBUILD[1..]).await;
+    // drizzle-kit enables them again after its first table.
+    run(&session, &["PRAGMA foreign_keys=ON"]).await;
+    run(&session, &REBUILD[1..]).await;
+    run(&session, &["COMMIT"]).await;
     assert_eq!(one(&session, "SELECT count(*) FROM child").await, 3.into());
 }
 

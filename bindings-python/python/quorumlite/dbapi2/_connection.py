@@ -16,6 +16,7 @@ from .._sync.session import Session
 from . import _fork
 from ._blob import Blob
 from ._callbacks import Callbacks
+from ._config import pragma_of
 from ._cursor import Cursor
 from ._database import open_database, split_options
 from ._dump import dump
@@ -129,7 +130,9 @@ class Connection:
     ) -> Session:
         self._node = node
         try:
-            self._native = node._native.session(timeout=None, after=0, **self._session_options)
+            self._native = node._native.session(
+                timeout=None, after=0, sqlite_defaults=True, **self._session_options
+            )
         except BaseException:
             if self._owned is not None:
                 self._owned.close()
@@ -502,6 +505,23 @@ class Connection:
     def setlimit(self, category: int, limit: int, /) -> int:
         """Raise ``NotSupportedError``."""
         raise self._unsupported("setlimit", "limits are fixed, and the same on all nodes")
+
+    def getconfig(self, op: int, /) -> bool:
+        """Return an option of this connection; see ``setconfig``."""
+        return bool(self._run(f"PRAGMA {pragma_of(op)}").rows[0][0])
+
+    def setconfig(self, op: int, enable: bool = True, /) -> None:
+        """Set one of the ``SQLITE_DBCONFIG_*`` options for this connection.
+
+        Raises:
+            NotSupportedError: The option is not ``ENABLE_FKEY``, ``DQS_DML``, ``DQS_DDL`` or
+                ``LEGACY_ALTER_TABLE``.
+            ValueError: The option is unknown.
+        """
+        pragma, value = pragma_of(op), int(bool(enable))
+        # Unlike `foreign_keys`, this one takes effect in a transaction.
+        self._run(f"PRAGMA {'enable_fkey' if pragma == 'foreign_keys' else pragma} = {value}")
+        self._executor.remember(pragma, value)
 
     def serialize(self, *, name: str = "main") -> bytes:
         """Return the database as the bytes of a SQLite file."""

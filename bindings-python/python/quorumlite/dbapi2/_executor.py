@@ -32,7 +32,8 @@ _RETRY_PARTS = 16
 _WRITES_NOTHING = frozenset(("SELECT", "VALUES", "EXPLAIN", "SAVEPOINT"))
 # Assignments to the PRAGMAs that change how a session behaves. It only stores the others.
 _SETTING = re.compile(
-    r"pragma\W+(?:main\W+)?(busy_timeout|foreign_keys|query_only)\W*[=(]\W*?(-?\w+)"
+    r"pragma\W+(?:main\W+)?(busy_timeout|foreign_keys|query_only|recursive_triggers"
+    r"|case_sensitive_like|legacy_alter_table|dqs_dml|dqs_ddl)\W*[=(]\W*?(-?\w+)"
 )
 
 
@@ -89,11 +90,15 @@ class Executor:
             self.set_later(pragma, value)
         self.send_settings()
 
+    def remember(self, pragma: str, value: object) -> None:
+        """Record a PRAGMA for `restore`."""
+        self._settings[pragma] = value
+
     def _record_setting(self, sql: str) -> None:
         match = _SETTING.search(sql.lower())
         # SQLite ignores `foreign_keys` in a transaction.
         if match and not (match[1] == "foreign_keys" and self._native.in_transaction):
-            self._settings[match[1]] = match[2]
+            self.remember(match[1], match[2])
 
     def describe(self, sql: str) -> StatementInfo:
         self._callbacks.check_outside()

@@ -432,9 +432,6 @@ public enum ErrorCode {
     /// A statement combines a temporary table or view with replicated tables or schema that the
     /// open transaction may have changed; the transaction stays open.
     public static let `forbiddenTempAfterWrite` = "FORBIDDEN_TEMP_AFTER_WRITE"
-    /// Dropping the table would delete or change rows that refer to it, and `PRAGMA
-    /// foreign_keys = OFF` came too late.
-    public static let `forbiddenDrop` = "FORBIDDEN_DROP"
     /// The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below
     /// feature version 9.
     public static let `forbiddenModule` = "FORBIDDEN_MODULE"

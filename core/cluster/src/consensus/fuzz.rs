@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::testing::fuzz;
 use quorumlite_base::testing::fuzz::Random;
@@ -41,7 +42,8 @@ fn statement(random: &mut Random) -> proto::Statement {
         _ => Params::Named(values(random).into_iter().map(|v| ("n".to_owned(), v)).collect()),
     };
     let sql = "SELECT 1".repeat(random.below(20));
-    codec::statement_to_proto(&Statement { sql, params })
+    let settings = ConnectionSettings::from_bits(random.below(1 << 12) as u32);
+    codec::statement_to_proto(&Statement { sql, params, settings })
 }
 
 fn membership(random: &mut Random) -> Membership {

@@ -132,7 +132,7 @@ impl Reads {
         let left = deadline.saturating_duration_since(env::now());
         let inline = {
             let _limit = limit_results(max_bytes);
-            readers.try_read_inline(&statement, left, cancel)
+            readers.try_read_inline(&statement, statement.settings, left, cancel)
         };
         if let Some(answer) = inline {
             return Ok(answer);

@@ -24,6 +24,7 @@ use crate::runtime::internal::transaction_lost;
 use crate::runtime::{command_context, internal, limits};
 use crate::sql;
 use crate::sql::distinct_texts;
+use crate::state::active_settings::ActiveSettings;
 use crate::state::keys::Key;
 use crate::state::record::CommandResult;
 
@@ -52,6 +53,26 @@ impl Command {
     /// Whether chunks hold further statements, which precede [`Command::statements`].
     pub(crate) fn is_chunked(&self) -> bool {
         self.locked.as_ref().is_some_and(|locked| locked.chunks > 0)
+    }
+
+    /// Configures `conn` for the first statement. Whether that changes anything depends on the
+    /// connection's history, so it happens outside the budget. Later changes are the same on all nodes.
+    pub(crate) fn configure(&self, conn: &Connection, stale_schema: &mut bool) -> Result<()> {
+        let active = ActiveSettings::of(conn)?;
+        active.set_command_foreign_keys(None);
+        // These run only internal statements, and would discard the application's compiled ones.
+        if leases::is_claim(&self.statements) && !self.is_chunked() {
+            return Ok(());
+        }
+        // Savepoints have no text.
+        let first = self.statements.iter().find(|statement| !statement.sql.is_empty());
+        let reload_later = |_: &Connection| {
+            *stale_schema = true;
+            Ok(())
+        };
+        active
+            .configure(first.map(|first| first.settings).unwrap_or_default(), reload_later)
+            .map_err(Failure::into_error)
     }
 
     /// Whether a statement may contain `word`, ignoring case. `word` must be lower case.
@@ -115,8 +136,6 @@ pub(crate) struct CommandRun<'a> {
     pub references: bool,
     /// The command's budget in steps.
     pub budget: u64,
-    /// The replicated foreign key setting.
-    pub foreign_keys: bool,
     /// See [`Verdict::Damage`].
     pub repairs: Option<&'a Repairs>,
     /// The position of the running statement.
@@ -180,6 +199,7 @@ impl CommandRun<'_> {
                 break result;
             }
             cold = true;
+            command.configure(conn, stale_statistics)?;
         };
         Ok(Outcome::Done(result))
     }
@@ -200,10 +220,7 @@ impl CommandRun<'_> {
     /// `cold` run gets the whole budget, any other half of it.
     fn run(&self, cold: bool) -> Result<(CommandResult, bool)> {
         let _budget = Budget::begin(if cold { self.budget } else { self.budget / 2 }, cold);
-        directives::begin();
-        let result = self.capture.command(self.conn, cold, || self.run_statements());
-        directives::end(self.conn, self.foreign_keys)?;
-        let result = result?;
+        let result = self.capture.command(self.conn, cold, || self.run_statements())?;
         Ok((result, Budget::was_near_limit()))
     }
 

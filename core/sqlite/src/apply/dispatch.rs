@@ -44,6 +44,7 @@ impl Writer {
         if self.stale_settings {
             self.load_settings()?;
         }
+        command.configure(connection(&self.conn)?, &mut self.stale_statistics)?;
         let is_plain_dml = matches!(&command.statements[..], [s] if is_plain_dml(&s.sql));
         let needs_savepoint = self.needs_savepoint(command, is_plain_dml);
         let conn = connection(&self.conn)?;
@@ -100,7 +101,6 @@ impl Writer {
             uses_changes: self.uses_changes,
             virtual_tables: self.virtual_tables,
             references: self.references,
-            foreign_keys: self.switches.foreign_keys(),
             repairs: match verdict {
                 Some(Verdict::Damage { repairs, .. }) => Some(repairs),
                 _ => None,

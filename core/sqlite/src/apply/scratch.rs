@@ -172,7 +172,7 @@ fn explain(error: Error) -> Error {
 }
 
 /// Runs one statement within the memory limits, and returns the number of changed rows.
-fn run(conn: &Connection, Statement { sql, params }: &Statement) -> Result<u64> {
+fn run(conn: &Connection, Statement { sql, params, .. }: &Statement) -> Result<u64> {
     if sql.contains('\0') {
         return Err(invalid_script("the script contains a NUL character"));
     }

@@ -266,11 +266,8 @@ impl Writer {
         let conn = connection(&self.conn)?;
         self.budget = settings::write_steps(conn)?;
         self.has_chunks = locked::has_chunks(conn)?;
-        let switches = settings::switches(conn)?;
-        switches.apply_to(conn)?;
-        // SQLite caches view columns, which it resolved under the old switches.
-        self.stale_statistics |= std::mem::replace(&mut self.switches, switches) != switches;
-        Ok(())
+        self.switches = settings::switches(conn)?;
+        self.switches.apply_to(conn)
     }
 
     /// Applies `entries`, none of which replaces the file.

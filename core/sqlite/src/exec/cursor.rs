@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::settings::ConnectionSetting;
 use quorumlite_base::statement::{DeclaredTypes, Rows, Statement};
 use quorumlite_base::value::Value;
 use rusqlite::types::ValueRef;
@@ -19,6 +20,7 @@ use crate::policy::planner::Sampling;
 use crate::policy::request::Role;
 use crate::policy::{
     analyze, catalog, column_names, external_content, fts_state, generated, refusals, shadow,
+    stored_like,
 };
 use crate::runtime::budget::Budget;
 use crate::runtime::context::{CACHE, Scoped};
@@ -28,7 +30,8 @@ use crate::runtime::limits::CACHED_SQL;
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::stack::with_deep_stack;
 use crate::runtime::{budget, context, error, hidden_failures, memory};
-use crate::sql::{first_keyword, trim};
+use crate::sql::{first_keyword, has_keyword, is_query, trim};
+use crate::state::active_settings::ActiveSettings;
 use crate::vfs::temporary::TemporaryFiles;
 
 /// The overhead that a row and a value count toward the result limit. Fixed, so that all nodes
@@ -142,6 +145,14 @@ pub(crate) fn step_each<'conn>(
         // Otherwise a full-text index would be checked against this connection's stale cache.
         fts_state::read_options(conn)?;
     }
+    // ALTER TABLE runs queries of its own, which expect LIKE to ignore case.
+    let case_sensitive_like = ActiveSettings::of(conn)
+        .map_err(Failure::Node)?
+        .is_on(ConnectionSetting::CaseSensitiveLike)
+        && (!keyword.eq_ignore_ascii_case("ALTER") || has_keyword(sql, "LIKE"));
+    if case_sensitive_like && role == Role::Writer && held.is_none() && !is_query(sql) {
+        stored_like::check(conn)?;
+    }
     let user = UserStatement::begin(keyword);
     let fail = |error: rusqlite::Error| explain(&user, error);
 
@@ -208,6 +219,7 @@ pub(crate) fn step_each<'conn>(
     let _failures = hidden_failures::watch();
     user.step();
 
+    let like = context::scoped(|c| &c.case_sensitive_like, case_sensitive_like);
     let mut cursor = prepared.raw_query();
     while let Some(row) = cursor.next().map_err(fail)? {
         check_not_aborted()?;
@@ -226,7 +238,7 @@ pub(crate) fn step_each<'conn>(
         }
         each(row.as_ref(), line, size)?;
     }
-    drop(cursor);
+    drop((cursor, like));
     check_memory()?;
     let (columns, types) = self::columns(&prepared).map_err(fail)?;
     // A cached pragma would bypass the authorizer.
@@ -253,6 +265,9 @@ pub(crate) fn step_each<'conn>(
         }
         if keyword.eq_ignore_ascii_case("ALTER") {
             alter::check_added(conn, sql, &user)?;
+        }
+        if defines && case_sensitive_like {
+            stored_like::check(conn)?;
         }
         if defines {
             external_content::check(conn)?;

@@ -1,7 +1,7 @@
 //! [`StatementInfo`]: a statement's parameters and columns, found by compiling it.
 
 use quorumlite_base::error::Result;
-use quorumlite_base::statement::Rows;
+use quorumlite_base::statement::{Rows, Statement};
 use rusqlite::Connection;
 
 use crate::exec::diagnostics::explain;
@@ -18,6 +18,7 @@ use crate::runtime::internal::reload_schema;
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::stack::with_deep_stack;
 use crate::sql::{first_keyword, first_statement};
+use crate::state::active_settings::ActiveSettings;
 
 /// A statement's parameters and result columns, from `Session::describe`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -61,17 +62,20 @@ impl StatementInfo {
     }
 }
 
-/// Compiles the first statement of `sql`.
+/// Compiles the first statement of the text. The caller configures a writer connection.
 ///
 /// # Errors
 /// As for running it.
 pub(crate) fn describe(
     conn: &Connection,
-    sql: &str,
+    statement: &Statement,
     callbacks: &Callbacks,
     role: Role,
 ) -> Result<StatementInfo, Failure> {
-    CallbackScope::run(conn, callbacks, Purpose::Compile, || compile(conn, sql, role)).0
+    if role == Role::Reader {
+        ActiveSettings::configure_reader(conn, statement.settings).map_err(Failure::Node)?;
+    }
+    CallbackScope::run(conn, callbacks, Purpose::Compile, || compile(conn, &statement.sql, role)).0
 }
 
 fn compile(conn: &Connection, sql: &str, role: Role) -> Result<StatementInfo, Failure> {

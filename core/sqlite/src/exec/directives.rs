@@ -3,14 +3,15 @@
 
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
-use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ffi};
 
-use crate::runtime::{context, error, internal};
+use crate::runtime::internal;
+use crate::state::active_settings::ActiveSettings;
 
 /// Disables foreign key checks and actions for the rest of the command.
 ///
 /// SQLite's own PRAGMA has no effect within a transaction, and every command is applied within one.
+/// Sessions use [`Statement::settings`] instead, which takes precedence, once all members support it.
 pub const FOREIGN_KEYS_OFF: &str = "PRAGMA quorumlite_command_foreign_keys = OFF";
 /// Enforces foreign keys in the command even if the replicated setting is off.
 pub const FOREIGN_KEYS_ON: &str = "PRAGMA quorumlite_command_foreign_keys = ON";
@@ -64,20 +65,9 @@ pub fn location(error: &Error) -> Option<(usize, &str)> {
 }
 
 impl Directive {
-    /// Whether the directive can make later statements access additional tables.
-    pub(crate) fn reaches_more_tables(self) -> bool {
-        self == Directive::ForeignKeys(true)
-    }
-
-    /// Whether compiled statements stay valid when the directive is applied to `conn`.
-    pub(crate) fn keeps_programs(self, conn: &Connection) -> bool {
-        match self {
-            Directive::ForeignKeys(on) => {
-                conn.db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY).is_ok_and(|is_on| is_on == on)
-            }
-            Directive::DeferForeignKeys => false,
-            Directive::LastInsertRowid(_) => true,
-        }
+    /// Whether compiled statements stay valid when the directive is applied.
+    pub(crate) fn keeps_programs(self) -> bool {
+        self != Directive::DeferForeignKeys
     }
 
     /// Applies the directive until the command ends.
@@ -86,10 +76,8 @@ impl Directive {
     /// A local failure.
     pub(crate) fn apply(self, conn: &Connection) -> Result<()> {
         match self {
-            Directive::ForeignKeys(_) if self.keeps_programs(conn) => Ok(()),
             Directive::ForeignKeys(on) => {
-                context::with(|c| c.foreign_keys_overridden.set(true));
-                switch(conn, on)
+                ActiveSettings::of(conn).map(|active| active.set_command_foreign_keys(Some(on)))
             }
             Directive::DeferForeignKeys => internal::batch(conn, "PRAGMA defer_foreign_keys = ON"),
             Directive::LastInsertRowid(rowid) => {
@@ -99,30 +87,6 @@ impl Directive {
             }
         }
     }
-}
-
-/// Call this when a command begins on this thread.
-pub(crate) fn begin() {
-    context::with(|c| c.foreign_keys_overridden.set(false));
-}
-
-/// Restores the replicated foreign key setting after a command.
-///
-/// # Errors
-/// A local failure.
-pub(crate) fn end(conn: &Connection, foreign_keys: bool) -> Result<()> {
-    if context::with(|c| c.foreign_keys_overridden.take()) {
-        switch(conn, foreign_keys)
-    } else {
-        Ok(())
-    }
-}
-
-fn switch(conn: &Connection, on: bool) -> Result<()> {
-    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, on).map_err(error::internal)?;
-    // Compiled statements have the old setting built in.
-    conn.flush_prepared_statement_cache();
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Entry points for running one user statement as a read or a write.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Rows, Statement};
 use rusqlite::{Connection, ffi};
 
@@ -19,6 +20,7 @@ use crate::runtime::limits::{COMMAND_RESULT_LIMIT, RESULT_LIMIT};
 use crate::runtime::stack::{with_deep_stack, with_stack};
 use crate::runtime::{context, error, internal};
 use crate::sql::begins_with;
+use crate::state::active_settings::ActiveSettings;
 use crate::state::settings;
 use crate::state::settings::Request;
 use crate::vfs::disk_full;
@@ -59,6 +61,10 @@ pub(crate) fn run_reusing<'conn>(
         // ALTER reconnects virtual tables. A replaced FTS4 connection would flush only at COMMIT.
         compile::flush_pending_writes(conn)?;
     }
+    if !ActiveSettings::matches(conn, statement.settings) {
+        *held = None;
+        configure(conn, statement.settings)?;
+    }
     let total_before = conn.total_changes();
     let rowid_before = conn.last_insert_rowid();
     let watch = RowidWatch::begin(rowid_before);
@@ -95,6 +101,11 @@ pub(crate) fn run_reusing<'conn>(
     })
 }
 
+/// Configures a writer connection between two statements of a transaction.
+pub(crate) fn configure(conn: &Connection, settings: ConnectionSettings) -> Result<(), Failure> {
+    ActiveSettings::of(conn).map_err(Failure::Node)?.configure(settings, compile::clear_caches)
+}
+
 /// Runs the pseudo-pragmas that Quorumlite implements itself.
 fn run_pseudo_pragma(
     conn: &Connection,
@@ -125,6 +136,15 @@ fn run_pseudo_pragma(
 /// # Errors
 /// Also `ErrorKind::Forbidden` if the statement writes.
 pub(crate) fn read(conn: &Connection, statement: &Statement) -> Result<Rows, Failure> {
+    read_with(conn, statement, statement.settings)
+}
+
+/// As [`read`], with other settings than the statement's own.
+pub(crate) fn read_with(
+    conn: &Connection,
+    statement: &Statement,
+    settings: ConnectionSettings,
+) -> Result<Rows, Failure> {
     match settings::request(statement) {
         None => {}
         Some(Err(error)) => return Err(Failure::Statement(error)),
@@ -134,7 +154,10 @@ pub(crate) fn read(conn: &Connection, statement: &Statement) -> Result<Rows, Fai
         Some(Ok(get)) => return settings::run(conn, get).map_err(Failure::Node),
     }
     let limit = read_limit();
-    let read = || step_all(conn, statement, Role::Reader, limit, &mut None).map(|(rows, _)| rows);
+    let read = || {
+        ActiveSettings::configure_reader(conn, settings).map_err(Failure::Node)?;
+        step_all(conn, statement, Role::Reader, limit, &mut None).map(|(rows, _)| rows)
+    };
     if begins_with(&statement.sql, &["EXPLAIN"]) {
         return with_deep_stack(read).map_err(error::failure)?;
     }
@@ -171,7 +194,10 @@ pub(crate) fn read_each(
     statement: &Statement,
     each: EachRow<'_>,
 ) -> Result<Columns, Failure> {
-    with_stack(|| step_each(conn, statement, Role::Reader, RESULT_LIMIT, &mut None, each))
+    with_stack(|| {
+        ActiveSettings::configure_reader(conn, statement.settings).map_err(Failure::Node)?;
+        step_each(conn, statement, Role::Reader, RESULT_LIMIT, &mut None, each)
+    })
 }
 
 /// Runs one statement of a transaction, speculatively or during apply. Then flushes virtual tables,

@@ -12,6 +12,7 @@ use super::calls::DETERMINISTIC;
 use super::raw_call::{Function, RawCall, define, run_with_pointer};
 use super::strings::{Utf8Reader, characters};
 use crate::runtime::budget::BYTES_PER_STEP;
+use crate::runtime::context;
 
 /// How LIKE and GLOB differ. SQLite's planner reads the first three bytes as those of `compareInfo` in its `func.c`.
 #[derive(Clone, Copy)]
@@ -33,7 +34,7 @@ const STEP: usize = BYTES_PER_STEP as usize;
 /// Work between two budget checks, in the same unit.
 const BATCH: usize = 64 << 10;
 
-/// The pointer type that marks the calls made by [`install_with_indexes`]. SQL cannot forge it.
+/// The pointer type that marks the calls made by [`use_indexes`]. SQL cannot forge it.
 const OPTIMIZE: &CStr = c"quorumlite_optimize";
 
 /// Replaces LIKE and GLOB.
@@ -48,6 +49,15 @@ pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
 /// only: the writer's plans must not depend on whether this succeeds.
 pub(crate) fn install_with_indexes(conn: &Connection) -> quorumlite_base::error::Result<()> {
     install(conn)?;
+    use_indexes(conn, false)
+}
+
+/// Tells a reader's planner which collation an index needs for LIKE.
+pub(crate) fn use_indexes(
+    conn: &Connection,
+    case_sensitive_like: bool,
+) -> quorumlite_base::error::Result<()> {
+    let _like = context::scoped(|c| &c.case_sensitive_like, case_sensitive_like);
     let each = c"SELECT like(?1, ''), like(?1, '', 'x'), glob(?1, '')";
     // SAFETY: the pointer is never dereferenced.
     unsafe { run_with_pointer(conn, each, ptr::dangling_mut(), OPTIMIZE) }
@@ -82,6 +92,7 @@ fn enable_like_optimization(call: &RawCall<'_>, rules: Rules) {
         if (*definition).state == ffi::sqlite3_user_data(ctx)
             && usize::try_from((*definition).arguments) == Ok(call.count())
         {
+            (*definition).flags &= !CASE_SENSITIVE;
             (*definition).flags |= IS_PATTERN | if rules.ignore_case { 0 } else { CASE_SENSITIVE };
         }
     }
@@ -89,6 +100,7 @@ fn enable_like_optimization(call: &RawCall<'_>, rules: Rules) {
 
 /// `like(pattern, text)`, `like(pattern, text, escape)` and `glob(pattern, text)`.
 fn matches(call: &RawCall<'_>, mut rules: Rules) -> Option<()> {
+    rules.ignore_case &= !context::with(|c| c.case_sensitive_like.get());
     if call.is_pointer(0, OPTIMIZE) {
         enable_like_optimization(call, rules);
         return None;

@@ -21,4 +21,5 @@ pub(crate) mod refusals;
 pub(crate) mod request;
 pub(crate) mod schema;
 pub(crate) mod shadow;
+pub(crate) mod stored_like;
 pub(crate) mod table_access;

@@ -120,7 +120,11 @@ const FIXED_PRAGMAS: &[(&[&str], &str)] = &[
          the statement out",
     ),
     (
-        &["recursive_triggers", "case_sensitive_like", "legacy_alter_table", "trusted_schema"],
+        &["recursive_triggers", "case_sensitive_like", "legacy_alter_table", "dqs_dml", "dqs_ddl"],
+        "it is a setting of one connection: run it in a session",
+    ),
+    (
+        &["trusted_schema"],
         "SQL semantics are fixed and the same on every node. Leave the statement out",
     ),
     (

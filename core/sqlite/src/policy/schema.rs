@@ -31,3 +31,9 @@ pub(crate) fn uses_changes(conn: &Connection) -> Result<bool> {
     let sql = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%changes%'";
     internal::with(conn, sql, |s| s.exists([]))
 }
+
+/// Whether a view may contain a double-quoted string.
+pub(crate) fn has_view_with_double_quotes(conn: &Connection) -> Result<bool> {
+    let sql = "SELECT 1 FROM sqlite_schema WHERE type = 'view' AND instr(sql, '\"')";
+    internal::with(conn, sql, |s| s.exists([]))
+}

@@ -11,7 +11,6 @@ use quorumlite_base::error::Error;
 use quorumlite_base::sync::Mutex;
 use rusqlite::InterruptHandle;
 
-use crate::policy::analyze;
 use crate::read::pool::{RunningRead, timeout};
 use crate::read::reader::Reader;
 use crate::read::readers::Readers;
@@ -80,8 +79,6 @@ impl Readers {
         let switches = Switches(shared.switches.load(Ordering::Acquire));
         if reader.switches != switches {
             switches.apply_to(&reader.conn)?;
-            // Cached view columns depend on the switches.
-            analyze::reload(&reader.conn)?;
             reader.switches = switches;
         }
         let interrupt_guard = Some(InterruptGuard::new(&reader, &cancel));

@@ -10,6 +10,7 @@ use rusqlite::Connection;
 use crate::read::readers::{Readers, interrupted};
 use crate::runtime::internal::reload_schema;
 use crate::speculative::dependency::{Dependencies, of_query, of_write};
+use crate::state::active_settings::ActiveSettings;
 
 impl Readers {
     /// What the query `sql` reads.
@@ -46,7 +47,10 @@ impl Readers {
         cancel: &Cancel,
         work: impl FnOnce(&Connection) -> Result<T>,
     ) -> Result<T> {
-        self.with_connection(deadline, cancel, |conn| reload_schema(conn).and_then(|()| work(conn)))
-            .map_err(|e| if e.code() == "SQLITE_INTERRUPT" { interrupted() } else { e })
+        self.with_connection(deadline, cancel, |conn| {
+            ActiveSettings::configure_for_dependencies(conn)?;
+            reload_schema(conn).and_then(|()| work(conn))
+        })
+        .map_err(|e| if e.code() == "SQLITE_INTERRUPT" { interrupted() } else { e })
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::host::floats::StandardFloats;
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Rows, Statement};
 
 use crate::exec::execute;
@@ -19,6 +20,7 @@ use crate::runtime::context::CACHE;
 use crate::runtime::error::Failure;
 use crate::runtime::internal;
 use crate::runtime::limits::MAX_INLINE_BYTES;
+use crate::state::active_settings::ActiveSettings;
 
 /// An inline read is abandoned after this time, or after `STEPS` steps within instructions.
 const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
@@ -30,9 +32,11 @@ const LARGE_CACHE: &str = "PRAGMA cache_size = -16384";
 
 impl Readers {
     /// As [`Readers::read`], without blocking. Returns `None` if the read would block or fails.
+    /// `settings` replaces the statement's own, so that a session need not copy it.
     pub fn try_read_inline(
         &self,
         statement: &Statement,
+        settings: ConnectionSettings,
         timeout: Duration,
         cancel: &Cancel,
     ) -> Option<(Rows, u64)> {
@@ -48,12 +52,16 @@ impl Readers {
         if !self.0.admission.queue(ReadKind::Query).has_capacity() || cancel.ended() {
             return None;
         }
-        let mut pooled =
-            CACHE.try_with(|c| self.try_checkout(|_| true, until, &c.never_cancelled)).ok()??;
+        let is_configured = |reader: &Reader| ActiveSettings::matches(&reader.conn, settings);
+        let checkout = |cancel: &Cancel| {
+            self.try_checkout(is_configured, until, cancel)
+                .or_else(|| self.try_checkout(|_| true, until, cancel))
+        };
+        let mut pooled = CACHE.try_with(|c| checkout(&c.never_cancelled)).ok()??;
         self.enlarge_cache(&mut pooled.reader);
         let _bounds = (StandardFloats::new(), Budget::begin(STEPS, true));
         let applied = self.0.applied.load(Ordering::Acquire);
-        let rows = execute::read(&pooled.reader.conn, statement);
+        let rows = execute::read_with(&pooled.reader.conn, statement, settings);
         self.0.check_sound().ok()?;
         if rows.is_err() || env::now() > until {
             known.store(0, Ordering::Relaxed);

@@ -90,11 +90,6 @@ impl Readers {
         self.0.statistics.fetch_add(1, Ordering::Release);
     }
 
-    /// Whether the database enforces foreign keys.
-    pub fn checks_foreign_keys(&self) -> bool {
-        Switches(self.0.switches.load(Ordering::Acquire)).foreign_keys()
-    }
-
     /// Whether `PRAGMA secure_delete` is on.
     pub(crate) fn secure_delete(&self) -> bool {
         Switches(self.0.switches.load(Ordering::Acquire)).secure_delete()
@@ -222,13 +217,13 @@ impl Readers {
     /// As [`Readers::read`].
     pub fn describe(
         &self,
-        sql: &str,
+        statement: &Statement,
         callbacks: &Callbacks,
         deadline: Instant,
         cancel: &Cancel,
     ) -> Result<StatementInfo> {
         self.with_connection(deadline, cancel, |conn| {
-            describe(conn, sql, callbacks, Role::Reader).map_err(Failure::into_error)
+            describe(conn, statement, callbacks, Role::Reader).map_err(Failure::into_error)
         })
     }
 

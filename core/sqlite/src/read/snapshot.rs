@@ -281,17 +281,20 @@ impl Snapshot {
     /// As [`Snapshot::run`], or the statement's own error, which leaves the transaction open.
     pub fn describe(
         &self,
-        sql: &str,
+        statement: &Statement,
         callbacks: &Callbacks,
         deadline: Instant,
         cancel: &Cancel,
     ) -> Result<StatementInfo> {
         self.0.with(deadline, cancel, |reader| {
-            let (conn, role) = match &reader.speculative {
-                Some(speculative) => (speculative.connection(), Role::Writer),
+            let (conn, role) = match &mut reader.speculative {
+                Some(speculative) => {
+                    speculative.configure(statement.settings)?;
+                    (speculative.connection(), Role::Writer)
+                }
                 None => (&reader.conn, Role::Reader),
             };
-            match describe(conn, sql, callbacks, role) {
+            match describe(conn, statement, callbacks, role) {
                 Err(Failure::Statement(error)) => Ok(Err(error)),
                 Err(Failure::Node(error)) => Err(Failure::Node(error)),
                 Ok(info) => Ok(Ok(info)),

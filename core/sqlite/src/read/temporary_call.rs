@@ -6,7 +6,6 @@ use std::time::Instant;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
-use rusqlite::config::DbConfig;
 use rusqlite::{Connection, TransactionState, ffi};
 
 use super::temporary::names::{Names, Scope};
@@ -33,14 +32,13 @@ use crate::runtime::stack::with_deep_stack;
 use crate::runtime::{context, error, internal};
 use crate::speculative::read_set::ReadSet;
 use crate::sql::{Verb, is_query};
+use crate::state::active_settings::ActiveSettings;
 use crate::vfs::disk_full;
 
 pub struct TemporaryCall {
     pub statements: Vec<Statement>,
     pub counted: ChangeCounters,
     pub callbacks: Callbacks,
-    /// The session's override, if any.
-    pub foreign_keys: Option<bool>,
     pub lossy: bool,
     /// The number of open savepoints; `None` outside a transaction.
     pub depth: Option<usize>,
@@ -119,7 +117,7 @@ impl TemporaryTables {
     /// As for running it.
     pub fn describe(
         &self,
-        sql: &str,
+        statement: &Statement,
         callbacks: &Callbacks,
         changed_schema: bool,
         snapshot: &Snapshot,
@@ -127,8 +125,8 @@ impl TemporaryTables {
         cancel: &Cancel,
     ) -> Result<StatementInfo> {
         self.connected(snapshot, deadline, cancel, |content, _| {
-            check(content.names.scope(sql), sql, changed_schema)?;
-            describe(connection(&content.pages)?, sql, callbacks, Role::Reader)
+            check(content.names.scope(&statement.sql), &statement.sql, changed_schema)?;
+            describe(connection(&content.pages)?, statement, callbacks, Role::Reader)
         })
     }
 
@@ -170,7 +168,7 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn all(&mut self, content: &mut Content) -> Result<Vec<ExecuteResult>, Failure> {
-        let TemporaryCall { statements, depth, foreign_keys, .. } = self.call;
+        let TemporaryCall { statements, depth, .. } = self.call;
         if let Some(depth) = depth
             && !statements.iter().all(|statement| Verb::of(&statement.sql) == Verb::Read)
         {
@@ -178,8 +176,9 @@ impl Run<'_> {
         }
         let Pages::Open(own) = &content.pages else { return Err(Failure::Node(Error::closed())) };
         let conn = &own.conn;
-        let keys = foreign_keys.unwrap_or(own.switches.foreign_keys());
-        conn.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, keys).map_err(error::failure)?;
+        if let Some(first) = statements.first() {
+            ActiveSettings::configure_reader(conn, first.settings).map_err(Failure::Node)?;
+        }
         internal::batch(conn, "BEGIN").map_err(Failure::Node)?;
         let mut names = None;
         let results = self.each(conn, &content.names, &mut names).and_then(|results| {

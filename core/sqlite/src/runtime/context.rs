@@ -74,6 +74,8 @@ statement_context! {
     /// The statement runs on a session's own connection and may change its temporary schema.
     on_session_connection: Cell<bool> = Cell::new(false),
     lossy_text: Cell<bool> = Cell::new(false),
+    /// Set only while a user's statement steps, so internal statements always ignore case.
+    case_sensitive_like: Cell<bool> = Cell::new(false),
     /// An empty database that is opened now will reserve bytes for page checksums.
     stamps_new_files: Cell<bool> = Cell::new(false),
     /// The VFS does not verify what is read from a main file.
@@ -109,7 +111,6 @@ statement_context! {
     fts_connected: Cell<bool> = Cell::new(true),
 
     // Events that SQLite's result codes do not report.
-    foreign_keys_overridden: Cell<bool> = Cell::new(false),
     /// A rowid, and whether a row was inserted with it.
     watched_rowid: Cell<(i64, bool)> = Cell::new((0, false)),
     wrote_max_rowid: Cell<bool> = Cell::new(false),

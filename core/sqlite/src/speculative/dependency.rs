@@ -4,10 +4,8 @@
 use std::collections::BTreeSet;
 
 use quorumlite_base::error::Result;
-use quorumlite_base::statement::Statement;
 use rusqlite::{Connection, OptionalExtension};
 
-use crate::exec::directives::directive;
 use crate::exec::program::Program;
 use crate::runtime::error::Failure;
 use crate::runtime::{error, internal};
@@ -39,7 +37,7 @@ pub(crate) fn of_query(conn: &Connection, sql: &str) -> Result<Dependencies> {
 
 /// What applying `sql` may change.
 pub(crate) fn of_write(conn: &Connection, sql: &str) -> Result<Dependencies> {
-    if is_bookkeeping(conn, sql) {
+    if is_bookkeeping(sql) {
         return Ok(Dependencies::new());
     }
     let Some(program) = compile(conn, sql)? else { return Ok([Dependency::Schema].into()) };
@@ -54,13 +52,8 @@ pub(crate) fn of_write(conn: &Connection, sql: &str) -> Result<Dependencies> {
 }
 
 /// Whether `sql` is a pseudo-pragma that no query can observe, such as a lock's guard.
-fn is_bookkeeping(conn: &Connection, sql: &str) -> bool {
-    if !sql.starts_with("PRAGMA quorumlite_") {
-        return false;
-    }
-    let statement = Statement::from(sql);
-    settings::request(&statement).is_none()
-        && directive(&statement).is_none_or(|directive| directive.keeps_programs(conn))
+fn is_bookkeeping(sql: &str) -> bool {
+    sql.starts_with("PRAGMA quorumlite_") && settings::request(&sql.into()).is_none()
 }
 
 /// As [`Program::of`], but returns local failures, which say nothing about the statement.

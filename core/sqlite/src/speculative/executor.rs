@@ -5,11 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::Statement;
 use rusqlite::{CachedStatement, Connection, ffi};
 
 use crate::exec::cursor::StatementOutcome;
-use crate::exec::directives::{Directive, directive};
+use crate::exec::directives::directive;
 use crate::exec::execute::{
     RELEASE_SAVEPOINT, ROLLBACK_TO_SAVEPOINT, SAVEPOINT, run_in_transaction,
 };
@@ -38,6 +39,7 @@ use crate::runtime::{command_context, error, internal, memory, stack};
 use crate::speculative::recording;
 use crate::speculative::spool::SpoolWriter;
 use crate::sql::{Verb, begins_with, first_keyword, is_dml, is_query, only_statement, trim};
+use crate::state::active_settings::ActiveSettings;
 use crate::state::meta::load_feature_version;
 use crate::state::settings;
 use crate::state::settings::{Request, Switches};
@@ -133,8 +135,8 @@ pub(crate) struct SpeculativeExecutor {
     pages: u64,
     feature_version: u32,
     stale_caches: StaleCaches,
-    /// The transaction overrode the foreign key setting, which compiled statements have built in.
-    overrode_foreign_keys: bool,
+    /// The transaction deferred foreign keys, which compiled statements have built in.
+    deferred_foreign_keys: bool,
     /// There may be virtual tables.
     virtual_tables: bool,
     /// The steps that the transaction has used.
@@ -161,7 +163,7 @@ impl SpeculativeExecutor {
             schema: None,
             state: None,
             stale_caches: StaleCaches::default(),
-            overrode_foreign_keys: false,
+            deferred_foreign_keys: false,
             virtual_tables: true,
             budget: 0,
             pages: 0,
@@ -201,11 +203,12 @@ impl SpeculativeExecutor {
             }
         }
         self.stale_caches = StaleCaches::default();
-        if std::mem::take(&mut self.overrode_foreign_keys) {
+        if std::mem::take(&mut self.deferred_foreign_keys) {
             self.conn.flush_prepared_statement_cache();
             self.compiled_texts.clear();
         }
         (self.used_steps, self.is_plain) = (0, true);
+        ActiveSettings::of(&self.conn)?.set_command_foreign_keys(None);
         execute::reset_connection_state(&self.conn, true).map(|()| state)
     }
 
@@ -260,6 +263,7 @@ impl SpeculativeExecutor {
         }
         self.used_steps = 0;
         foreign_keys::reset_deferred_violations(&self.conn)?;
+        ActiveSettings::of(&self.conn)?.set_command_foreign_keys(None);
         execute::reset_connection_state(&self.conn, true).map(|()| true)
     }
 
@@ -285,7 +289,7 @@ impl SpeculativeExecutor {
         options: &RunOptions,
         context: CommandContext,
     ) -> Result<SpeculativeOutcome, Failure> {
-        if let Some(directive) = directive(statement).filter(|d| d.keeps_programs(&self.conn)) {
+        if let Some(directive) = directive(statement).filter(|d| d.keeps_programs()) {
             directive.apply(&self.conn).map_err(Failure::Node)?;
             return Ok(SpeculativeOutcome::not_run(Ok(StatementOutcome::default()), false));
         }
@@ -301,6 +305,7 @@ impl SpeculativeExecutor {
         }
         let (sql, callbacks) = (&statement.sql, &options.callbacks);
         self.is_plain &= is_dml(sql);
+        self.configure(statement.settings)?;
         let clears_caches = self.stale_caches.is_due(statement);
         if clears_caches {
             self.compiled_texts.clear();
@@ -319,14 +324,25 @@ impl SpeculativeExecutor {
         }
     }
 
+    /// Configures the connection for a statement.
+    pub(crate) fn configure(&mut self, settings: ConnectionSettings) -> Result<(), Failure> {
+        if ActiveSettings::matches(&self.conn, settings) {
+            return Ok(());
+        }
+        self.compiled_texts.clear();
+        stack::with_deep_stack(|| execute::configure(&self.conn, settings))
+            .map_err(error::failure)?
+    }
+
     /// Whether `statement` is known to finish quickly. Savepoints have no text.
     pub(crate) fn is_brief(&self, statement: &Statement) -> bool {
         let is_known = || {
             self.compiled_texts
                 .get(&statement.sql)
                 .is_some_and(|known| known.is_brief == Some(true))
+                && ActiveSettings::matches(&self.conn, statement.settings)
                 || statement.sql.is_empty()
-                || directive(statement).is_some_and(|d| d.keeps_programs(&self.conn))
+                || directive(statement).is_some_and(|d| d.keeps_programs())
         };
         self.schema.is_some() && is_known() && statement.size() <= MAX_INLINE_BYTES
     }
@@ -432,8 +448,8 @@ impl SpeculativeExecutor {
         if callback_effect != CallbackEffect::None || callbacks.has_hooks() || answers.is_some() {
             self.compiled_texts.clear();
         }
-        if overrides_foreign_keys(statement) {
-            self.overrode_foreign_keys = true;
+        if defers_foreign_keys(statement) {
+            self.deferred_foreign_keys = true;
             self.compiled_texts.clear();
         }
         if analyze::changes(statement) {
@@ -515,10 +531,9 @@ impl SpeculativeExecutor {
 }
 
 /// Whether `statement` changes the foreign key checks of statements compiled after it.
-fn overrides_foreign_keys(statement: &Statement) -> bool {
-    matches!(directive(statement), Some(Directive::ForeignKeys(_)))
-        || (begins_with(&statement.sql, &["PRAGMA"])
-            && statement.sql.to_ascii_lowercase().contains("defer_foreign_keys"))
+fn defers_foreign_keys(statement: &Statement) -> bool {
+    begins_with(&statement.sql, &["PRAGMA"])
+        && statement.sql.to_ascii_lowercase().contains("defer_foreign_keys")
 }
 
 /// Whether a statement may write. False if it does not compile.

@@ -9,12 +9,13 @@ use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
 use rusqlite::Connection;
 
-use crate::exec::directives::{Directive, directive};
+use crate::exec::directives::directive;
 use crate::exec::program::Program;
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::context::{CallbackScope, Purpose};
 use crate::runtime::internal::reload_schema;
 use crate::runtime::{error, internal};
+use crate::state::active_settings::ActiveSettings;
 
 /// For the table that owns root page `?1`, and for each of its indexes: the root page, whether the
 /// table may be a shadow table, and the table's lowercase name.
@@ -44,9 +45,7 @@ impl ReadSet {
         index: u64,
     ) -> ReadSet {
         let texts = [reads, writes].map(|statements| {
-            let own = statements
-                .into_iter()
-                .filter(|s| directive(s).is_none_or(Directive::reaches_more_tables));
+            let own = statements.into_iter().filter(|s| directive(s).is_none());
             let texts: BTreeSet<&String> =
                 own.map(|s| &s.sql).filter(|sql| !sql.is_empty()).collect();
             texts.into_iter().cloned().collect()
@@ -82,8 +81,9 @@ impl ReadSet {
         Ok(self.find_pages(conn)? && written.iter().all(|sql| self.is_unaffected_by(conn, sql)))
     }
 
-    /// Computes `pages`. False if they cannot be determined.
+    /// Configures `conn` and computes `pages`. False if they cannot be determined.
     fn find_pages(&mut self, conn: &Connection) -> Result<bool> {
+        ActiveSettings::configure_for_dependencies(conn)?;
         let Some([reads, writes]) = self.texts.take() else { return Ok(true) };
         let (Some(mut reached), Some(mut writes)) =
             (self.compile(conn, &reads)?, self.compile(conn, &writes)?)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use quorumlite_base::statement::Statement;
 
-use crate::exec::directives::{Directive, directive};
+use crate::exec::directives::directive;
 use crate::exec::leases::is_claim;
 use crate::runtime::limits::CACHED_SQL;
 
@@ -43,7 +43,7 @@ impl WriteHistory {
             }
             if let Some(last) = self.texts.get_mut(sql) {
                 *last = index.max(*last);
-            } else if directive(statement).is_none_or(Directive::reaches_more_tables) {
+            } else if directive(statement).is_none() {
                 self.bytes += sql.len();
                 if sql.len() > CACHED_SQL || self.bytes > MAX_BYTES {
                     *self = WriteHistory::after(index.max(self.unknown));

@@ -80,7 +80,7 @@ impl Key {
     /// `Config` (`CONFIG_KEY`): it is empty or too long.
     pub fn of_write(key: &str, statements: &[Statement]) -> Result<Key> {
         let mut hash = Sha256::new();
-        for Statement { sql, params } in statements {
+        for Statement { sql, params, .. } in statements {
             hashing::update(&mut hash, hashing::TEXT, sql.as_bytes());
             match params {
                 Params::Positional(values) => hash.update(hashing::hash_row(values)),

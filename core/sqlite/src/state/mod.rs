@@ -1,6 +1,7 @@
 //! The state machine's internal tables: the applied position, replicated settings, the
 //! deduplication table and idempotency keys.
 
+pub(crate) mod active_settings;
 pub(crate) mod client;
 pub(crate) mod dedup;
 pub(crate) mod hashing;

@@ -4,17 +4,17 @@
 use std::ops::RangeInclusive;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::value::Value;
 use rusqlite::Connection;
-use rusqlite::config::DbConfig;
 
 use crate::feature_versions::MAINTENANCE_FEATURE_VERSION;
 use crate::policy::refusals::Denial;
 use crate::runtime::budget::DEFAULT_STEPS;
-use crate::runtime::error;
 use crate::runtime::error::Failure;
 use crate::sql::{after_blanks, first_keyword, is_one_of, only_statement, trim};
+use crate::state::active_settings::ActiveSettings;
 use crate::state::storage_pragmas::{NEXT_AUTO_VACUUM, StoragePragma};
 use crate::state::{meta, storage_pragmas};
 
@@ -31,14 +31,14 @@ pub(crate) enum Setting {
     Switch(usize),
 }
 
-/// Each switch's name, SQLite option and default. `foreign_keys` comes first.
-const SWITCHES: [(&str, DbConfig, bool); 3] = [
-    ("foreign_keys", DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, true),
-    ("dqs_dml", DbConfig::SQLITE_DBCONFIG_DQS_DML, false),
-    ("dqs_ddl", DbConfig::SQLITE_DBCONFIG_DQS_DDL, false),
+/// Each switch's name, the connection setting whose default it is, and its initial value.
+const SWITCHES: [(&str, ConnectionSetting, bool); 3] = [
+    ("foreign_keys", ConnectionSetting::ForeignKeys, true),
+    ("dqs_dml", ConnectionSetting::DqsDml, false),
+    ("dqs_ddl", ConnectionSetting::DqsDdl, false),
 ];
 
-/// The bit of `secure_delete`, which has no SQLite option.
+/// The bit of `secure_delete`, which is not a connection setting.
 const SECURE_DELETE: u8 = 1 << 3;
 
 /// The meta key of the switches.
@@ -51,11 +51,6 @@ pub(crate) struct Switches(pub u8);
 impl Switches {
     fn is_on(self, switch: usize) -> bool {
         SWITCHES[switch].2 != (self.0 >> switch & 1 == 1)
-    }
-
-    /// Whether foreign keys are enforced.
-    pub(crate) fn foreign_keys(self) -> bool {
-        self.is_on(0)
     }
 
     /// Whether deleted data is overwritten.
@@ -79,10 +74,11 @@ impl Switches {
 
     /// The cheap part of [`Switches::apply_to`]: the switches that change the meaning of SQL.
     pub(crate) fn apply_to_compiler(self, conn: &Connection) -> Result<()> {
-        for (switch, (_, config, _)) in SWITCHES.iter().enumerate() {
-            // A change makes SQLite recompile all statements.
-            conn.set_db_config(*config, self.is_on(switch)).map_err(error::internal)?;
+        let mut defaults = ConnectionSettings::default();
+        for (switch, (_, setting, _)) in SWITCHES.iter().enumerate() {
+            defaults = defaults.with(*setting, self.is_on(switch));
         }
+        ActiveSettings::of(conn)?.set_defaults(defaults);
         Ok(())
     }
 }

@@ -4,6 +4,7 @@
 use proptest::prelude::*;
 use proptest::sample::Index;
 use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 
@@ -38,6 +39,24 @@ pub(super) const SCHEMA: &[&str] = &[
     "CREATE TABLE tree(id INTEGER PRIMARY KEY, up INT REFERENCES tree(id) ON DELETE SET NULL \
      DEFERRABLE INITIALLY DEFERRED)",
     "CREATE INDEX tree_up ON tree(up)",
+];
+
+/// Their meaning depends on the connection settings.
+const SETTINGS_SCHEMA: &[&str] = &[
+    "CREATE VIEW quoted(a) AS SELECT \"text\"",
+    "CREATE TRIGGER again INSTEAD OF INSERT ON quoted WHEN new.a < 20 BEGIN \
+     INSERT INTO log(what) VALUES (new.a); INSERT INTO quoted VALUES (new.a + 7); END",
+];
+
+const SETTINGS_STATEMENTS: &[&str] = &[
+    "INSERT INTO quoted VALUES (1)",
+    "INSERT INTO log(what) SELECT name FROM pragma_table_info('quoted')",
+    "INSERT INTO log(what) SELECT count(*) FROM t WHERE v LIKE 'V%'",
+    "CREATE INDEX t_n ON t(n) WHERE v LIKE 'V%'",
+    "CREATE TABLE extra(a CHECK (a <> \"text\"))",
+    "ALTER TABLE extra RENAME TO moved",
+    "DROP VIEW quoted",
+    crate::FOREIGN_KEYS_OFF,
 ];
 
 /// `?1` is a number from 0 to 19.
@@ -107,6 +126,12 @@ pub(super) fn statement(virtual_tables: bool) -> impl Strategy<Value = Statement
     })
 }
 
+fn with_settings(virtual_tables: bool) -> impl Strategy<Value = Statement> {
+    let dependent = prop::sample::select(SETTINGS_STATEMENTS).prop_map(Statement::from);
+    (prop_oneof![statement(virtual_tables), dependent], any::<u32>())
+        .prop_map(|(statement, bits)| statement.with_settings(ConnectionSettings::from_bits(bits)))
+}
+
 /// Feed pragmas, and statements that feeds treat specially. The feed `small` is often lost.
 fn feed_statement() -> impl Strategy<Value = Statement> {
     let others = prop::sample::select(vec![
@@ -133,6 +158,7 @@ prop_compose! {
         statements in prop_oneof![
             3 => prop::collection::vec(statement(virtual_tables), 1),
             3 => prop::collection::vec(statement(virtual_tables), 1..4),
+            3 => prop::collection::vec(with_settings(virtual_tables), 1..3),
             1 => prop::collection::vec(feed_statement(), 1),
             1 => (feed_statement(), statement(virtual_tables)).prop_map(|(a, b)| vec![a, b]),
         ],
@@ -188,7 +214,7 @@ fn a_kind(virtual_tables: bool) -> impl Strategy<Value = EntryKind> {
 }
 
 fn a_log(virtual_tables: bool) -> impl Strategy<Value = Vec<Entry>> {
-    let schema = SCHEMA.iter().copied();
+    let schema = SCHEMA.iter().chain(SETTINGS_SCHEMA).copied();
     let schema: Vec<_> = schema.filter(|sql| virtual_tables || !uses_virtual_tables(sql)).collect();
     let kinds = prop::collection::vec(a_kind(virtual_tables), 1..30);
     (kinds, prop::option::of(0..4usize)).prop_map(move |(mut kinds, feeds_from)| {

@@ -81,6 +81,7 @@ pub(super) enum Phase {
 impl RemoteSession {
     pub(in crate::session) fn new(node: &RemoteNode, options: SessionOptions) -> RemoteSession {
         let closed = Cancel::new();
+        let settings = Settings::new(false).with_connection(options.settings).to_proto();
         RemoteSession {
             node: node.clone(),
             options,
@@ -88,7 +89,7 @@ impl RemoteSession {
             closed,
             counters: Mutex::default(),
             callbacks: Mutex::default(),
-            state: tokio::sync::Mutex::new(State { epoch: 1, ..State::default() }),
+            state: tokio::sync::Mutex::new(State { epoch: 1, settings, ..State::default() }),
             in_transaction: AtomicBool::new(false),
             has_temporary: AtomicBool::new(false),
             promoted: OnceLock::new(),
@@ -148,9 +149,9 @@ impl RemoteSession {
     ) -> Result<Option<TransactionResult>> {
         let (sql, callbacks) = (&statement.sql, self.callbacks.lock().0.clone());
         // The lock is released at once: `cancel` may run a callback that uses the session.
-        let is_idle = self.state.try_lock().is_ok_and(|state| !state.needs_restore);
-        if !is_idle
-            || !self.is_plain_read(sql)
+        let idle = self.state.try_lock().ok().filter(|state| !state.needs_restore);
+        let Some(settings) = idle.map(|state| state.settings.connection()) else { return Ok(None) };
+        if !self.is_plain_read(sql)
             || self.has_temporary()
             || self.options.after != 0
             || self.node.promoted().is_some()
@@ -158,7 +159,7 @@ impl RemoteSession {
             return Ok(None);
         }
         let options = self.options.of_read(Cancel::child(cancel.into_iter().chain([&self.closed])));
-        match self.node.try_query(statement, &options, cancel.is_some()) {
+        match self.node.try_query(statement, settings, &options, cancel.is_some()) {
             Err(error)
                 if callbacks.missing_callback(&error).is_some()
                     || self.options.needs_lossy_retry(&error) =>

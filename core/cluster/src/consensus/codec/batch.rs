@@ -128,6 +128,7 @@ impl Fields for Statement {
                 out.number(4, 1);
             }
         }
+        out.number_unless_zero(5, self.settings.to_bits().into());
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorumlite_base::error::Result;
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{DeclaredTypes, ExecuteResult, Params, Rows, Statement};
 use quorumlite_base::value::Value;
 
@@ -41,7 +42,13 @@ pub fn statement_to_proto(statement: &Statement) -> proto::Statement {
             true,
         ),
     };
-    proto::Statement { sql: statement.sql.clone(), values, names, named }
+    proto::Statement {
+        sql: statement.sql.clone(),
+        values,
+        names,
+        named,
+        settings: statement.settings.to_bits(),
+    }
 }
 
 pub fn statement_from_proto(statement: proto::Statement) -> Result<Statement> {
@@ -67,7 +74,11 @@ fn checked_statement(statement: proto::Statement) -> Statement {
         true => Params::Named(statement.names.into_iter().zip(values).collect()),
         false => Params::Positional(values.collect()),
     };
-    Statement { sql: statement.sql, params }
+    Statement {
+        sql: statement.sql,
+        params,
+        settings: ConnectionSettings::from_bits(statement.settings),
+    }
 }
 
 pub fn rows_to_proto(rows: &Rows) -> proto::Rows {

@@ -26,7 +26,7 @@ impl Run {
     }
 
     async fn read_async(&self, statement: &Statement) -> Result<Outcome> {
-        let Statement { sql, params } = statement;
+        let Statement { sql, params, .. } = statement;
         let rows = match &self.snapshot {
             Some(snapshot) => snapshot.query(sql.clone(), params.clone()).await,
             None => self.node.query_with(statement.clone(), self.read_options()).await,

@@ -11,7 +11,6 @@ use rusqlite::Connection;
 
 use super::image::Image;
 use super::names::{Names, Scope};
-use crate::policy::analyze;
 use crate::read::reader::Reader;
 use crate::runtime::internal;
 use crate::runtime::internal::reload_schema;
@@ -133,7 +132,6 @@ impl Content {
         show(&mut own.conn)?;
         if own.switches != host.switches {
             host.switches.apply_to(&own.conn)?;
-            analyze::reload(&own.conn)?;
             own.switches = host.switches;
         }
         reload_schema(&own.conn)?;

@@ -574,11 +574,6 @@ public object ErrorCode {
      */
     public const val FORBIDDEN_TEMP_AFTER_WRITE: String = "FORBIDDEN_TEMP_AFTER_WRITE"
     /**
-     * Dropping the table would delete or change rows that refer to it, and `PRAGMA foreign_keys
-     * = OFF` came too late.
-     */
-    public const val FORBIDDEN_DROP: String = "FORBIDDEN_DROP"
-    /**
      * The virtual table uses a module other than FTS5 or R*Tree, and the cluster is below
      * feature version 9.
      */
