@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import sqlite3
 from abc import ABCMeta
-from functools import cache, lru_cache, wraps
+from collections.abc import Callable
+from functools import lru_cache, wraps
 from types import MethodDescriptorType, WrapperDescriptorType
 from typing import Any
 
@@ -44,12 +45,10 @@ class _Either(ABCMeta):
         return _unbound(found) if is_method and found.__objclass__ in _OURS else found
 
 
-@cache
 def _unbound(plain: Any) -> Any:
     """Support calls such as ``sqlite3.Cursor.execute(cursor, sql)``."""
     ours = _OURS[plain.__objclass__]
 
-    @wraps(plain)
     def method(self: object, /, *args: Any, **kwargs: Any) -> Any:
         chosen = getattr(ours, plain.__name__) if isinstance(self, ours) else plain
         return chosen(self, *args, **kwargs)
@@ -57,11 +56,13 @@ def _unbound(plain: Any) -> Any:
     return method
 
 
-@lru_cache(256)
-def _redirected(cls: type, plain: type) -> Any:
+def _combine(cls: type, plain: type) -> Any:
     if issubclass(cls, _OURS[plain]):
         return cls
     return type(cls.__name__, (cls, _OURS[plain], plain), {"__module__": cls.__module__})
+
+
+_redirected: Callable[[type, type], Any] = lru_cache(256)(_combine)
 
 
 class Connection(sqlite3.Connection, metaclass=_Either):
@@ -100,8 +101,9 @@ def connect(database: Any, *args: Any, **kwargs: Any) -> Any:
     return factory(database, *args, **kwargs)
 
 
-@cache
 def apply() -> None:
     """Patch the modules once, so that wrappers which others add later stay in place."""
+    if sqlite3.Connection is Connection:
+        return
     for module in (sqlite3, sqlite3.dbapi2):
         vars(module).update(connect=connect, Connection=Connection, Cursor=Cursor)
