@@ -176,6 +176,7 @@ def test_a_dump_can_be_loaded(connection: dbapi2.Connection) -> None:
         INSERT INTO child VALUES (1);
     """)
     with dbapi2.connect(":memory:") as copy:
+        copy.execute("PRAGMA foreign_keys = ON")
         copy.executescript("\n".join(connection.iterdump()))
         assert copy.execute("SELECT * FROM child").fetchall() == [(1,)]
     copy.close()

@@ -117,7 +117,7 @@ def test_an_inherited_connection_reconnects_with_its_settings(run_python: RunPyt
         import os
         from quorumlite import dbapi2
         db = dbapi2.connect("n", timeout=7)
-        db.executescript("CREATE TABLE t(a); PRAGMA foreign_keys = OFF")
+        db.executescript("CREATE TABLE t(a); PRAGMA foreign_keys = ON")
         db.create_function("twice", 1, lambda a: 2 * a, deterministic=True)
         if os.fork() == 0:
             os.mkdir("elsewhere")
@@ -132,7 +132,7 @@ def test_an_inherited_connection_reconnects_with_its_settings(run_python: RunPyt
         print(*db.execute("SELECT a FROM t").fetchone())
         db.close()
     """
-    assert check(run_python(script, options=QUIET)).split() == ["7000", "0", "4"]
+    assert check(run_python(script, options=QUIET)).split() == ["7000", "1", "4"]
 
 
 @needs_fork

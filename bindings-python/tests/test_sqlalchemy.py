@@ -55,6 +55,7 @@ def test_a_conflict_is_wrapped_in_an_operational_error(tmp_path: Path) -> None:
 def test_a_failed_commit_leaves_no_transaction_in_the_pool(tmp_path: Path) -> None:
     engine = sqlalchemy.create_engine(f"sqlite+quorumlite:///{tmp_path}/app")
     with engine.connect() as connection:
+        connection.exec_driver_sql("PRAGMA foreign_keys = ON")
         connection.exec_driver_sql(
             "CREATE TABLE t(id PRIMARY KEY, up REFERENCES t DEFERRABLE INITIALLY DEFERRED)"
         )

@@ -110,6 +110,7 @@ def test_a_deferred_violation_fails_only_its_transaction(
     node.execute("CREATE TABLE child(parent REFERENCES t DEFERRABLE INITIALLY DEFERRED)")
 
     def work(connection: dbapi2.Connection) -> None:
+        connection.execute("PRAGMA foreign_keys = ON")
         for valid in (True, False, True, True, False, True):
             parent = connection.execute(INSERT, [valid]).lastrowid
             connection.execute("INSERT INTO child VALUES (?)", [parent if valid else -1])

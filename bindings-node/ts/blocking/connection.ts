@@ -79,7 +79,9 @@ export class Connection {
     const { consistency, idleTimeoutMs, transactionMode = mode } = options;
     const session = withSqliteDefaults(this.node, { consistency, idleTimeoutMs, transactionMode });
     try {
-      this.native = this.unwrap(native.connect(this.node, { ...sessionOptions(session), ...settings }));
+      this.native = this.unwrap(
+        native.connect(this.node, { ...sessionOptions(session), ...settings }),
+      );
     } catch (e) {
       if (this.#ownsNode) native.closeBlocking(this.node);
       throw e;

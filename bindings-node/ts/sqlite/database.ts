@@ -76,7 +76,9 @@ export class DatabaseSync {
     const timeout = o.timeout ?? 0;
     if (!Number.isInteger(timeout)) throw invalidType("options.timeout", "an integer", timeout);
     this.#initial = {
-foreignKeys: check.flag(o, "enableForeignKeyConstraints", true), doubleQuotedStrings: check.flag(o, "enableDoubleQuotedStringLiterals") };
+      foreignKeys: check.flag(o, "enableForeignKeyConstraints", true),
+      doubleQuotedStrings: check.flag(o, "enableDoubleQuotedStringLiterals"),
+    };
     this.#options = { ...o };
     this.#readOnly = check.flag(o, "readOnly");
     this.#pragmas =
@@ -107,7 +109,13 @@ foreignKeys: check.flag(o, "enableForeignKeyConstraints", true), doubleQuotedStr
     const needed = dir === null || this.#readOnly ? dir : dirname(dir);
     if (needed !== null && !existsSync(needed))
       throw translate(cannotOpen(`there is no ${needed}`));
-    const connection = new Connection(this.#source, this.#options, this.#readOnly, translate, this.#initial);
+    const connection = new Connection(
+      this.#source,
+      this.#options,
+      this.#readOnly,
+      translate,
+      this.#initial,
+    );
     try {
       connection.script(this.#pragmas);
     } catch (e) {

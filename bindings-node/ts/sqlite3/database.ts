@@ -67,8 +67,11 @@ export class Database extends EventEmitter {
     this.on("newListener", (name) => name === "change" && this.configure(name, true));
     this.#transition("open", callback, async () => {
       const [where, readOnly] = locate(source || ":memory:", this.mode);
-const settings = { foreignKeys: false, doubleQuotedStrings: true };
-const executor = new Executor(new Connection(where, options, readOnly, translate, settings), this);
+      const settings = { foreignKeys: false, doubleQuotedStrings: true };
+      const executor = new Executor(
+        new Connection(where, options, readOnly, translate, settings),
+        this,
+      );
       try {
         const { session } = executor;
         await session.execute(`PRAGMA busy_timeout = ${BUSY_TIMEOUT_MS}`);
