@@ -128,6 +128,12 @@ export class Database extends EventEmitter {
     return this.#exclusive(callback, (executor) => executor.script(sql));
   }
 
+  /** Loads an SQLite extension for this connection's reads. sqlite-vec is built in and also works in writes. */
+  loadExtension(path: string, callback?: Callback<Database>): this {
+    if (typeof path !== "string") throw new TypeError("Argument 0 must be a string");
+    return this.#exclusive(callback, ({ connection }) => connection.loadExtension(path, undefined));
+  }
+
   /** Calls back when all earlier calls have finished. */
   wait(callback?: Callback<Database>): this {
     return this.#exclusive(callback, () => {});
