@@ -55,7 +55,7 @@ pub fn install(files: &[PathBuf]) -> Result<Vec<(&'static str, OsString)>> {
     Ok(variables)
 }
 
-fn startup_variables(folder: &Path) -> Result<[(&'static str, OsString); 2]> {
+fn startup_variables(folder: &Path) -> Result<[(&'static str, OsString); 3]> {
     let mut python = vec![folder.to_owned()];
     // An empty entry would stand for the working directory.
     if let Some(existing) = env::var_os("PYTHONPATH").filter(|list| !list.is_empty()) {
@@ -65,7 +65,11 @@ fn startup_variables(folder: &Path) -> Result<[(&'static str, OsString); 2]> {
     let preload = serde_json::json!(folder.join(PRELOAD).to_string_lossy());
     let mut node = OsString::from(format!("--require {preload} "));
     node.push(env::var_os("NODE_OPTIONS").unwrap_or_default());
-    Ok([("PYTHONPATH", join(&python)?), ("NODE_OPTIONS", node)])
+    // Bun ignores NODE_OPTIONS, and accepts quotes only around a whole argument.
+    let preload = serde_json::json!(format!("--preload={}", folder.join(PRELOAD).display()));
+    let mut bun = OsString::from(format!("{preload} "));
+    bun.push(env::var_os("BUN_OPTIONS").unwrap_or_default());
+    Ok([("PYTHONPATH", join(&python)?), ("NODE_OPTIONS", node), ("BUN_OPTIONS", bun)])
 }
 
 fn join(paths: &[PathBuf]) -> Result<OsString> {
