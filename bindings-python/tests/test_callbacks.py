@@ -331,3 +331,21 @@ def test_the_trace_has_the_values(db: dbapi2.Connection) -> None:
     db.execute("SELECT '?', ?, ?3, ? -- ?", ["it's", 0, b"\x01", None])
     db.execute("SELECT :a, :b, :a", {"a": True, "b": float("nan")})
     assert traced == ["SELECT '?', 'it''s', x'01', NULL -- ?", "SELECT 1, NULL, 1"]
+
+
+def test_an_aggregate_overrides_the_built_in_median(tmp_path: Any) -> None:
+    with closing(dbapi2.connect(tmp_path)) as own, closing(dbapi2.connect(tmp_path)) as other:
+        own.executescript("CREATE TABLE t(n); INSERT INTO t VALUES (2), (3), (7)")
+        own.create_window_function("MEDIAN", 1, Product)
+        for _ in range(3):
+            assert other.execute("SELECT median(n) FROM t").fetchall() == [(3,)]
+            assert own.execute("SELECT median(n) FROM t").fetchall() == [(42,)]
+        window = "SELECT median(n) OVER (ROWS 1 PRECEDING) FROM t"
+        assert own.execute(window).fetchall() == [(2,), (6,), (21,)]
+        own.execute("BEGIN CONCURRENT")
+        own.execute("INSERT INTO t VALUES (10)")
+        assert own.execute("SELECT median(n), percentile(n, 50) FROM t").fetchall() == [(420, 5)]
+        own.commit()
+        own.isolation_level = None
+        with pytest.raises(dbapi2.Error, match="known to this connection only"):
+            own.execute("INSERT INTO t SELECT median(n) FROM t")

@@ -16,7 +16,7 @@ use quorumlite_base::value::Value;
 use rusqlite::{Connection, ffi, params_from_iter};
 
 use crate::exec::cursor;
-use crate::exec::with_callbacks::to_sql;
+use crate::functions::user_defined::to_sql;
 use crate::runtime::callbacks::{Aggregate, Callbacks};
 use crate::runtime::error::Failure;
 use crate::runtime::{allocator, error, internal};

@@ -21,7 +21,7 @@ use sha2::{Digest, Sha256};
 use crate::exec::compile;
 use crate::exec::cursor::StatementOutcome;
 use crate::exec::execute::run_in_transaction;
-use crate::exec::with_callbacks::to_sql;
+use crate::functions::user_defined::to_sql;
 use crate::policy::analyze;
 use crate::runtime::error::Failure;
 use crate::runtime::limits::MAX_ARGUMENTS;

@@ -7,26 +7,24 @@
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
 use std::ffi::c_int;
-use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use quorumlite_base::error::Result;
 use quorumlite_base::value::Value;
+use rusqlite::Connection;
 use rusqlite::functions::{Context, FunctionFlags};
-use rusqlite::types::{Value as SqlValue, ValueRef};
-use rusqlite::{Connection, functions};
 
+use crate::functions::user_defined::{AggregateAdapter, arguments, to_sql};
 use crate::policy::authorizer;
 use crate::policy::request::Role;
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::callback_hooks::{interrupted, invoke};
-use crate::runtime::callback_registry::{Aggregate, Begin, Body, Function};
+use crate::runtime::callback_registry::{Body, Function};
 use crate::runtime::callbacks::{Callbacks, Missing, forbidden_function};
 use crate::runtime::context::{CallbackScope, Purpose};
 use crate::runtime::error::Failure;
 use crate::runtime::limits::MAX_ARGUMENTS;
-use crate::runtime::{context, error, memory};
+use crate::runtime::{context, error};
 
 /// How callbacks affected a statement. The last applicable variant counts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -67,6 +65,7 @@ impl CallbackScope {
             failure: RefCell::default(),
             stopped: Cell::default(),
             masked: Cell::default(),
+            overrode: Cell::default(),
             instructions: Cell::default(),
         });
         context::with(|c| {
@@ -102,7 +101,7 @@ impl CallbackScope {
         let removed = defined.iter().try_for_each(|name| scope.remove(conn, name));
         let callback_effect = match () {
             () if scope.masked.get() => CallbackEffect::Masked,
-            () if !defined.is_empty() => CallbackEffect::Computed,
+            () if !defined.is_empty() || scope.overrode.get() => CallbackEffect::Computed,
             () if scope.stopped.get() => CallbackEffect::Stopped,
             () => CallbackEffect::None,
         };
@@ -185,64 +184,6 @@ fn define(conn: &Connection, function: &Function, arity: c_int) -> rusqlite::Res
         Body::Aggregate { begin, window: true, also_empty } => {
             conn.create_window_function(name, arity, flags, AggregateAdapter(begin, also_empty))
         }
-    }
-}
-
-/// Adapts an aggregate function to rusqlite. The flag says whether it is called for empty groups.
-struct AggregateAdapter(Arc<Begin>, bool);
-type Group = AssertUnwindSafe<Box<dyn Aggregate>>;
-
-impl functions::Aggregate<Group, SqlValue> for AggregateAdapter {
-    fn init(&self, _: &mut Context<'_>) -> rusqlite::Result<Group> {
-        invoke(&*self.0).map(AssertUnwindSafe)
-    }
-
-    fn step(&self, context: &mut Context<'_>, group: &mut Group) -> rusqlite::Result<()> {
-        invoke(|| group.step(arguments(context)?))
-    }
-
-    fn finalize(&self, _: &mut Context<'_>, group: Option<Group>) -> rusqlite::Result<SqlValue> {
-        match group {
-            Some(mut group) => invoke(|| group.finalize()),
-            None if self.1 => invoke(|| self.0()?.finalize()),
-            None => Ok(Value::Null),
-        }
-        .map(to_sql)
-    }
-}
-
-impl functions::WindowAggregate<Group, SqlValue> for AggregateAdapter {
-    fn value(&self, group: Option<&mut Group>) -> rusqlite::Result<SqlValue> {
-        // The first frames may be empty.
-        invoke(|| group.map_or_else(|| self.0()?.value(), |group| group.value())).map(to_sql)
-    }
-
-    fn inverse(&self, context: &mut Context<'_>, group: &mut Group) -> rusqlite::Result<()> {
-        invoke(|| group.inverse(arguments(context)?))
-    }
-}
-
-fn arguments(context: &Context<'_>) -> Result<Vec<Value>> {
-    let no_text = |_| Callbacks::failure("an argument is not valid UTF-8: CAST it AS BLOB");
-    let argument = |i| {
-        Ok(match memory::without_limit(|| context.get_raw(i)) {
-            ValueRef::Null => Value::Null,
-            ValueRef::Integer(v) => Value::Integer(v),
-            ValueRef::Real(v) => Value::Real(v),
-            ValueRef::Text(v) => Value::Text(str::from_utf8(v).map_err(no_text)?.to_owned()),
-            ValueRef::Blob(v) => Value::Blob(v.to_vec()),
-        })
-    };
-    (0..context.len()).map(argument).collect()
-}
-
-pub(crate) fn to_sql(value: Value) -> SqlValue {
-    match value {
-        Value::Null => SqlValue::Null,
-        Value::Integer(v) => SqlValue::Integer(v),
-        Value::Real(v) => SqlValue::Real(v),
-        Value::Text(v) => SqlValue::Text(v),
-        Value::Blob(v) => SqlValue::Blob(v),
     }
 }
 

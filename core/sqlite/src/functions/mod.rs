@@ -23,6 +23,7 @@ pub(crate) mod strings;
 pub(crate) mod substring;
 pub(crate) mod temporal;
 pub(crate) mod texts;
+pub(crate) mod user_defined;
 pub(crate) mod variance;
 pub(crate) mod vectors;
 pub(crate) mod zones;

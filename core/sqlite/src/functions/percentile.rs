@@ -8,9 +8,9 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Result, ffi};
 
 use super::calls::{DETERMINISTIC, argument, charge, failure, invalid_argument};
+use super::user_defined::Overridable;
+pub(crate) use crate::runtime::callback_registry::PERCENTILE_FUNCTIONS as NAMES;
 use crate::runtime::{error, memory};
-
-pub(crate) const NAMES: &[&str] = &["median", "percentile", "percentile_cont", "percentile_disc"];
 
 /// How far the fractions of a group's rows may differ.
 const TOLERANCE: f64 = 0.001;
@@ -19,8 +19,9 @@ const MOVES_PER_STEP: usize = 32;
 
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     NAMES.iter().try_for_each(|&name| {
-        let arguments = if name == "median" { 1 } else { 2 };
-        conn.create_window_function(name, arguments, DETERMINISTIC, Percentile { name })
+        let arity = if name == "median" { 1 } else { 2 };
+        let function = Overridable { name, arity, built_in: Percentile { name } };
+        conn.create_window_function(name, arity.into(), DETERMINISTIC, function)
             .map_err(error::internal)
     })
 }

@@ -7,6 +7,10 @@ use std::sync::Arc;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::value::Value;
 
+/// Most builds of SQLite lack these, so applications define their own, which take precedence.
+pub(crate) const PERCENTILE_FUNCTIONS: &[&str] =
+    &["median", "percentile", "percentile_cont", "percentile_disc"];
+
 #[derive(Clone, Default)]
 pub struct CallbackRegistry {
     /// A later function overrides an earlier one with the same name and arity.
@@ -14,6 +18,8 @@ pub struct CallbackRegistry {
     pub collations: Vec<(String, Arc<Compare>)>,
     pub authorizer: Option<Arc<Authorize>>,
     pub progress: Option<(NonZeroU32, Arc<Progress>)>,
+    /// One of `functions` has the name of a percentile function.
+    pub(crate) overrides: bool,
 }
 
 impl CallbackRegistry {

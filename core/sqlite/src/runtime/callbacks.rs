@@ -13,7 +13,7 @@ use crate::runtime::callback_registry;
 pub use crate::runtime::callback_registry::{
     Action, Aggregate, Authorization, Body, forbidden_in_write,
 };
-use crate::runtime::callback_registry::{CallbackRegistry, Function};
+use crate::runtime::callback_registry::{CallbackRegistry, Function, PERCENTILE_FUNCTIONS};
 
 /// User-defined functions, collations, an authorizer and a progress handler, for
 /// `Session::set_callbacks`. They run only on this node.
@@ -28,7 +28,7 @@ use crate::runtime::callback_registry::{CallbackRegistry, Function};
 /// such a read, so the commit is a `Conflict` if a table that it depends on may have been written
 /// meanwhile.
 ///
-/// Built-in names cannot be overridden.
+/// Built-in names cannot be overridden, except the aggregates `median` and `percentile*`.
 ///
 /// Callbacks run on the node's threads, possibly more often than the result shows, and must not
 /// wait for their own session.
@@ -69,6 +69,7 @@ impl Callbacks {
     pub fn or(self, others: &Callbacks) -> Self {
         let Some(others) = &others.0 else { return self };
         self.with(|all| {
+            all.overrides |= others.overrides;
             all.functions.splice(..0, others.functions.iter().cloned());
             all.collations.splice(..0, others.collations.iter().cloned());
         })
@@ -144,7 +145,11 @@ impl Callbacks {
     }
 
     fn with_function(self, function: Function) -> Self {
-        self.with(|all| all.functions.push(function))
+        self.with(|all| {
+            all.overrides |=
+                PERCENTILE_FUNCTIONS.iter().any(|n| n.eq_ignore_ascii_case(&function.name));
+            all.functions.push(function);
+        })
     }
 
     fn is_only_for_reads(&self, name: &str) -> bool {
@@ -161,10 +166,12 @@ impl Callbacks {
         self.0.is_none()
     }
 
-    /// Whether there is an authorizer or a progress handler.
+    /// Whether a statement may call back although SQLite reports nothing as missing.
     #[doc(hidden)]
     pub fn has_hooks(&self) -> bool {
-        self.0.as_ref().is_some_and(|all| all.authorizer.is_some() || all.progress.is_some())
+        self.0
+            .as_ref()
+            .is_some_and(|all| all.authorizer.is_some() || all.progress.is_some() || all.overrides)
     }
 
     /// The callback that `error` reports as missing.

@@ -252,6 +252,8 @@ pub(crate) struct CallbackScope {
     pub(crate) failure: RefCell<Option<Error>>,
     pub(crate) stopped: Cell<bool>,
     pub(crate) masked: Cell<bool>,
+    /// A user-defined function ran in place of a built-in one.
+    pub(crate) overrode: Cell<bool>,
     /// Instructions since the last call of the progress handler.
     pub(crate) instructions: Cell<u32>,
 }
