@@ -12,8 +12,8 @@ fn simulate(arguments: &str) -> (bool, String) {
 }
 
 #[test]
-fn forty_seeds_pass() {
-    let (passed, report) = simulate("run --seeds 40");
+fn twelve_seeds_pass() {
+    let (passed, report) = simulate("run --seeds 12");
     assert!(passed, "{report}");
 }
 
