@@ -62,6 +62,7 @@ for (const [name, sqlite3] of Object.entries(modules)) {
         message: "SQLITE_CONSTRAINT: UNIQUE constraint failed: t.id",
       });
       await assert.rejects(call(db, "prepare", "SELECT * FROM x"), /SQLITE_ERROR: no such table/);
+      await assert.rejects(call(db, "each", "SELECT * FROM x", assert.fail), /no such table/);
       assert.match((await once(db.exec("nonsense"), "error"))[0].message, /syntax error/);
       await call(db, "close");
       await assert.rejects(call(db, "get", "SELECT 1"), { code: "SQLITE_MISUSE" });
@@ -91,7 +92,10 @@ for (const [name, sqlite3] of Object.entries(modules)) {
       const double = ({ id }) => db.run("UPDATE t SET n = 2 * n WHERE id = ?", id);
       db.all("SELECT id FROM t", (_, rows) => rows.forEach(double));
       await call(db, "close");
-      const reader = new sqlite3.Database(`file:${path}?mode=ro`, sqlite3.OPEN_URI | sqlite3.OPEN_READWRITE);
+      const reader = new sqlite3.Database(
+        `file:${path}?mode=ro`,
+        sqlite3.OPEN_URI | sqlite3.OPEN_READWRITE,
+      );
       const seen = [];
       const count = await call(reader, "each", "SELECT n FROM t", (_, { n }) => seen.push(n));
       assert.deepEqual([count, seen], [2, [20, 40]]);

@@ -38,7 +38,7 @@ interface Person {
   using db = new DatabaseSync("data/n1", { readBigInts: true, node: { secret: "s" } });
   is<SQLOutputValue | undefined>(db.prepare("SELECT :a, ?").get({ a: 1 }, 2)?.["a"]);
   // @ts-expect-error not a value
-  db.prepare("SELECT ?").get(undefined);
+  db.prepare("SELECT ?").get(Symbol());
   is<number>(db.createTagStore().all`SELECT ${1}`.length);
   is<number>(await backup(db, "copy.db"));
 }

@@ -7,7 +7,13 @@ import { Connection, cannotOpen } from "../blocking/connection.js";
 import type { ConnectionOptions } from "../blocking/options.js";
 import { parseLocation } from "../blocking/redirected.js";
 import { Node } from "../node.js";
-import { MISUSE, OPEN_CREATE, OPEN_FULLMUTEX, OPEN_READWRITE } from "./constants.js";
+import {
+  MISUSE,
+  OPEN_CREATE,
+  OPEN_FULLMUTEX,
+  OPEN_READWRITE,
+  OPEN_SHAREDCACHE,
+} from "./constants.js";
 import { sqlError, translate } from "./errors.js";
 import { Executor } from "./executor.js";
 import { type Callback, Scheduler } from "./scheduler.js";
@@ -29,7 +35,10 @@ function locate(source: string | Node, flags: number): [source: string | Node, r
   const readOnly = !(flags & OPEN_READWRITE);
   if (typeof source !== "string") return [source, readOnly];
   const { path, mode } = parseLocation(source);
-  if (path === ":memory:" || mode === "memory") return [source, readOnly];
+  if (path === ":memory:" || mode === "memory") {
+    const isShared = flags & OPEN_SHAREDCACHE && source.startsWith("file:");
+    return [isShared ? `file:${path}?mode=memory&cache=shared` : source, readOnly];
+  }
   const needed = flags & OPEN_CREATE && mode === "rwc" ? dirname(path) : path;
   if (!existsSync(needed)) throw cannotOpen(`there is no ${needed}`);
   return [path, readOnly || mode === "ro"];

@@ -112,23 +112,29 @@ export class Statement extends EventEmitter {
   /** Calls the first callback with each row or an error, and then a second one with the row count. */
   each(...args: Arguments<[rowOrCount: any]>): this {
     const complete = typeof args.at(-2) === "function" ? popCallback(args) : undefined;
-    const visit = popCallback([...args]);
+    const visit = popCallback(args);
+    // As in sqlite3, the last callback gets the error for invalid SQL.
+    if (visit) args.push(complete ?? visit);
     const { scheduler } = this.#database[SHARED];
-    return this.#call(args, async (executor, parsed, values) => {
-      this.#cursor = undefined;
-      let count = 0;
-      try {
-        await executor.each(parsed, values, (row) => {
-          count += 1;
-          scheduler.notify(() => visit?.call(this, null, row));
-        });
-      } catch (e) {
-        if (!complete) throw e;
-        scheduler.notify(() => visit?.call(this, translate(e)));
-      }
-      scheduler.notify(() => complete?.call(this, null, count));
-      return null;
-    }, complete !== undefined);
+    return this.#call(
+      args,
+      async (executor, parsed, values) => {
+        this.#cursor = undefined;
+        let count = 0;
+        try {
+          await executor.each(parsed, values, (row) => {
+            count += 1;
+            scheduler.notify(() => visit?.call(this, null, row));
+          });
+        } catch (e) {
+          if (!complete) throw e;
+          scheduler.notify(() => visit?.call(this, translate(e)));
+        }
+        scheduler.notify(() => complete?.call(this, null, count));
+        return null;
+      },
+      complete !== undefined,
+    );
   }
 
   /** Makes `get` start at the first row again, with the same parameters. */
@@ -153,7 +159,7 @@ export class Statement extends EventEmitter {
   #call(
     args: unknown[],
     work: (executor: Executor, parsed: Parsed, values: Plain[]) => Promise<unknown[] | null>,
- validate = false
+    validate = false,
   ): this {
     const callback = popCallback(args);
     const given = bindings(args);
