@@ -35,7 +35,7 @@ fn check_below(dir: &Path, wanted: &[&str]) {
 }
 
 const FILES: &[&str] =
-    &["quorumlite.lock", "node", ".log", "quorumlite.replica", "-wal", "applying", "incoming"];
+    &["quorumlite.lock", "node", ".log", "quorumlite.replica", "-wal", "applying"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_is_owner_only() {

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::descriptors::above_standard;
+use quorumlite_base::host::files;
 use quorumlite_sqlite::Image;
 
 use super::io::{CHUNK_BYTES, blocking, storage_failed};
@@ -27,6 +28,7 @@ impl SnapshotData {
         match self {
             SnapshotData::Received(image) => Ok(image),
             SnapshotData::Live(live) => {
+                files::create_dir_all(incoming).map_err(|e| storage_failed(incoming, e))?;
                 let path = incoming.join("local.image");
                 let target = path.clone();
                 let image = live.image().await?;

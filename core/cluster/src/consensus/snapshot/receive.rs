@@ -86,11 +86,12 @@ pub(crate) struct Received {
 }
 
 impl SnapshotReceiver {
-    /// Images are collected in `dir`.
+    /// Images are collected in `dir`. Each transfer creates it, because applications such as
+    /// diskcache remove the empty directories beside their database.
     pub(crate) fn new(dir: PathBuf, database: Database) -> Result<SnapshotReceiver> {
         let io = |e| storage_failed(&dir, e);
-        files::create_dir_all(&dir).map_err(io)?;
-        for path in files::list(&dir).map_err(io)? {
+        let found = if files::exists(&dir) { files::list(&dir).map_err(io)? } else { Vec::new() };
+        for path in found {
             let changed = std::fs::symlink_metadata(&path).and_then(|found| found.modified());
             let age = changed.ok().and_then(|at| env::wall_clock().duration_since(at).ok());
             let is_stale = !path.ends_with(FILE) || age.is_none_or(|age| age > PARTIAL_TTL);
@@ -195,8 +196,9 @@ impl SnapshotReceiver {
         let (path, database) = (self.dir.join(name), self.database.clone());
         let length = begin.length;
         let opened = blocking({
-            let path = path.clone();
+            let (dir, path) = (self.dir.clone(), path.clone());
             move || {
+                files::create_dir_all(&dir).map_err(|e| storage_failed(&dir, e))?;
                 let (file, local) = open_partial(&path, length, page_size, &database)?;
                 Ok((file, local, file_lock))
             }
