@@ -78,7 +78,7 @@ mod _quorumlite {
         redirect_finish, redirect_install, redirect_is_member, redirect_resolve,
     };
     #[pymodule_export]
-    use crate::relay::{Relay, unraisable};
+    use crate::relay::{Relay, can_override, unraisable};
     #[pymodule_export]
     use crate::rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows};
     #[pymodule_export]

@@ -50,6 +50,12 @@ impl Relay {
     }
 }
 
+/// Whether a user-defined function overrides the built-in one called `name`.
+#[pyfunction]
+pub(crate) fn can_override(name: &str) -> bool {
+    quorumlite::Callbacks::can_override(name)
+}
+
 /// Passes an uncatchable exception to `sys.unraisablehook`.
 #[pyfunction]
 pub(crate) fn unraisable(py: Python<'_>, error: Bound<'_, PyAny>, culprit: &Bound<'_, PyAny>) {

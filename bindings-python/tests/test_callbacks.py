@@ -349,3 +349,16 @@ def test_an_aggregate_overrides_the_built_in_median(tmp_path: Any) -> None:
         own.isolation_level = None
         with pytest.raises(dbapi2.Error, match="known to this connection only"):
             own.execute("INSERT INTO t SELECT median(n) FROM t")
+
+
+def test_a_function_overrides_the_built_in_regexp(tmp_path: Any) -> None:
+    with closing(dbapi2.connect(tmp_path, isolation_level=None)) as db:
+        db.executescript("CREATE TABLE t(a); INSERT INTO t VALUES ('A'), ('b'), ('c')")
+        db.create_function("regexp", 2, lambda pattern, text: pattern == text.lower())
+        for _ in range(3):
+            assert db.execute("SELECT a FROM t WHERE a REGEXP 'a'").fetchall() == [("A",)]
+        assert db.execute("DELETE FROM t WHERE a REGEXP 'b'").rowcount == 1
+        with pytest.raises(dbapi2.Error, match="differs from the built-in one"):
+            db.execute("DELETE FROM t WHERE a REGEXP 'a'")
+        with pytest.warns(RuntimeWarning, match="cannot be overridden"):
+            db.create_function("lower", 1, lambda text: text.casefold())

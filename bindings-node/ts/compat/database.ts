@@ -152,7 +152,7 @@ export class Database {
     return prepare(this, this.#state, `EXPLAIN ${check.string(sql, "sql")}`, true).all();
   }
 
-  /** Registers a user-defined function on this connection. Built-in functions cannot be overridden. */
+  /** Registers a user-defined function on this connection. SQLite's own functions cannot be overridden. */
   function(name: string, compute: (...values: any[]) => unknown): this;
   function(
     name: string,

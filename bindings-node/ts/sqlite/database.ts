@@ -156,7 +156,7 @@ export class DatabaseSync {
     return new SQLTagStore(this, maxSize);
   }
 
-  /** Registers a user-defined function on this connection. Built-in functions cannot be overridden. */
+  /** Registers a user-defined function on this connection. SQLite's own functions cannot be overridden. */
   function(name: string, compute: Compute): void;
   function(name: string, options: FunctionOptions, compute: Compute): void;
   function(name: string, ...rest: unknown[]): void {

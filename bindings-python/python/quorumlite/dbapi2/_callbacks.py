@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import operator
+import warnings
 from collections.abc import Callable
 from threading import get_ident
+from types import BuiltinFunctionType
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from .. import _quorumlite
@@ -24,6 +26,8 @@ _MAX_ARGUMENTS = 127
 _shows_tracebacks = False
 # The built-in SQL functions, which are the same on all nodes of a process.
 _built_in: set[bytes] = set()
+# These modules' functions have built-in equivalents, which are faster.
+_EQUIVALENT = ("django.db.backends.sqlite3.", "sqlalchemy.dialects.sqlite.")
 
 
 def enable_callback_tracebacks(flag: bool, /) -> None:
@@ -70,9 +74,15 @@ class Callbacks:
                 f"Error creating {name}: a name has up to {_MAX_NAME_BYTES} bytes, and a function "
                 f"up to {_MAX_ARGUMENTS} arguments, or -1 for any number"
             )
-        # Libraries redefine built-in functions. Their versions would never be called.
-        if kind == "collation" or not self._is_built_in(folded):
-            self.put((kind == "collation", folded, arity), kind, name, arity, call)
+        if kind != "collation" and self._is_built_in(folded):
+            if str(getattr(call, "__module__", "")).startswith(_EQUIVALENT):
+                return
+            if not _quorumlite.can_override(name):
+                if call is not None and not isinstance(call, BuiltinFunctionType):
+                    message = f"{name}() is built in and cannot be overridden: use another name"
+                    warnings.warn(message, RuntimeWarning, stacklevel=3)
+                return
+        self.put((kind == "collation", folded, arity), kind, name, arity, call)
 
     def _is_built_in(self, function: bytes) -> bool:
         if not _built_in:

@@ -6,6 +6,8 @@ use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, Error, Result, ToSql, ffi};
 
+use super::user_defined;
+use crate::runtime::callbacks::Callbacks;
 use crate::runtime::{budget, error, memory};
 
 /// Flags of a function that may appear in DEFAULTs, triggers and views, and runs for each row.
@@ -24,8 +26,13 @@ pub(super) fn define(
     arguments: i32,
     function: fn(&Call<'_>) -> Result<Value>,
 ) -> quorumlite_base::error::Result<()> {
+    let overridable = Callbacks::can_override(name).then(|| name.to_owned());
     conn.create_scalar_function(name, arguments, DETERMINISTIC, move |context| {
-        function(&Call(context))
+        let built_in = || function(&Call(context));
+        match &overridable {
+            Some(name) => user_defined::call_or(name, context, built_in),
+            None => built_in(),
+        }
     })
     .map_err(error::internal)
 }

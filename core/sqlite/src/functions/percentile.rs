@@ -9,8 +9,9 @@ use rusqlite::{Connection, Result, ffi};
 
 use super::calls::{DETERMINISTIC, argument, charge, failure, invalid_argument};
 use super::user_defined::Overridable;
-pub(crate) use crate::runtime::callback_registry::PERCENTILE_FUNCTIONS as NAMES;
 use crate::runtime::{error, memory};
+
+pub(crate) const NAMES: &[&str] = &["median", "percentile", "percentile_cont", "percentile_disc"];
 
 /// How far the fractions of a group's rows may differ.
 const TOLERANCE: f64 = 0.001;

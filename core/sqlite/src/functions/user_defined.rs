@@ -1,4 +1,4 @@
-//! Adapts user-defined functions to rusqlite, and lets them override some built-in aggregates.
+//! Adapts user-defined functions to rusqlite, and lets them override some built-in ones.
 
 use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
@@ -70,6 +70,26 @@ pub(crate) fn to_sql(value: Value) -> SqlValue {
         Value::Text(v) => SqlValue::Text(v),
         Value::Blob(v) => SqlValue::Blob(v),
     }
+}
+
+/// Calls the session's scalar function `name` if there is one, and `built_in` otherwise. Replicas
+/// apply a write with the built-in function, so a write needs both to agree.
+pub(super) fn call_or(
+    name: &str,
+    context: &Context<'_>,
+    built_in: impl FnOnce() -> rusqlite::Result<SqlValue>,
+) -> rusqlite::Result<SqlValue> {
+    let Some(scope) = CallbackScope::current() else { return built_in() };
+    let function = u8::try_from(context.len()).ok().and_then(|n| scope.all.function(name, n));
+    let Some(Body::Scalar { compute, .. }) = function.map(|f| &f.body) else { return built_in() };
+    let value = to_sql(invoke(|| compute(arguments(context)?))?);
+    if scope.purpose != Purpose::SpeculativeWrite {
+        scope.overrode.set(true);
+    } else if built_in().ok().as_ref() != Some(&value) {
+        let what = format!("this {name}(), which differs from the built-in one,");
+        return invoke(|| Err(forbidden_in_write(&what)));
+    }
+    Ok(value)
 }
 
 /// A built-in aggregate that calls the session's function of the same name, if there is one.

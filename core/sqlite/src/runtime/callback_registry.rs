@@ -8,8 +8,23 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::value::Value;
 
 /// Most builds of SQLite lack these, so applications define their own, which take precedence.
-pub(crate) const PERCENTILE_FUNCTIONS: &[&str] =
-    &["median", "percentile", "percentile_cont", "percentile_disc"];
+pub(crate) const OVERRIDABLE: &[&str] = &[
+    "lpad",
+    "md5",
+    "median",
+    "percentile",
+    "percentile_cont",
+    "percentile_disc",
+    "regexp",
+    "repeat",
+    "reverse",
+    "rpad",
+    "sha1",
+    "sha224",
+    "sha256",
+    "sha384",
+    "sha512",
+];
 
 #[derive(Clone, Default)]
 pub struct CallbackRegistry {
@@ -18,7 +33,7 @@ pub struct CallbackRegistry {
     pub collations: Vec<(String, Arc<Compare>)>,
     pub authorizer: Option<Arc<Authorize>>,
     pub progress: Option<(NonZeroU32, Arc<Progress>)>,
-    /// One of `functions` has the name of a percentile function.
+    /// One of `functions` has a name in [`OVERRIDABLE`].
     pub(crate) overrides: bool,
 }
 

@@ -13,7 +13,7 @@ use crate::runtime::callback_registry;
 pub use crate::runtime::callback_registry::{
     Action, Aggregate, Authorization, Body, forbidden_in_write,
 };
-use crate::runtime::callback_registry::{CallbackRegistry, Function, PERCENTILE_FUNCTIONS};
+use crate::runtime::callback_registry::{CallbackRegistry, Function, OVERRIDABLE};
 
 /// User-defined functions, collations, an authorizer and a progress handler, for
 /// `Session::set_callbacks`. They run only on this node.
@@ -28,7 +28,7 @@ use crate::runtime::callback_registry::{CallbackRegistry, Function, PERCENTILE_F
 /// such a read, so the commit is a `Conflict` if a table that it depends on may have been written
 /// meanwhile.
 ///
-/// Built-in names cannot be overridden, except the aggregates `median` and `percentile*`.
+/// Built-in functions take precedence, unless [`Callbacks::can_override`] says otherwise.
 ///
 /// Callbacks run on the node's threads, possibly more often than the result shows, and must not
 /// wait for their own session.
@@ -134,6 +134,12 @@ impl Callbacks {
         self.with(|all| all.progress = Some((instructions, Arc::new(should_continue))))
     }
 
+    /// Whether a user-defined function overrides the built-in one called `name`, such as `regexp`
+    /// or `median`. A write fails with `FORBIDDEN_CALLBACK` if their results may differ.
+    pub fn can_override(name: &str) -> bool {
+        OVERRIDABLE.iter().any(|known| known.eq_ignore_ascii_case(name))
+    }
+
     /// Whether the current statement was cancelled or timed out. Blocking callbacks should poll it.
     pub fn should_stop() -> bool {
         ActiveRead::has_ended()
@@ -146,8 +152,7 @@ impl Callbacks {
 
     fn with_function(self, function: Function) -> Self {
         self.with(|all| {
-            all.overrides |=
-                PERCENTILE_FUNCTIONS.iter().any(|n| n.eq_ignore_ascii_case(&function.name));
+            all.overrides |= Callbacks::can_override(&function.name);
             all.functions.push(function);
         })
     }
