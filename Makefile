@@ -246,7 +246,7 @@ python-leak-test: python-release
 	$(BIN)/python bindings-python/tests/leaks.py 10000 100000
 
 python-suites: python-release
-	$(PIP) aiosqlite dbapi-compliance dirty-equals httpx
+	$(PIP) aiosqlite dbapi-compliance dirty-equals httpx hypothesis sqlite-utils==4.4
 	$(BIN)/python bindings-python/suites/run.py $(SUITES)
 
 FREE_THREADED_PYTHON ?= python3.14t

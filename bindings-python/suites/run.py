@@ -7,7 +7,8 @@ Nothing of theirs is in here. The suites are `cpython`, the running interpreter'
 of three that does not lead; `aiosqlite`, the tests within that package, on `quorumlite.aio`;
 `alchemy` and `alchemy-aio`, the suite for dialects in SQLAlchemy; `alembic`, what Alembic tests on
 SQLite; `sqlmodel`, the examples of SQLModel's documentation; `django`, what Django tests its
-backends with; and `scripts`, sample databases and the migrations of applications (scripts.py).
+backends with; `sqlite-utils`, all tests of that package; and `scripts`, sample databases and the
+migrations of applications (scripts.py).
 What is known to fail stands in a file beside this one, each name below the reason.
 The run fails for a failure that is not listed, and for one that is and passes.
 
@@ -289,6 +290,12 @@ def sqlmodel(folder: Path, word: str, verbose: bool) -> Outcome:
     return run_pytest(folder, arguments, word, verbose, "as_sqlite")
 
 
+def sqlite_utils(folder: Path, word: str, verbose: bool) -> Outcome:
+    """The tests of sqlite-utils, whose version the Makefile pins."""
+    os.chdir(source_of("sqlite_utils", importlib.metadata.version("sqlite-utils")))
+    return run_pytest(folder, ["tests", "--tb=short"], word, verbose, "as_sqlite3")
+
+
 def django(folder: Path, word: str, verbose: bool) -> Outcome:
     """Django's backend tests."""
     version = importlib.metadata.version("django")
@@ -329,6 +336,7 @@ SUITES: dict[str, Callable[[Path, str, bool], Outcome]] = {
     "alembic": alembic,
     "sqlmodel": sqlmodel,
     "django": django,
+    "sqlite-utils": sqlite_utils,
     "scripts": scripts,
 }
 

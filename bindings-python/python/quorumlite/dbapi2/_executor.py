@@ -152,9 +152,7 @@ class Executor:
                 self.lost, self._commit_failed = self.translated(error, interrupts), False
             raise self.translated(error, interrupts) from error.__cause__
         except OverflowError as error:
-            raise OverflowError(
-                f"Python int too large to convert to SQLite INTEGER; {error}"
-            ) from None
+            raise OverflowError("Python int too large to convert to SQLite INTEGER") from error
         except ValueError as error:
             if isinstance(error.__cause__, UnicodeEncodeError):
                 raise error.__cause__ from None
