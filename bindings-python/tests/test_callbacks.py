@@ -94,7 +94,8 @@ def test_callbacks_are_per_connection(db: dbapi2.Connection, node: quorumlite.No
 
 
 def test_builtin_names_keep_their_meaning(db: dbapi2.Connection) -> None:
-    db.create_function("FLOOR", 1, lambda x: x)
+    with pytest.warns(RuntimeWarning, match="cannot be overridden"):
+        db.create_function("FLOOR", 1, lambda x: x)
     assert db.execute("SELECT floor(1.5), twice(1)").fetchone() == (1, 2)
 
 
@@ -360,5 +361,3 @@ def test_a_function_overrides_the_built_in_regexp(tmp_path: Any) -> None:
         assert db.execute("DELETE FROM t WHERE a REGEXP 'b'").rowcount == 1
         with pytest.raises(dbapi2.Error, match="differs from the built-in one"):
             db.execute("DELETE FROM t WHERE a REGEXP 'a'")
-        with pytest.warns(RuntimeWarning, match="cannot be overridden"):
-            db.create_function("lower", 1, lambda text: text.casefold())

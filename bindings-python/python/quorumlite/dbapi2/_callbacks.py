@@ -80,7 +80,7 @@ class Callbacks:
             if not _quorumlite.can_override(name):
                 if call is not None and not isinstance(call, BuiltinFunctionType):
                     message = f"{name}() is built in and cannot be overridden: use another name"
-                    warnings.warn(message, RuntimeWarning, stacklevel=3)
+                    warnings.warn(message, RuntimeWarning, stacklevel=4)
                 return
         self.put((kind == "collation", folded, arity), kind, name, arity, call)
 

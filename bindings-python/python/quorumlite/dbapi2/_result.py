@@ -6,7 +6,7 @@ import contextlib
 import re
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
 
 from .._errors import Error
 from .._standard import standard
@@ -22,13 +22,18 @@ Description: TypeAlias = tuple[tuple[Any, ...], ...]
 Converters: TypeAlias = list[tuple[int, Converter]] | None
 """The position and the converter of each column that has one, if any has."""
 
-# The number of column lists that each cache holds.
-_CACHED = 512
+_Function = TypeVar("_Function", bound=Callable[..., Any])
+
 # In a column's name: AS "when [timestamp]".
 _TYPE = re.compile(r"\[([^]]*)]")
 
 
-@lru_cache(_CACHED)
+def _cached(function: _Function) -> _Function:
+    """Cache the results for 512 column lists. `lru_cache` alone hides the signature from mypy."""
+    return cast("_Function", lru_cache(512)(function))
+
+
+@_cached
 def described(columns: tuple[str, ...], detect_types: int) -> Description:
     """Make the description of PEP 249."""
     names: Sequence[str] = columns
@@ -37,7 +42,7 @@ def described(columns: tuple[str, ...], detect_types: int) -> Description:
     return tuple((name, None, None, None, None, None, None) for name in names)
 
 
-@lru_cache(_CACHED)
+@_cached
 def standard_cursor(description: Description) -> standard.Cursor:
     """Make a cursor of `sqlite3` with this description. `sqlite3.Row` accepts no other kind."""
     columns = ", ".join('0 AS "{}"'.format(name.replace('"', '""')) for name, *_ in description)
@@ -69,7 +74,7 @@ def converters_of(declared: Declared, columns: tuple[str, ...], detect_types: in
     return found or None
 
 
-@lru_cache(_CACHED)
+@_cached
 def _type_names(
     declared: Declared, columns: tuple[str, ...], detect_types: int
 ) -> list[tuple[int, str, str]]:
