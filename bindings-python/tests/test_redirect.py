@@ -142,6 +142,28 @@ def test_run_and_eject(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     assert not Path("app.db.quorumlite").exists()
 
 
+def test_eject_refuses_a_node_that_never_started() -> None:
+    peers = [f"127.0.0.1:{find_free_port()}" for _ in range(3)]
+    with pytest.raises(quorumlite.Error, match="peers"):
+        quorumlite.open("app.db.quorumlite", listen=peers[0], peers=peers, timeout=1)
+    assert "nothing to eject" in call(*TOOL, "eject", "app.db", status=2).stderr
+
+
+def test_eject_keeps_plain_writes_and_wal_mode() -> None:
+    def plain(sql: str) -> object:
+        with closing(sqlite3.connect("app.db")) as db, db:
+            return db.execute(sql).fetchall()
+
+    plain("PRAGMA journal_mode = WAL")
+    plain("CREATE TABLE t(v)")
+    call(*RUN, sys.executable, "-c", INSERT)
+    plain("INSERT INTO t VALUES (2)")
+    assert "not replicated" in call(*TOOL, "eject", "app.db", status=2).stderr
+    assert plain("DELETE FROM t RETURNING v") == [(2,)]
+    call(*TOOL, "eject", "app.db")
+    assert plain("SELECT * FROM t, pragma_journal_mode") == [(1, "wal")]
+
+
 def test_warnings(run_python: RunPython) -> None:
     unused = run_python("import quorumlite; quorumlite.install('app.db')")
     assert "app.db has not been redirected" in unused.stderr

@@ -1,19 +1,19 @@
 //! `quorumlite eject`: turns a redirected database back into a plain SQLite file.
 //!
-//! Nothing is deleted. The data directory moves last, so an interrupted command can be repeated.
+//! Nothing is deleted. The data directory moves last, so it survives an interrupted command.
 
-use std::fs;
-use std::io::{self, Write};
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use quorumlite::host::sync_dir;
-use quorumlite::{BackupOptions, Config, Consistency, ReadOptions, recover_lost_quorum};
+use quorumlite::{BackupOptions, Config, Consistency, ReadOptions, check, recover_lost_quorum};
 use serde_json::json;
 
 use super::paths::{self, DATABASES, with_suffix};
 use super::{invalid, options, unusable};
 use crate::connect::NodeConnection;
-use crate::failure::{Failure, RETRY_LATER};
+use crate::failure::{Failure, RETRY_LATER, print_error};
 
 #[derive(Debug, clap::Args)]
 pub struct EjectArgs {
@@ -28,10 +28,6 @@ pub struct EjectArgs {
 pub fn eject(args: EjectArgs, json: bool) -> Result<(), Failure> {
     let file = paths::resolve(&args.path);
     let dir = paths::directory(&file);
-    if !dir.join("node").is_file() {
-        let message = format!("there is nothing to eject: {} holds no database", dir.display());
-        return Err(invalid(message).into());
-    }
     let kept = export(&file, &dir, args.force).map_err(with_advice)?;
     move_into(&kept, &dir).map_err(|e| unusable(&dir, e))?;
     let (file, kept) = (file.to_string_lossy(), kept.to_string_lossy());
@@ -44,15 +40,25 @@ pub fn eject(args: EjectArgs, json: bool) -> Result<(), Failure> {
 
 /// Replaces `file` with the current data. Returns the folder with the previous file.
 fn export(file: &Path, dir: &Path, force: bool) -> Result<PathBuf, Failure> {
+    // Opening the directory of a failed first start would create or join a cluster.
+    if !dir.join("node").is_file() || check(dir)?.members.is_empty() {
+        let message = format!("there is nothing to eject: {} holds no database", dir.display());
+        return Err(invalid(message).into());
+    }
     let config = if force {
-        recover_lost_quorum(dir)?;
+        let index = recover_lost_quorum(dir)?.last_log_index;
+        print_error(format_args!(
+            "quorumlite: warning: this member has the writes up to log index {index}; \
+             `quorumlite check` on the other members shows whether they have later ones"
+        ));
         Config::new(dir)
     } else {
         let position = paths::listed(DATABASES).iter().position(|listed| listed == file);
         options::config(dir, position.unwrap_or(0))?.keep_role()
     };
     // Without a socket, no other process on this machine can write meanwhile.
-    NodeConnection::open(config.socket(false))?.once(async |node| {
+    // `import_file` refuses a plain file with data that the cluster lacks.
+    NodeConnection::open(config.socket(false).import_file(file))?.once(async |node| {
         let fresh =
             ReadOptions { consistency: Some(Consistency::Linearizable), ..ReadOptions::default() };
         node.query_with("SELECT 1 FROM sqlite_schema LIMIT 1".into(), fresh).await?;
@@ -70,6 +76,7 @@ fn replace(file: &Path, new: &Path) -> io::Result<PathBuf> {
         }
         kept = with_suffix(file, &format!(".ejected-{number}"));
     }
+    keep_wal_mode(file, new)?;
     fs::create_dir(&kept)?;
     if let Ok(previous) = fs::metadata(file) {
         fs::set_permissions(new, previous.permissions())?;
@@ -82,6 +89,22 @@ fn replace(file: &Path, new: &Path) -> io::Result<PathBuf> {
     }
     fs::rename(new, file)?;
     file.parent().map_or(Ok(()), sync_dir).map(|()| kept)
+}
+
+/// WAL mode is stored in two bytes of the header (<https://www.sqlite.org/fileformat.html>, 1.3.3),
+/// and applications may have set it only once.
+fn keep_wal_mode(previous: &Path, new: &Path) -> io::Result<()> {
+    const OFFSET: usize = 18;
+    const WAL: [u8; 2] = [2, 2];
+    let mut header = [0; OFFSET + WAL.len()];
+    let read = File::open(previous).and_then(|mut file| file.read_exact(&mut header));
+    if read.is_err() || !header.ends_with(&WAL) {
+        return Ok(());
+    }
+    let mut new = File::options().write(true).open(new)?;
+    new.seek(SeekFrom::Start(OFFSET as u64))?;
+    new.write_all(&WAL)?;
+    new.sync_all()
 }
 
 fn move_into(folder: &Path, path: &Path) -> io::Result<()> {

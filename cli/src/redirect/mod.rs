@@ -46,7 +46,11 @@ pub async fn open(file: &Path, position: usize, is_connecting: bool) -> Result<S
     create_placeholder(file)?;
     // On a full disk this only causes a needless warning.
     _ = fs::write(paths::marker(file), std::process::id().to_string());
-    let kind = if is_member(position) { "cluster member" } else { "standalone, not replicated" };
+    let kind = match (is_member(position), shared.node().is_owner()) {
+        (true, _) => "cluster member",
+        (false, true) => "standalone, not replicated",
+        (false, false) => "shared with another process",
+    };
     let (file, dir) = (file.display(), dir.display());
     print_error(format_args!("quorumlite: redirected {file} to {dir} ({kind})"));
     Ok(shared)

@@ -76,7 +76,7 @@ impl Monitored {
             self.awaits_redirect = false;
             print_error(format_args!(
                 "quorumlite: warning: {file} has not been redirected: check that the application \
-                 opens this path, with sqlite3, better-sqlite3 or node:sqlite"
+                 opens this path without an error, with sqlite3, better-sqlite3 or node:sqlite"
             ));
         }
         let stamp = file_stamp(&self.file);
