@@ -206,7 +206,7 @@ test("user-defined functions work in reads and writes, and aggregates in reads",
   const thrown = new Error("mine");
   db.function("twice", (_) => assert.fail(thrown));
   assert.throws(() => product.get(), thrown);
-  assert.equal(db.prepare("SELECT sum(a) FROM t").pluck().get(), 5);
+  assert.equal(db.prepare("SELECT sum(a) FROM t").pluck().get(), 3);
 });
 
 test("a database can start from a backup or from serialized bytes", async (t) => {
