@@ -36,6 +36,17 @@ def values(node: quorumlite.Node) -> list[Any]:
     return [v for (v,) in node.query("SELECT v FROM t ORDER BY id")]
 
 
+def test_a_schema_change_with_nothing_to_do_is_never_busy(connect: Connect) -> None:
+    holder, other = connect(), connect(timeout=0)
+    holder.execute("CREATE INDEX i ON t(v)")
+    holder.execute("BEGIN IMMEDIATE")
+    other.execute("CREATE INDEX IF NOT EXISTS i ON t(v)")
+    other.execute("DROP TABLE IF EXISTS missing")
+    for sql in "CREATE INDEX IF NOT EXISTS j ON t(v)", "DROP INDEX IF EXISTS i":
+        with pytest.raises(dbapi2.OperationalError, match="database is locked"):
+            other.execute(sql)
+
+
 def test_only_one_connection_begins_exclusively(node: quorumlite.Node, connect: Connect) -> None:
     first, second = connect(), connect(timeout=0.05)
     first.execute("BEGIN EXCLUSIVE")

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_base::value::Value;
 use quorumlite_cluster::consensus::stopped_maybe_applied;
 use quorumlite_cluster::{ExternalId, WaitLimits};
 use quorumlite_sqlite::callbacks::Callbacks;
@@ -174,6 +176,12 @@ impl LocalSession {
                 Err(error)
                     if callbacks.missing_write_function(&error).is_some()
                         || matches!(error.code(), "BUSY_COMMAND_TOO_LARGE" | "SQL_TOO_LONG") => {}
+                Err(error) if error.code() == "SQLITE_BUSY" => {
+                    return match boxed(self.is_no_op(&all[skipped..])).await {
+                        true => Ok(Some(vec![TransactionResult::of_rows(Rows::default())])),
+                        false => Err(error),
+                    };
+                }
                 written => {
                     let results = written?.into_iter().skip(skipped);
                     return Ok(Some(results.map(TransactionResult::committed).collect()));
@@ -194,6 +202,23 @@ impl LocalSession {
         };
         let options = options.of_transaction(TransactionMode::Immediate);
         Attempts::new(&Backend::Local(node.clone()), options).run(attempt).await.map(Some)
+    }
+
+    /// Whether this is one `CREATE … IF NOT EXISTS` or `DROP … IF EXISTS` with nothing to do.
+    /// SQLite needs no write lock for those, and applications run them at every connect.
+    async fn is_no_op(&self, statements: &[Statement]) -> bool {
+        let [statement] = statements else { return false };
+        if Verb::of(&statement.sql) != Verb::Other || !mentions(&statement.sql, "exists") {
+            return false;
+        }
+        let explain = Statement { sql: format!("EXPLAIN {}", statement.sql), ..statement.clone() };
+        let mut read = self.read_options(self.inner.closing.clone());
+        read.consistency = Some(Consistency::Linearizable);
+        let Ok(program) = self.inner.node.query_with(explain, read).await else { return false };
+        // P2 of the opcode Transaction is 0 for a read (<https://www.sqlite.org/opcode.html>).
+        let opcode = Value::from("Transaction");
+        let mut begins = program.values().iter().filter(|row| row[1] == opcode).peekable();
+        begins.peek().is_some() && begins.all(|row| row[3] == Value::Integer(0))
     }
 
     /// The settings for statements that may enter the log. While a member runs an older build,
