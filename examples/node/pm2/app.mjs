@@ -1,5 +1,6 @@
 // A notes server for pm2's cluster mode: see ecosystem.config.cjs.
 
+import cluster from "node:cluster";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { open } from "quorumlite";
@@ -30,6 +31,8 @@ server.listen(Number(process.env.PORT ?? 3000), "127.0.0.1", () => process.send?
 process.once("SIGINT", () => {
   server.close(async () => {
     await node.close();
-    process.exit();
+    if (!cluster.worker) process.exit();
+    // Disconnecting lets pm2 give its remaining connections to the other workers.
+    cluster.worker.disconnect().once("disconnect", () => process.exit());
   });
 });
