@@ -37,5 +37,6 @@ pub mod status;
 pub mod sync;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod token;
 pub mod value;
 pub mod voter_policy;

@@ -8,7 +8,7 @@
 use quorumlite_base::error::{Error, Result};
 
 /// The newest feature version that this build can apply.
-const NEWEST_FEATURE_VERSION: u32 = 9;
+const NEWEST_FEATURE_VERSION: u32 = 10;
 /// The oldest feature version that this build can apply. Raising it forces older members to upgrade
 /// through an intermediate release.
 const OLDEST_FEATURE_VERSION: u32 = 5;
@@ -22,6 +22,8 @@ pub const FEEDS_FEATURE_VERSION: u32 = 7;
 pub const MAINTENANCE_FEATURE_VERSION: u32 = 8;
 /// Adds connection settings, calls recorded in order, the percentile functions, FTS4 and vector search.
 pub const COMPATIBILITY_FEATURE_VERSION: u32 = 9;
+/// Adds device tokens and outboxes.
+pub const DEVICES_FEATURE_VERSION: u32 = 10;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

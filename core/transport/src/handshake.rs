@@ -129,6 +129,7 @@ pub(super) async fn dial(
         peers_digest: (!reply.peers_digest.is_empty()).then_some(reply.peers_digest),
         instance: reply.instance,
         expects: None,
+        device: None,
     };
     same_cluster(local.cluster_id(), &peer)?;
     check_compatible(local, &peer)?;
@@ -271,6 +272,7 @@ fn check(hello: Hello, address: &str, local: &dyn Local) -> Result<Peer, Error> 
         peers_digest: None,
         instance: hello.instance,
         expects: (!hello.expects.is_empty()).then_some(hello.expects),
+        device: None,
     };
     local.admit(&peer)?;
     check_compatible(local, &peer)?;

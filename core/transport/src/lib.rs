@@ -44,6 +44,7 @@ use futures_util::future::BoxFuture;
 pub use limits::Limits;
 pub use machines::{machines, resolve_service};
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::token::Device;
 pub use security::Security;
 pub use server::Server;
 pub use tls::Tls;
@@ -110,6 +111,8 @@ pub struct Peer {
     pub peers_digest: Option<String>,
     /// The node ID that the peer expected when it dialled, if it sent one.
     pub expects: Option<String>,
+    /// The device that dialled, or `None` if the peer has the cluster's credentials.
+    pub device: Option<Device>,
 }
 
 /// This node's identity. It changes once, when a joining node learns its cluster.

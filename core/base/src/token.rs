@@ -1,0 +1,69 @@
+//! Device tokens, as the transport, the state machine and applications see them.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::SystemTime;
+
+use crate::error::Error;
+
+/// What a device may do with its token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rights {
+    /// Keeps a replica of the whole database.
+    Read,
+    /// Also inserts, updates and deletes rows in any of the application's tables.
+    Write,
+}
+
+impl Rights {
+    /// `"read"` or `"write"`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Rights::Read => "read",
+            Rights::Write => "write",
+        }
+    }
+}
+
+impl fmt::Display for Rights {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl FromStr for Rights {
+    type Err = Error;
+
+    fn from_str(name: &str) -> Result<Self, Error> {
+        match name {
+            "read" => Ok(Rights::Read),
+            "write" => Ok(Rights::Write),
+            _ => Err(Error::config(
+                "CONFIG_TOKEN",
+                format!("rights must be \"read\" or \"write\", not {name:?}"),
+            )),
+        }
+    }
+}
+
+/// A device token that was issued and not revoked. The token itself is not stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TokenInfo {
+    /// The name of the device.
+    pub name: String,
+    /// What the device may do.
+    pub rights: Rights,
+    /// When the token was issued, by the leader's clock.
+    pub issued_at: SystemTime,
+    /// When the token expires or has expired, if ever.
+    pub expires_at: Option<SystemTime>,
+}
+
+/// A caller that has presented a token instead of the cluster's credentials.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Device {
+    /// The token's name.
+    pub name: String,
+    /// The SHA-256 hash of the token's key. It is public: every replica has it.
+    pub key_hash: [u8; 32],
+}
