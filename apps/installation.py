@@ -22,22 +22,28 @@ class Scenario:
     """A program with the header that README.md describes. Subclasses add a package manager."""
 
     def __init__(self, source):
-        def header(key):
-            lines = re.findall(rf"^(?:#|//) {key}: (.+)$", source.read_text(), re.M)
-            return " ".join(lines).split()
-
         language = source.parent.name
         self.source = source
         self.name = f"{language}/{source.stem}"
         self.home = WORK / self.name
-        self.packages = header("packages")
-        [self.database] = header("database") or ["app.db"]
+        self.packages = self.header("packages")
+        [self.database] = self.header("database") or ["app.db"]
         # Under its own name, huey.py would hide the package that it imports.
         self.program = self.home / f"scenario{source.suffix}"
-        self.command = [*(header("command") or [language]), self.program]
+        self.command = [*(self.header("command") or [language]), self.program]
         self.env = {k: v for k, v in os.environ.items() if not re.match("QUORUMLITE_|PYTHON", k)}
         self.env["PATH"] = f"{self.home / self.BIN}{os.pathsep}{os.environ['PATH']}"
         self.env["DO_NOT_TRACK"] = "true"
+
+    def header(self, key):
+        lines = re.findall(rf"^(?:#|//) {key}: (.+)$", self.source.read_text(), re.M)
+        return " ".join(lines).split()
+
+    def launch(self, database, node):
+        """The command and its variables. `node` has the node's, or is None for the original."""
+        if node is None:
+            return self.command, {}
+        return ["quorumlite", "run", "--database", database, "--", *self.command], node
 
     def install(self, options):
         """Installs the packages unless they are cached, and the current program and Quorumlite."""

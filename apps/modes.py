@@ -69,7 +69,6 @@ class Run(contextlib.ExitStack):
         self.folder = scenario.home / "runs" / mode
         self.database = self.folder / "app" / scenario.database
         self.directory = Path(f"{self.database}.quorumlite")
-        self.redirect = ["quorumlite", "run", "--database", self.database, "--"]
         shutil.rmtree(self.folder, ignore_errors=True)
         (self.folder / "app").mkdir(parents=True)
 
@@ -88,10 +87,10 @@ class Run(contextlib.ExitStack):
         self.callback(kill, process)
         return process
 
-    def execute(self, prefix, env, halfway=lambda: None):
+    def execute(self, node, halfway=lambda: None):
         """Runs the program and returns its result. Calls `halfway` when it prints that line."""
-        env = env | {"SCALE": str(self.options.scale)}
-        process = self.start("scenario", prefix + self.scenario.command, env)
+        command, env = self.scenario.launch(self.database, node)
+        process = self.start("scenario", command, env | {"SCALE": str(self.options.scale)})
         deadline = time.monotonic() + self.options.timeout
         output = ""
         with open(self.folder / "scenario.log", errors="replace") as log:
@@ -165,14 +164,14 @@ class Member:
 
 def original(run):
     """Returns the result and the row counts that the other modes expect."""
-    result = run.execute([], {})
+    result = run.execute(None)
     counts = row_counts(content(run.database))
     check(any(rows for _, rows in counts), f"{run.scenario.database} has no rows")
     return result, counts
 
 
 def single(run, expected):
-    result = run.execute(run.redirect, {})
+    result = run.execute({})
     run.compare(result, replica(run.directory), expected)
 
 
@@ -183,7 +182,7 @@ def failover(run, expected):
         member.serve()
         member.catch_up()
     application = Member(run, "n3", run.directory, join=[leader, follower])
-    result = run.execute(run.redirect, application.env, leader.kill_as_leader)
+    result = run.execute(application.env, leader.kill_as_leader)
     check(leader.process.poll() == -signal.SIGKILL, "the leader was not killed")
     at_kill = replica(leader.directory)
 

@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 import installation
+import jvm
 import modes
 
 MODES = {"single": modes.single, "failover": modes.failover}
@@ -45,7 +46,7 @@ def test(scenario, options):
 
 def record(page, scenario, scale, outcomes):
     """Replaces the scenario's row in the table at the end of `page`."""
-    packages = [re.sub(r"==|(?<=.)@", " ", package) for package in scenario.packages]
+    packages = [re.sub(r"==|(?<=.)@|^[^:]+:|:", " ", name).strip() for name in scenario.packages]
     cells = [
         f"[{scenario.name}](../{scenario.source.relative_to(installation.ROOT)})",
         ", ".join(dict.fromkeys([*packages, scenario.runtime()])),
@@ -61,7 +62,9 @@ def record(page, scenario, scale, outcomes):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
-    add("names", nargs="*", help="scenarios (python/huey) or languages (node); default: all")
+    add(
+        "names", nargs="*", help="scenarios (python/huey) or languages (node); default: all but jvm"
+    )
     add("--libraries", type=Path, required=True, help="the folder with the native libraries")
     add("--modes", nargs="*", choices=MODES, default=MODES, help="what to run after the original")
     add("--scale", type=float, default=1, help="multiplies the amount of work; default: 1")
@@ -70,9 +73,10 @@ def main():
     add("--table", type=Path, help="the page in docs/ in which to record the outcomes")
     options = parser.parse_args()
 
+    scenarios = installation.scenarios() + jvm.scenarios()
     selected = []
     for name in options.names or ["python", "node"]:
-        found = [s for s in installation.scenarios() if name in (s.name, s.source.parent.name)]
+        found = [s for s in scenarios if name in (s.name, s.source.parent.name)]
         selected += found or parser.error(f"there is no scenario {name}")
 
     # Unwinding kills the processes of the current run.
