@@ -24,6 +24,7 @@ mod session;
 mod stream;
 mod transaction;
 mod value;
+mod written_tables;
 
 #[cfg(test)]
 mod tests;
@@ -51,5 +52,6 @@ pub use transaction::{
     NativeAttempts, NativeTransaction, NativeTransactionResult, TransactionMode, TransactionOptions,
 };
 pub use value::{ExecuteResult, Params, Rows, Statement, Value};
+pub use written_tables::WrittenTables;
 
 uniffi::setup_scaffolding!();

@@ -22,3 +22,4 @@ pub(crate) use text::{is_parameter, numbered};
 pub use url::{UrlValue, parse_url};
 
 pub use crate::remote::blocking;
+pub use crate::watch::WrittenTables;

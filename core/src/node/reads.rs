@@ -6,7 +6,7 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use super::Node;
 use crate::local::ReadOptions;
 use crate::row_stream::RowStream;
-use crate::watch::Watch;
+use crate::watch::{Watch, WrittenTables, written_tables};
 
 impl Node {
     /// Reads with the node's default consistency.
@@ -68,6 +68,16 @@ impl Node {
     /// As [`Node::query`].
     pub async fn watch(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Watch> {
         Watch::open(&self.backend, &self.dispatcher, Statement::new(sql, params)).await
+    }
+
+    /// For drivers: the tables that any node has written after the log index `after`, or from now on
+    /// without one. It includes this handle's finished writes. With `wait`, it waits until there is
+    /// such a table. Cancel safe.
+    ///
+    /// # Errors
+    /// As [`Node::query`]. The call can be repeated with the same index.
+    pub async fn written_tables(&self, after: Option<u64>, wait: bool) -> Result<WrittenTables> {
+        written_tables(&self.backend, after, wait).await
     }
 
     /// Runs a read on the calling thread, without a runtime, if it needs no waiting: at `none`, at

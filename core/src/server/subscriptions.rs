@@ -16,7 +16,7 @@ use crate::protocol::reply::Body;
 use crate::protocol::subscription_call::Call;
 use crate::protocol::{
     Commits, FetchFeed, Holder, MAX_POLL_MARGIN, NextResult, OpenWatch, ReadFeed, Records, Reply,
-    SubscriptionCall, from_micros, unsupported,
+    SubscriptionCall, WrittenTables, from_micros, unsupported,
 };
 use crate::watch::ServedQuery;
 
@@ -55,6 +55,11 @@ pub(super) async fn handle(
             let query = client.get::<ServedQuery>(watch)?;
             let rows = query.next(number, received, env::now() + wait).await?;
             rows.map(|rows| Body::Rows(rows_to_proto(&rows)))
+        }
+        Call::WrittenTables(find) => {
+            let written = node.written_tables(find.after, find.wait).await?;
+            let tables = written.tables.into_iter().collect();
+            Some(Body::WrittenTables(WrittenTables { index: written.index, tables }))
         }
         Call::Feeds(_) => Some(Body::Records(Records::of(node.feeds().await?))),
         Call::FindFeed(name) => {

@@ -8,7 +8,10 @@ mod dispatcher;
 mod handle;
 mod query;
 mod remote;
+mod tables;
 
 pub(crate) use dispatcher::LazyDispatcher;
 pub use handle::Watch;
 pub(crate) use remote::ServedQuery;
+pub use tables::WrittenTables;
+pub(crate) use tables::written_tables;
