@@ -34,8 +34,10 @@ pub(crate) fn tls(
     }
     // Android's platform verifier would need to be initialized through the JVM.
     if cfg!(target_os = "android") {
-        let files =
-            std::fs::read_dir("/system/etc/security/cacerts").into_iter().flatten().flatten();
+        // From Android 14 on, only the first folder is updated.
+        let folder = std::fs::read_dir("/apex/com.android.conscrypt/cacerts")
+            .or_else(|_| std::fs::read_dir("/system/etc/security/cacerts"));
+        let files = folder.into_iter().flatten().flatten();
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(
             files.filter_map(|file| CertificateDer::from_pem_file(file.path()).ok()),

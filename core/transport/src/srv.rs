@@ -13,10 +13,14 @@ pub fn is_service(address: &str) -> bool {
 #[cfg(feature = "dns-srv")]
 const MAX_NODES: usize = 64;
 
+/// Phones have no /etc/resolv.conf, without which the resolver would query 127.0.0.1.
+const IS_MOBILE: bool = cfg!(any(target_os = "android", target_os = "ios"));
+
 /// The error for a service name that resolves to no nodes.
 pub(super) fn no_nodes_error(service: &str) -> io::Error {
     let reason = match cfg!(feature = "dns-srv") {
         _ if is_local_network(service) => "no member announces itself on the local network",
+        _ if IS_MOBILE => "SRV records are not supported on Android and iOS; use host:port",
         true => "DNS has no SRV records of that name",
         false => "this program was built without quorumlite's feature dns-srv",
     };
@@ -35,6 +39,9 @@ pub(super) async fn nodes(service: &str) -> io::Result<Vec<String>> {
     use domain::resolv::StubResolver;
     use domain::resolv::stub::conf::ResolvConf;
 
+    if IS_MOBILE {
+        return Ok(Vec::new());
+    }
     let invalid =
         |e: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, e.to_string());
     let name: Name<Vec<u8>> = service.parse().map_err(|e| invalid(&e))?;

@@ -106,15 +106,15 @@ pub fn processor_time() -> Duration {
 #[cfg(unix)]
 #[derive(Debug, Clone, Copy)]
 pub struct ProcessorTime {
-    #[cfg(target_os = "linux")]
+    #[cfg(any(target_os = "linux", target_os = "android"))]
     clock: libc::clockid_t,
     #[cfg(target_vendor = "apple")]
     thread: libc::mach_port_t,
-    #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
+    #[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
     since: std::time::Instant,
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(any(target_os = "linux", target_os = "android"))]
 impl ProcessorTime {
     pub fn of_this_thread() -> ProcessorTime {
         let mut clock = 0;
@@ -156,7 +156,7 @@ impl ProcessorTime {
 }
 
 /// Without per-thread CPU clocks, estimates a tenth of the elapsed time.
-#[cfg(not(any(windows, target_os = "linux", target_vendor = "apple")))]
+#[cfg(not(any(windows, target_os = "linux", target_os = "android", target_vendor = "apple")))]
 impl ProcessorTime {
     pub fn of_this_thread() -> ProcessorTime {
         ProcessorTime { since: std::time::Instant::now() }
@@ -169,21 +169,21 @@ impl ProcessorTime {
 
 /// The system's id of the calling thread.
 pub(super) fn id() -> i32 {
-    #[cfg(target_os = "linux")]
+    #[cfg(any(target_os = "linux", target_os = "android"))]
     // SAFETY: no preconditions. (glibc has a function for it only since 2.30.)
     return unsafe { libc::syscall(libc::SYS_gettid) } as i32;
-    #[cfg(not(target_os = "linux"))]
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
     0
 }
 
 /// Waits until the kernel has reaped a joined thread, which counts towards limits until then.
 pub(super) fn wait_for_exit(id: i32) {
-    #[cfg(target_os = "linux")]
+    #[cfg(any(target_os = "linux", target_os = "android"))]
     // SAFETY: signal 0 only asks whether there is such a thread in this process.
     while unsafe { libc::syscall(libc::SYS_tgkill, libc::getpid(), id, 0) } == 0 {
         thread::yield_now();
     }
-    #[cfg(not(target_os = "linux"))]
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
     let _ = id;
 }
 

@@ -128,7 +128,13 @@ fn send(file: &std::fs::File, _: u64, _: u64, waits: bool) -> io::Result<()> {
     if waits { Ok(rustix::fs::fsync(file)?) } else { Ok(()) }
 }
 
-#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
+/// Android kills a process for a system call that its filter does not list. Every version allows this one.
+#[cfg(target_os = "android")]
+fn send(file: &std::fs::File, _: u64, _: u64, waits: bool) -> io::Result<()> {
+    if waits { Ok(rustix::fs::fdatasync(file)?) } else { Ok(()) }
+}
+
+#[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
 fn send(_: &std::fs::File, _: u64, _: u64, _: bool) -> io::Result<()> {
     Ok(())
 }
