@@ -1,0 +1,14 @@
+# The drivers for the JVM (docs/jvm.md), which are the modules of pom.xml. Included by the top-level Makefile.
+
+DRIVERS_POM := -f bindings-uniffi/pom.xml
+
+drivers-build: kotlin-build
+	$(MVN) $(DRIVERS_POM) compile
+
+# DRIVERS_TEST_FLAGS='-pl jdbc -Dquorumlite.seeds=1000' compares more call sequences with sqlite-jdbc.
+drivers-test: kotlin-build
+	$(filter-out -q,$(MVN)) --no-transfer-progress $(DRIVERS_POM) test $(DRIVERS_TEST_FLAGS)
+
+jvm-suites: drivers-build $(STAMPS)/venv
+	$(BIN)/python apps/run.py --libraries $(or $(APPS_LIBRARIES),$(TARGET)/debug) \
+		--table docs/applications.md $(APPS_FLAGS) $(or $(APPS),jvm)
