@@ -31,6 +31,7 @@ VERBS = (
     "transaction",
     "watch",
     "watch_next",
+    "lifecycle",
     "feed",
 )
 FEED_ACTIONS = {"create", "drop", "list", "open", "next", "idle", "ack", "ack_statement"}
@@ -252,6 +253,11 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
         block = _block(raw[verb], prefix)
         calls = [Call(str(block))]
         outcomes = [_outcome(raw, prefix)]
+    elif verb == "lifecycle":
+        if raw[verb] not in ("suspend", "resume"):
+            raise FormatError(f"unknown lifecycle action {raw[verb]!r}")
+        _only(raw, {verb}, "step")
+        calls, outcomes = [Call(raw[verb])], [Outcome()]
     elif verb == "watch_next":
         _only(raw, results | {verb, "error"} if raw[verb] else {verb}, "step")
         calls = [Call(str(raw[verb]))]

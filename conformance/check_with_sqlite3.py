@@ -195,6 +195,8 @@ def reason_to_skip(case: Case, options: set[str]) -> str | None:
     """Why this SQLite cannot run the case."""
     if "sqlite3" in case.skip:
         return case.skip["sqlite3"]
+    if any(step.verb == "lifecycle" for step in case.steps("s_")):
+        return "SQLite cannot be suspended"
     if any(step.verb == "feed" for step in case.steps("s_")):
         return "SQLite has no feeds"
     if case.since and sqlite3.sqlite_version_info < tuple(map(int, case.since.split("."))):

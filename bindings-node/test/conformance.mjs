@@ -19,6 +19,7 @@ const VERBS = [
   "transaction",
   "watch",
   "watch_next",
+  "lifecycle",
   "feed",
 ];
 // How long a step waits for a value that it expects, and for one that it does not.
@@ -87,6 +88,7 @@ function step(raw, prefix) {
       query: [...results, "params"],
       watch: [...results, "params"],
       watch_next: results,
+      lifecycle: [],
       feed: raw.feed === "create" ? ["tables", "snapshot"] : ["rows"],
       session: [...results, "params", "in_transaction"],
       script: ["rows_affected"],
@@ -307,6 +309,10 @@ async function runCall(node, state, step, consistency) {
     } else if (verb === "feed") {
       const arrays = (await FEED_ACTIONS[action]({ node, state, ...step.feed })) ?? [];
       results = [{ rows: { arrays } }];
+    } else if (verb === "lifecycle") {
+      await node[sql]();
+      if (node.status().suspended !== (sql === "suspend")) return "the status differs";
+      results = [{ rows: { arrays: [] } }];
     } else if (verb === "script") {
       const { rowsAffected } = await node.executeScript(sql);
       results = [{ rowsAffected, rows: { columns: [], arrays: [] } }];

@@ -629,6 +629,21 @@ export class Node {
     await this.#admin("reset_clock", callOptions(options, "resetClock"));
   }
 
+  /**
+   * Disconnects from the cluster until `resume`. A leader first transfers leadership. Idempotent.
+   *
+   * Local reads and live queries keep working. Calls that need another node wait until their
+   * timeout, and then fail with `SUSPENDED`. This affects all handles of the node.
+   */
+  async suspend(options?: CallOptions): Promise<void> {
+    await this.#admin("suspend", callOptions(options, "suspend"));
+  }
+
+  /** Ends a suspension. The node reconnects and catches up in the background. Idempotent. */
+  async resume(options?: CallOptions): Promise<void> {
+    await this.#admin("resume", callOptions(options, "resume"));
+  }
+
   #admin(name: string, args: AdminArguments & { signal: AbortSignal | undefined }): Promise<null> {
     return call(args.signal, (cancel) => this.#native.admin(name, args, cancel));
   }

@@ -228,6 +228,7 @@ pub(crate) struct Status {
     pub space_warning: Option<String>,
     pub damage: Option<String>,
     pub page_checksums: bool,
+    pub suspended: bool,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -275,6 +276,7 @@ impl From<quorumlite::Status> for Status {
             space_warning: from.space_warning,
             damage: from.damage,
             page_checksums: from.page_checksums,
+            suspended: from.suspended,
         }
     }
 }
@@ -513,6 +515,7 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("space_warning", self.space_warning)?;
         dict.set_item("damage", self.damage)?;
         dict.set_item("page_checksums", self.page_checksums)?;
+        dict.set_item("suspended", self.suspended)?;
         Ok(dict)
     }
 }

@@ -162,6 +162,10 @@ def run_call(
             differences = [handles.run_watch(step)]
         elif step.verb == "feed":
             differences = [handles.run_feed(step)]
+        elif step.verb == "lifecycle":
+            getattr(node, call.sql)()
+            assert node.status().suspended == (call.sql == "suspend")
+            differences = []
         elif step.verb == "script":
             affected = node.execute_script(call.sql).rows_affected
             expected = step.outcomes[0].rows_affected

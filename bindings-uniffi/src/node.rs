@@ -165,6 +165,15 @@ impl NativeNode {
         detachable(async move { node.transfer_leadership(&node_id, timeout).await }).await
     }
 
+    /// Suspends or resumes the node's connections to its cluster.
+    pub async fn set_suspended(&self, suspended: bool) -> Result<()> {
+        let node = self.node.clone();
+        detachable(
+            async move { if suspended { node.suspend().await } else { node.resume().await } },
+        )
+        .await
+    }
+
     /// Promotes a learner to voter once it has caught up.
     pub async fn promote(&self, node_id: String, timeout: Option<f64>) -> Result<()> {
         let (node, timeout) = (self.node.clone(), seconds("timeout", timeout)?);

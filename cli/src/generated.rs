@@ -279,6 +279,7 @@ pub struct Status {
     pub space_warning: Option<String>,
     pub damage: Option<String>,
     pub page_checksums: bool,
+    pub suspended: bool,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -326,6 +327,7 @@ impl From<quorumlite::Status> for Status {
             space_warning: from.space_warning,
             damage: from.damage,
             page_checksums: from.page_checksums,
+            suspended: from.suspended,
         }
     }
 }

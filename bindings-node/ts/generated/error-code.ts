@@ -89,6 +89,8 @@ export const ErrorCode = {
    * work.
    */
   NOT_A_MEMBER: "NOT_A_MEMBER",
+  /** The call needs another node, and this node was suspended until its timeout. */
+  SUSPENDED: "SUSPENDED",
   /** No address in `join` reached a member in time. */
   JOIN_FAILED: "JOIN_FAILED",
   /**

@@ -401,6 +401,8 @@ export interface Status {
   damage: string | null;
   /** Whether the database's pages have checksums. `VACUUM` adds them to an older database. */
   pageChecksums: boolean;
+  /** Whether the node is suspended. See `Node.suspend`. */
+  suspended: boolean;
 }
 
 /** A member of the cluster. */

@@ -76,6 +76,8 @@ class ErrorCode:
     NOT_A_MEMBER: Final = "NOT_A_MEMBER"
     """This node was removed from its cluster, or has not joined it yet; reads at ``none`` still
     work."""
+    SUSPENDED: Final = "SUSPENDED"
+    """The call needs another node, and this node was suspended until its timeout."""
     JOIN_FAILED: Final = "JOIN_FAILED"
     """No address in ``join`` reached a member in time."""
     PEERS_MISSING: Final = "PEERS_MISSING"

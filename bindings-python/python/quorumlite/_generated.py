@@ -559,6 +559,8 @@ class Status(Record, Ready):
     page_checksums: bool
     """Whether the database's pages have checksums. ``VACUUM`` adds them to an older
     database."""
+    suspended: bool
+    """Whether the node is suspended. See ``Node.suspend``."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -605,6 +607,7 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["space_warning"],
         fields["damage"],
         fields["page_checksums"],
+        fields["suspended"],
     )
 
 

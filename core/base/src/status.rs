@@ -111,6 +111,8 @@ pub struct Status {
     pub damage: Option<String>,
     /// Whether the database's pages have checksums. `VACUUM` adds them to an older database.
     pub page_checksums: bool,
+    /// Whether the node is suspended. See `Node::suspend`.
+    pub suspended: bool,
 }
 
 /// The definition and progress of a change feed.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
+use futures_util::future::OptionFuture;
 use quorumlite_base::address::split_address;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
@@ -89,6 +90,9 @@ pub struct ClusterCore {
     handles: AtomicUsize,
     /// This node's announcement on the local network.
     announcement: Mutex<Option<Announcement>>,
+    announces: bool,
+    /// Keeps calls of `suspend` and `resume` in order.
+    lifecycle: tokio::sync::Mutex<()>,
 }
 
 impl ClusterCore {
@@ -285,6 +289,8 @@ impl ClusterCore {
             stop_servers: CancellationToken::new(),
             handles: AtomicUsize::new(0),
             announcement: Mutex::new(None),
+            announces: config.announce,
+            lifecycle: tokio::sync::Mutex::default(),
         });
 
         // Start before catching up: a runaway command may be what blocks the replay.
@@ -338,6 +344,35 @@ impl ClusterCore {
             Ok(announcement) => *self.announcement.lock() = Some(announcement),
             Err(error) => tracing::warn!(%error, "this node is not announced on the local network"),
         }
+    }
+
+    /// Transfers leadership, and closes all sockets to other nodes until [`ClusterCore::resume`].
+    pub async fn suspend(&self) {
+        let _ordered = self.lifecycle.lock().await;
+        self.consensus.leadership.step_down().await;
+        self.announcement.lock().take();
+        // Both take effect at the first poll, so a cancelled call leaves no mixed state.
+        let server = self.replica.server.as_ref().map(|server| server.set_suspended(true));
+        tokio::join!(self.replica.client.suspend(), OptionFuture::from(server));
+        self.consensus.service.forget_leader();
+    }
+
+    /// Listens again, and contacts the other nodes in the background.
+    pub async fn resume(&self) {
+        let _ordered = self.lifecycle.lock().await;
+        self.replica.client.resume();
+        if let Some(server) = &self.replica.server {
+            server.set_suspended(false).await;
+        }
+        self.peers.poll_soon();
+        if self.announces && self.announcement.lock().is_none() {
+            self.announce().await;
+        }
+    }
+
+    /// Completes once the node is not suspended, or has shut down. Does not keep it alive.
+    pub fn resumed(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.replica.client.resumed()
     }
 
     /// The port on which other nodes connect, or 0.

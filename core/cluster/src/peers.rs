@@ -160,6 +160,7 @@ impl Peers {
         }
         let pong: proto::PingResponse =
             codec::decode(answer.map_err(CallError::into_error)?, "the answer to a ping")?;
+        self.consensus.membership.record_contact(node_id);
         self.note_engine(pong.engine);
         self.replica.record_membership(&pong);
         self.consensus.leadership.note_quarantine(node_id, pong.damaged);
@@ -178,6 +179,7 @@ impl Peers {
 
     pub(crate) fn handle_ping(&self, body: Bytes) -> Result<Bytes> {
         let request: proto::PingRequest = codec::decode(body, "a ping")?;
+        self.consensus.membership.record_contact(&request.node_id);
         let (membership, listed) =
             self.consensus.membership.is_committed_member(&request.node_id, &request.directory);
         let applied = self.consensus.database().applied();

@@ -137,6 +137,9 @@ impl Replica {
 
     /// The error for a cluster without a leader.
     pub(crate) fn no_leader(&self) -> Error {
+        if let Err(suspended) = self.client.check_not_suspended() {
+            return suspended;
+        }
         if let Some(refusal) = self.identity.build_refusal() {
             return refusal;
         }

@@ -36,7 +36,7 @@ impl AdminCommand {
 }
 
 impl Node {
-    /// Calls a membership or repair method by name. Bindings and the command line tool use this, so
+    /// Calls a membership, lifecycle or repair method by name. Bindings and the command line tool use this, so
     /// they need no conversion code for each method. Rust applications call the methods directly.
     ///
     /// # Errors
@@ -69,6 +69,14 @@ async fn run(node: &LocalNode, command: AdminCommand, timeout: Option<Duration>)
         "transfer_leadership" => return membership.transfer_leadership(&node_id, deadline).await,
         "leave" => return membership.leave(force, deadline).await,
         "retry_apply" => return recovery.retry_apply(deadline).await,
+        "suspend" => {
+            core.suspend().await;
+            return Ok(());
+        }
+        "resume" => {
+            core.resume().await;
+            return Ok(());
+        }
         "promote" => membership.change_member(Method::Promote, &node_id, false, deadline).await?,
         "demote" => membership.change_member(Method::Demote, &node_id, force, deadline).await?,
         "remove_member" => {

@@ -4,6 +4,7 @@
 mod admin;
 mod backups;
 mod feeds;
+mod lifecycle;
 mod locks;
 mod members;
 mod reads;

@@ -10,7 +10,7 @@ use futures_util::future::{BoxFuture, Shared};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::sync::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
@@ -34,6 +34,7 @@ struct Pool {
     limits: Limits,
     slots: Mutex<Slots>,
     stop: CancellationToken,
+    suspended: watch::Sender<bool>,
     tasks: TaskTracker,
 }
 
@@ -43,6 +44,15 @@ type Slots = HashMap<(Arc<str>, Lane), Arc<Slot>>;
 /// The pool's entry for one address and lane.
 #[derive(Default)]
 struct Slot(Mutex<SlotState>);
+
+impl Slot {
+    fn reset_backoff(&self) {
+        let mut state = self.0.lock();
+        state.failures = 0;
+        state.last_error.take_if(|error| error.code() == "SUSPENDED");
+        state.skip_backoff.cancel();
+    }
+}
 
 #[derive(Default)]
 struct SlotState {
@@ -90,8 +100,15 @@ impl Client {
     ) -> Client {
         let stop = CancellationToken::new();
         let guard = Arc::new(stop.clone().drop_guard());
-        let pool =
-            Pool { tls, local, limits, slots: Mutex::default(), stop, tasks: TaskTracker::new() };
+        let pool = Pool {
+            tls,
+            local,
+            limits,
+            slots: Mutex::default(),
+            stop,
+            suspended: watch::Sender::default(),
+            tasks: TaskTracker::new(),
+        };
         Client { pool: Arc::new(pool), _stop: guard }
     }
 
@@ -210,9 +227,7 @@ impl Client {
     pub fn reset_backoff(&self, address: &str) {
         let slots = self.pool.slots.lock();
         for (_, slot) in slots.iter().filter(|((known, _), _)| **known == *address) {
-            let mut state = slot.0.lock();
-            state.failures = 0;
-            state.skip_backoff.cancel();
+            slot.reset_backoff();
         }
     }
 
@@ -235,12 +250,48 @@ impl Client {
         let (tls, local) = (self.pool.tls.as_deref(), &*self.pool.local);
         let dialling = dial(address, expect, tls, local, Lane::Control);
         let hello = tokio::select! {
-            () = self.pool.stop.cancelled() => Err(Error::closed()),
+            biased;
+            error = self.pool.interrupted() => Err(error),
             hello = env::timeout_at(deadline(timeout), dialling) => {
                 hello.unwrap_or_else(|_| Err(connect_timeout(address)))
             }
         };
         Ok(hello.map_err(CallError::NotSent)?.peer)
+    }
+
+    /// Closes all connections, and fails calls with `SUSPENDED` until [`Client::resume`]. Takes a
+    /// second at most.
+    pub async fn suspend(&self) {
+        self.pool.suspended.send_replace(true);
+        // A closed tracker still accepts tasks.
+        self.pool.tasks.close();
+        let _ = env::timeout(SHUTDOWN_TIMEOUT, self.pool.tasks.wait()).await;
+    }
+
+    /// Allows connections again, and resets all backoffs.
+    pub fn resume(&self) {
+        self.pool.suspended.send_replace(false);
+        self.pool.slots.lock().values().for_each(|slot| slot.reset_backoff());
+    }
+
+    pub fn is_suspended(&self) -> bool {
+        *self.pool.suspended.borrow()
+    }
+
+    /// # Errors
+    /// `Unavailable` (`SUSPENDED`) while suspended.
+    pub fn check_not_suspended(&self) -> Result<(), Error> {
+        if self.is_suspended() { Err(suspended()) } else { Ok(()) }
+    }
+
+    /// Reports each call of [`Client::suspend`] and [`Client::resume`].
+    pub fn watch_suspended(&self) -> watch::Receiver<bool> {
+        self.pool.suspended.subscribe()
+    }
+
+    /// Completes once the client is not suspended, or has shut down. Does not keep it alive.
+    pub fn resumed(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.pool.until_suspended(false).map(drop)
     }
 
     /// Closes all connections. Calls that wait for answers end as [`CallError::Lost`], those still
@@ -256,6 +307,21 @@ impl Client {
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Pool {
+    /// Waits for that state. Returns false after a shutdown.
+    fn until_suspended(&self, is_suspended: bool) -> impl Future<Output = bool> + Send + use<> {
+        let (mut state, stop) = (self.suspended.subscribe(), self.stop.clone());
+        async move {
+            let reached = state.wait_for(|now| *now == is_suspended);
+            matches!(stop.run_until_cancelled(reached).await, Some(Ok(_)))
+        }
+    }
+
+    /// Waits for a suspension or a shutdown, and returns the error for calls.
+    fn interrupted(&self) -> impl Future<Output = Error> + Send + use<> {
+        self.until_suspended(true)
+            .map(|is_open| if is_open { suspended() } else { Error::closed() })
+    }
+
     /// Returns the connection to `address`, waiting until `deadline`. A new connection sends `expect` in its hello.
     async fn connection(
         self: &Arc<Self>,
@@ -314,7 +380,8 @@ impl Pool {
         let expect = expect.map(str::to_owned);
         env::spawn_tracked(&self.tasks, async move {
             let result = tokio::select! {
-                () = pool.stop.cancelled() => Err(Error::closed()),
+                biased;
+                error = pool.interrupted() => Err(error),
                 result = pool.open(&address, expect.as_deref(), lane, pause) => result,
             };
             {
@@ -354,7 +421,7 @@ impl Pool {
             &self.tasks,
             run(
                 self.limits.clone(),
-                self.stop.clone(),
+                self.interrupted(),
                 address.clone(),
                 calls.clone(),
                 reader,
@@ -369,7 +436,7 @@ impl Pool {
 /// Serves one connection until either side closes it; then every call on it has ended.
 async fn run(
     limits: Limits,
-    stop: CancellationToken,
+    interrupted: impl Future<Output = Error>,
     address: Arc<str>,
     calls: Arc<Calls>,
     mut reader: Reader,
@@ -382,7 +449,7 @@ async fn run(
             Ok(()) => Error::closed(),
             Err(e) => lost(&address, &e),
         },
-        () = stop.cancelled() => Error::closed(),
+        error = interrupted => error,
     };
     // The writer may have been stopped inside a frame: nothing must be written from here on.
     tracing::debug!(%address, %error, "connection closed");
@@ -441,6 +508,14 @@ fn lost(address: &str, reason: impl std::fmt::Display) -> Error {
         ErrorKind::Unavailable,
         "PEER_LOST",
         format!("the connection to {address} was lost ({reason}); try again"),
+    )
+}
+
+fn suspended() -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "SUSPENDED",
+        "this node is suspended and cannot reach its cluster; call resume",
     )
 }
 

@@ -19,6 +19,7 @@ mod client;
 mod connection;
 mod handshake;
 mod limits;
+mod listener;
 pub mod local_network;
 mod machines;
 mod preauth;

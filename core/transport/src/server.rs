@@ -23,6 +23,7 @@ use tracing::Instrument;
 
 use crate::connection::{Outbox, Reader, share, write_loop};
 use crate::handshake::{Established, Rejected, accept, open};
+use crate::listener::Acceptor;
 use crate::unauthenticated::{Permit, Unauthenticated};
 use crate::wire::{Frame, FrameKind};
 use crate::{Handler, Limits, Local, Peer, Tls};
@@ -40,6 +41,7 @@ struct Shared {
     local: Arc<dyn Local>,
     handler: Arc<dyn Handler>,
     limits: Limits,
+    acceptor: Acceptor,
     /// No new connections and no new requests.
     stop: CancellationToken,
     /// Aborts all connections and requests.
@@ -103,6 +105,7 @@ impl Server {
             tls,
             local,
             handler,
+            acceptor: Acceptor::default(),
             stop: kill.child_token(),
             kill: kill.clone(),
             tasks: TaskTracker::new(),
@@ -114,17 +117,11 @@ impl Server {
         });
         let accepting = shared.clone();
         env::spawn_tracked(&shared.tasks, async move {
-            let accepting = &accepting;
-            let stop = &accepting.stop;
-            // The listener is closed with this task.
-            let listener = &listener;
-            let accept =
-                accept_loop(|| listener.accept(), |tcp, address| accepting.serve_new(tcp, address));
-            tokio::select! {
-                () = stop.cancelled() => {}
-                () = accept => {}
-            }
-            listener.stop();
+            let has_peers =
+                || accepting.connections.available_permits() < accepting.limits.max_connections;
+            let serve = |tcp, address| accepting.serve_new(tcp, address);
+            let accept = accepting.acceptor.run(listener, local_addr, has_peers, serve);
+            accepting.stop.run_until_cancelled(accept).await;
         });
         Ok(Server { shared, local_addr, _kill: kill.drop_guard() })
     }
@@ -139,6 +136,12 @@ impl Server {
         self.shared.last_refusal.lock().clone()
     }
 
+    /// Closes the listener and all connections, or listens again at the same address. A failed
+    /// `bind` is retried in the background.
+    pub async fn set_suspended(&self, is_suspended: bool) {
+        self.shared.acceptor.set_suspended(is_suspended).await;
+    }
+
     /// Stops accepting, refuses new requests, waits up to 2 seconds for those in flight and their
     /// responses, then closes everything.
     pub async fn shutdown(&self) {
@@ -149,46 +152,6 @@ impl Server {
             shared.kill.cancel();
             // All tasks now exit promptly, unless a handler blocks its thread.
             let _ = env::timeout(Duration::from_secs(1), shared.tasks.wait()).await;
-        }
-    }
-}
-
-/// Accepts connections forever. Backs off while descriptors or memory are exhausted.
-pub(super) async fn accept_loop<F, S>(
-    mut accept: impl FnMut() -> F,
-    mut serve: impl FnMut(S, SocketAddr),
-) where
-    F: Future<Output = io::Result<(S, SocketAddr)>>,
-{
-    const MIN_PAUSE: Duration = Duration::from_millis(10);
-    const MAX_PAUSE: Duration = Duration::from_secs(1);
-    /// Far below the limit on unauthenticated connections, so each is read before it can be evicted.
-    const ACCEPT_BATCH: usize = 4;
-    let mut pause = MIN_PAUSE;
-    for accepted in 1_usize.. {
-        if accepted % ACCEPT_BATCH == 0 {
-            tokio::task::yield_now().await;
-        }
-        match accept().await {
-            Ok((tcp, address)) => {
-                pause = MIN_PAUSE;
-                serve(tcp, address);
-            }
-            // The peer disconnected before it was accepted.
-            Err(e)
-                if matches!(
-                    e.kind(),
-                    io::ErrorKind::ConnectionAborted
-                        | io::ErrorKind::ConnectionReset
-                        | io::ErrorKind::Interrupted
-                ) => {}
-            Err(error) => {
-                if pause == MIN_PAUSE {
-                    tracing::warn!(%error, "cannot accept connections now; trying again");
-                }
-                env::sleep(pause).await;
-                pause = (pause * 2).min(MAX_PAUSE);
-            }
         }
     }
 }
@@ -216,6 +179,7 @@ impl Shared {
         let hello = self.run_handshake(tcp, address, first_permit);
         let established = tokio::select! {
             () = self.stop.cancelled() => return,
+            () = self.acceptor.until_suspended(true) => return,
             hello = env::timeout(self.limits.hello, hello) => match hello {
                 Ok(Ok(established)) => established,
                 Ok(Err(Rejected::Refused(error))) => return self.refused(address, error),
@@ -258,6 +222,7 @@ impl Shared {
                 ended
             }
             written = &mut writing => Ended::Broken(written.err()),
+            () = self.acceptor.until_suspended(true) => Ended::Broken(None),
         };
         if let Ended::Broken(error) = ended {
             tracing::debug!(%address, error = error.map(tracing::field::display), "connection broken");

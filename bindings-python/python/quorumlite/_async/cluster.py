@@ -52,6 +52,18 @@ class AsyncClusterMethods(Handle[NativeNode]):
         """
         await run(self._native.admin, "transfer_leadership", {"node_id": node_id}, timeout)
 
+    async def suspend(self) -> None:
+        """Disconnect from the cluster until ``resume``. A leader first transfers leadership.
+
+        Local reads and live queries keep working. Calls that need another node wait until their
+        timeout, and then fail with ``SUSPENDED``. This affects all handles of the node. Idempotent.
+        """
+        await run(self._native.admin, "suspend", {}, None)
+
+    async def resume(self) -> None:
+        """End a suspension. The node reconnects and catches up in the background. Idempotent."""
+        await run(self._native.admin, "resume", {}, None)
+
     async def promote(self, node_id: str, *, timeout: float | None = None) -> None:
         """Make a learner a voter once it has caught up, waiting up to ``timeout`` seconds.
 

@@ -51,6 +51,18 @@ class ClusterMethods(Handle[NativeNode]):
         """
         self._native.admin("transfer_leadership", {"node_id": node_id}, timeout).wait()
 
+    def suspend(self) -> None:
+        """Disconnect from the cluster until ``resume``. A leader first transfers leadership.
+
+        Local reads and live queries keep working. Calls that need another node wait until their
+        timeout, and then fail with ``SUSPENDED``. This affects all handles of the node. Idempotent.
+        """
+        self._native.admin("suspend", {}, None).wait()
+
+    def resume(self) -> None:
+        """End a suspension. The node reconnects and catches up in the background. Idempotent."""
+        self._native.admin("resume", {}, None).wait()
+
     def promote(self, node_id: str, *, timeout: float | None = None) -> None:
         """Make a learner a voter once it has caught up, waiting up to ``timeout`` seconds.
 

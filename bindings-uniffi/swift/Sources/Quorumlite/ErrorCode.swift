@@ -71,6 +71,8 @@ public enum ErrorCode {
     /// This node was removed from its cluster, or has not joined it yet; reads at `none` still
     /// work.
     public static let `notAMember` = "NOT_A_MEMBER"
+    /// The call needs another node, and this node was suspended until its timeout.
+    public static let `suspended` = "SUSPENDED"
     /// No address in `join` reached a member in time.
     public static let `joinFailed` = "JOIN_FAILED"
     /// The cluster could not be bootstrapped because some nodes in `peers` did not connect in

@@ -555,6 +555,8 @@ public struct Status: Sendable, Hashable {
     public let damage: String?
     /// Whether the database's pages have checksums. `VACUUM` adds them to an older database.
     public let pageChecksums: Bool
+    /// Whether the node is suspended. See `Node.suspend`.
+    public let suspended: Bool
 }
 
 extension Status {
@@ -601,6 +603,7 @@ extension Status {
         spaceWarning = native.spaceWarning
         damage = native.damage
         pageChecksums = native.pageChecksums
+        suspended = native.suspended
     }
 }
 

@@ -454,6 +454,19 @@ public final class Node: Sendable {
         }
     }
 
+    /// Disconnects from the cluster until `resume`. A leader first transfers leadership. Idempotent.
+    ///
+    /// Local reads and live queries keep working. Calls that need another node wait until their
+    /// timeout, and then fail with `SUSPENDED`. This affects all handles of the node.
+    public func suspend() async throws {
+        try await detachable { [native] in try await native.setSuspended(suspended: true) }
+    }
+
+    /// Ends a suspension. The node reconnects and catches up in the background. Idempotent.
+    public func resume() async throws {
+        try await detachable { [native] in try await native.setSuspended(suspended: false) }
+    }
+
     /// Promotes a learner to voter once it has caught up.
     public func promote(_ nodeId: String, timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in

@@ -133,7 +133,7 @@ struct Step {
     init(_ raw: Any, _ prefix: String) throws {
         let verbs = [
             "execute", "execute_batch", "query", "session", "script", "transaction",
-            "watch", "watch_next", "feed",
+            "watch", "watch_next", "lifecycle", "feed",
         ]
         let given = (raw as? [String: Any]).map { t in verbs.filter { t[$0] != nil } } ?? []
         guard given.count == 1 else { throw FormatError("a step has one verb, not \(given)") }
@@ -169,6 +169,7 @@ struct Step {
                 switch verb {
                 case "execute": results + counts + ["params"]
                 case "session": results + ["params", "in_transaction"]
+                case "lifecycle": [String]()
                 case "script": ["rows_affected"]
                 case "feed": ["rows", "tables", "snapshot"]
                 default: results + ["params"]

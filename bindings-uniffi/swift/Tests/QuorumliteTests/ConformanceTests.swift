@@ -117,6 +117,10 @@ final class ConformanceTests: NodeTestCase {
             case "script":
                 let affected = try await node.executeScript(call.sql).rowsAffected
                 results = [(Rows(columns: [], values: []), affected, nil)]
+            case "lifecycle":
+                let suspends = call.sql == "suspend"
+                if suspends { try await node.suspend() } else { try await node.resume() }
+                return try node.status().suspended == suspends ? nil : "the status differs"
             case "transaction":
                 let rows = try await node.transaction { tx in
                     try await self.runActions(step.actions, in: tx)

@@ -148,6 +148,10 @@ bugs! {
     TruncateDamagedLog,
     /// A quarantined replica fetches no pages.
     NeverRepair,
+    /// A member sends uncommitted entries to dial-out replicas.
+    ServeUncommitted,
+    /// The cluster ignores an outbox's last sequence number.
+    ForgetOutboxSequence,
 }
 
 impl InjectedBug {

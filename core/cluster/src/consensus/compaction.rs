@@ -105,6 +105,7 @@ impl CompactionTask {
         let configured = self.max_log_bytes;
         let (mut idle, mut purges) = (false, Purges::default());
         loop {
+            let is_parked = idle && self.client.is_suspended();
             tokio::select! {
                 biased;
                 _ = stop.changed() => return,
@@ -125,7 +126,8 @@ impl CompactionTask {
                     idle = false;
                     next_check = next_check.min(env::now() + CHECKPOINT_INTERVAL);
                 }
-                () = env::sleep_until(next_check) => {
+                () = self.client.resumed(), if is_parked => {}
+                () = env::sleep_until(next_check), if !is_parked => {
                     if let Err(e) = self.database.check_files() {
                         self.log.set_failed(&io::Error::other(e));
                     }

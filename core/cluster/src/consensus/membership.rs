@@ -175,6 +175,11 @@ impl RaftMembership {
         self.addresses.forget(&NodeId::from(node_id), address);
     }
 
+    /// Records a ping or its response from a member, so that Raft dials it again.
+    pub(crate) fn record_contact(&self, node_id: &str) {
+        self.addresses.absences.record_contact(node_id);
+    }
+
     /// The membership that a change can be based on.
     pub async fn current_membership(&self) -> Result<CurrentMembership> {
         let feature_version = self.feature_version();

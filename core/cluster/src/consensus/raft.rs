@@ -216,6 +216,7 @@ impl Consensus {
             raft: raft.inner.clone(),
             freshness: freshness.clone(),
             contact: service.contacts(),
+            suspended: client.watch_suspended(),
         };
         tasks.spawn(failure.clone().guard("the tick timer", timer.run()));
         if !fresh {

@@ -29,6 +29,7 @@ pub(super) struct TickTimer {
     pub(super) freshness: Arc<Freshness>,
     /// The time of the last message from a leader.
     pub(super) contact: watch::Receiver<Option<Instant>>,
+    pub(super) suspended: watch::Receiver<bool>,
 }
 
 /// What the timer does in the node's current state.
@@ -60,14 +61,19 @@ impl TickTimer {
     /// Runs until Raft stops.
     pub(super) async fn run(self) {
         let mut server = self.raft.server_metrics();
+        let mut suspended = self.suspended.clone();
         loop {
             let mode = Mode::of(&server.borrow_and_update());
-            self.raft.runtime_config().tick(mode == Mode::Elect);
+            // A leader without a successor keeps its timer, because it may be the only voter.
+            let is_parked =
+                *suspended.borrow_and_update() && matches!(mode, Mode::Follow | Mode::Elect);
+            self.raft.runtime_config().tick(mode == Mode::Elect && !is_parked);
             self.note_freshness();
             tokio::select! {
                 biased;
                 changed = server.changed() => if changed.is_err() { return },
-                () = self.run_mode(mode) => return,
+                Ok(()) = suspended.changed() => {}
+                () = self.run_mode(mode), if !is_parked => return,
             }
         }
     }

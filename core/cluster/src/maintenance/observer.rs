@@ -235,11 +235,13 @@ pub(crate) fn start_polling(observer: &Arc<Observer>) {
             observer.peers.poll_all().await;
             observer.observe();
             observer.peers.compare_clocks();
+            let resumed = observer.replica.client.resumed();
             drop(observer);
             tokio::select! {
                 () = env::sleep(env::coalesced_delay(INTERVAL)) => {}
                 () = wake.notified() => env::sleep(DEBOUNCE).await,
             }
+            resumed.await;
         }
     };
     env::spawn(task.in_current_span());

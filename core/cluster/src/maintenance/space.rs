@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 use quorumlite_base::env;
 use quorumlite_base::env::{InjectedBug, blocking};
 use tracing::Instrument;
@@ -98,11 +100,15 @@ pub(crate) fn start(recovery: &Arc<ApplyRecovery>, quota: Option<u64>) {
             }
             recovery.compare_space().await;
             recovery.observer.observe();
+            // The only voter can write while it is suspended.
+            let is_leader = recovery.consensus.leadership.is_leader();
+            let resumed =
+                OptionFuture::from((!is_leader).then(|| recovery.replica.client.resumed()));
             drop(recovery);
             tokio::select! {
                 biased;
                 () = wake.notified() => env::sleep(DEBOUNCE).await,
-                () = env::sleep(env::coalesced_delay(INTERVAL)) => {}
+                _ = env::sleep(env::coalesced_delay(INTERVAL)).then(|()| resumed) => {}
             }
         }
     };

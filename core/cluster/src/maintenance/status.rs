@@ -125,6 +125,7 @@ impl Reporter {
             damage: self.replica_check.damage(),
             // The file format.
             page_checksums: self.consensus.database().has_checksums(),
+            suspended: self.replica.client.is_suspended(),
         }
     }
 

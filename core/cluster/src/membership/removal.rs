@@ -25,8 +25,10 @@ pub(crate) fn start(service: &Arc<MembershipService>) {
             {
                 service.peers.poll_membership().await;
             }
+            let resumed = service.replica.client.resumed();
             drop(service);
             env::sleep(POLL_INTERVAL).await;
+            resumed.await;
         }
     });
 }

@@ -49,6 +49,7 @@ impl Failover {
         let Some((leader, address)) = self.consensus.leadership.leader_address() else { return };
         if leader != peer.node_id
             || leader == self.replica.node_id()
+            || self.replica.client.is_suspended()
             || self.probing.swap(true, Ordering::AcqRel)
         {
             return;

@@ -90,6 +90,8 @@ pub(crate) struct Status {
     pub damage: Option<String>,
     #[prost(bool, tag = "20294497")]
     pub page_checksums: bool,
+    #[prost(bool, tag = "25078159")]
+    pub suspended: bool,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -137,6 +139,7 @@ impl From<quorumlite_base::status::Status> for Status {
             space_warning: from.space_warning,
             damage: from.damage,
             page_checksums: from.page_checksums,
+            suspended: from.suspended,
         }
     }
 }
@@ -310,6 +313,7 @@ impl From<Status> for quorumlite_base::status::Status {
             space_warning: from.space_warning,
             damage: from.damage,
             page_checksums: from.page_checksums,
+            suspended: from.suspended,
         }
     }
 }

@@ -39,6 +39,7 @@ struct RawStep {
     script: Option<String>,
     transaction: Option<Vec<Action>>,
     watch: Option<String>,
+    lifecycle: Option<String>,
     watch_next: Option<bool>,
     feed: Option<FeedAction>,
     tables: Option<Vec<String>>,
@@ -141,6 +142,8 @@ pub enum Call {
     Session(Statement),
     Script(String),
     Transaction(Vec<Action>),
+    /// Whether to suspend the node or resume it.
+    Suspend(bool),
     Watch(Statement),
     /// Whether a result must arrive.
     WatchNext(bool),
@@ -222,6 +225,7 @@ impl Step {
             Call::Session(s) => format!("session: {}", s.sql),
             Call::Script(text) => format!("script: {text}"),
             Call::Transaction(actions) => format!("transaction: {actions:?}"),
+            Call::Suspend(suspends) => format!("suspend: {suspends}"),
             Call::Watch(s) => format!("watch: {}", s.sql),
             Call::WatchNext(arrives) => format!("watch_next: {arrives}"),
             Call::Feed(call) => format!("feed: {:?}", call.action),
@@ -341,13 +345,17 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
     Ok(Step { call, outcomes, error: raw.error.clone(), in_transaction: None })
 }
 
-/// The call, if the step uses a live query or a feed.
+/// The call, if the step uses a live query or a feed, or suspends the node.
 fn subscription_call(raw: &RawStep, prefix: &str) -> Result<Option<Call>, String> {
     if (raw.tables.is_some() || raw.snapshot.is_some()) && raw.feed != Some(FeedAction::Create) {
         return Err("only the creation of a feed takes tables and snapshot".into());
     }
     Ok(Some(match (&raw.watch, raw.watch_next, raw.feed) {
-        (None, None, None) => return Ok(None),
+        (None, None, None) => match raw.lifecycle.as_deref() {
+            None => return Ok(None),
+            Some(action @ ("suspend" | "resume")) => Call::Suspend(action == "suspend"),
+            Some(action) => return Err(format!("unknown lifecycle action {action:?}")),
+        },
         (Some(sql), None, None) => Call::Watch(statement(sql, &raw.params, prefix)?),
         (None, Some(arrives), None) if raw.params.is_none() => Call::WatchNext(arrives),
         (None, None, Some(action)) if raw.params.is_none() => {

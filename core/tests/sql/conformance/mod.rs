@@ -68,6 +68,11 @@ async fn run_step(
             .transaction(|tx| async move { run_actions(&tx, actions).await })
             .await
             .map(|rows| step.outcomes[0].rows_difference(&rows)),
+        Call::Suspend(suspends) => {
+            let done = if *suspends { node.suspend().await } else { node.resume().await };
+            done.and_then(|()| node.status())
+                .map(|status| (status.suspended != *suspends).then(|| "the status differs".into()))
+        }
         Call::Watch(statement) => subscriptions.watch(node, statement, &step.outcomes[0]).await,
         Call::WatchNext(arrives) => subscriptions.watch_next(*arrives, &step.outcomes[0]).await,
         Call::Feed(call) => subscriptions.feed(node, call, &step.outcomes[0]).await,

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use quorumlite_base::testing::free_address;
 
-use super::super::server::accept_loop;
+use super::super::listener::accept_loop;
 use super::*;
 
 /// A server whose port no other test takes while it restarts.

@@ -6,11 +6,15 @@ use std::sync::Arc;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::sync::RwLock;
 
+use super::absence::Absences;
 use crate::consensus::types::{NodeId, SharedInfo};
 
 /// The latest known address of every member.
 #[derive(Clone, Default)]
-pub struct Addresses(Arc<RwLock<HashMap<NodeId, MemberAddress>>>);
+pub struct Addresses {
+    known: Arc<RwLock<HashMap<NodeId, MemberAddress>>>,
+    pub(crate) absences: Absences,
+}
 
 #[derive(Default)]
 struct MemberAddress {
@@ -24,7 +28,7 @@ struct MemberAddress {
 impl Addresses {
     /// Takes over the addresses of a membership.
     pub(crate) fn update<'a>(&self, members: impl Iterator<Item = (&'a NodeId, &'a SharedInfo)>) {
-        let mut all = self.0.write();
+        let mut all = self.known.write();
         for (id, info) in members {
             let known = all.entry(id.clone()).or_default();
             if known.listed != info.address {
@@ -41,17 +45,21 @@ impl Addresses {
         let id = NodeId::from(node_id);
         let is_new =
             |known: &MemberAddress| known.announced.as_deref().unwrap_or(&known.listed) != address;
-        if self.0.read().get(&id).is_none_or(is_new) && !InjectedBug::IgnoreNewAddress.is_active() {
+        if self.known.read().get(&id).is_none_or(is_new)
+            && !InjectedBug::IgnoreNewAddress.is_active()
+        {
             tracing::info!(node_id, address, "a member has moved");
-            self.0.write().entry(id).or_default().announced = Some(address.to_owned());
+            self.known.write().entry(id).or_default().announced = Some(address.to_owned());
         }
+        self.absences.record_contact(node_id);
     }
 
-    /// Discards an announced address that is unreachable, until it is announced again.
+    /// Records that `address` is unreachable. An announced one is discarded until it is announced again.
     pub(crate) fn forget(&self, id: &NodeId, address: &str) {
+        self.absences.record_failure(id.as_str());
         let is_announced = |known: &MemberAddress| known.announced.as_deref() == Some(address);
-        if self.0.read().get(id).is_some_and(is_announced)
-            && let Some(known) = self.0.write().get_mut(id)
+        if self.known.read().get(id).is_some_and(is_announced)
+            && let Some(known) = self.known.write().get_mut(id)
             && is_announced(known)
         {
             known.announced = None;
@@ -60,7 +68,7 @@ impl Addresses {
 
     /// The address of `id`, if known.
     pub fn get(&self, id: &NodeId) -> Option<String> {
-        let all = self.0.read();
+        let all = self.known.read();
         let known = all.get(id)?;
         let address = known.announced.as_ref().unwrap_or(&known.listed);
         (!address.is_empty()).then(|| address.clone())

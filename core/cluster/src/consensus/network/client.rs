@@ -15,6 +15,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use quorumlite_base::env;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::error::Result;
@@ -49,6 +50,9 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The backoff range after a follower rejects an append.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
+
+/// How long a stream waits for an absent member. Raft purges no entries that a stream may still send.
+const ABSENT_WAIT: Duration = Duration::from_secs(2);
 
 /// Makes the connections to other nodes.
 #[derive(Clone)]
@@ -118,6 +122,22 @@ type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 impl PeerNetwork {
     fn address(&self) -> String {
         self.addresses.get(&self.target).unwrap_or_else(|| self.fallback.clone())
+    }
+
+    fn is_absent(&self) -> bool {
+        self.addresses.absences.is_absent(self.target.as_str())
+            && !self.client.is_connected(&self.address(), Lane::Control)
+    }
+
+    /// Whether to dial the member. Entries and snapshots wait briefly for an absent one, because
+    /// Raft retries them at once.
+    async fn is_present(&self) -> bool {
+        if !self.is_absent() {
+            return true;
+        }
+        let returned = self.addresses.absences.wait_for_return(self.target.as_str());
+        self.lane != Lane::Control
+            && env::timeout(env::coalesced_delay(ABSENT_WAIT), returned).await.is_ok()
     }
 
     async fn post(
@@ -398,8 +418,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let pipeline =
-            Pipeline { network: self, input, input_ended: false, in_flight: VecDeque::new() };
+        let network = &*self;
+        let pipeline = Pipeline { network, input, input_ended: false, in_flight: VecDeque::new() };
         let results = futures_util::stream::unfold(Some(pipeline), |state| async move {
             let mut pipeline = state?;
             let (result, proceed) = pipeline.next().await?;
@@ -407,7 +427,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             Some((result, proceed.then_some(pipeline)))
         });
         let results: BoxStream<'s, _> = Box::pin(results);
-        Box::pin(async move { Ok(results) })
+        Box::pin(async move {
+            match network.is_present().await {
+                true => Ok(results),
+                false => Err(RPCError::Unreachable(Unreachable::from_string("it is absent"))),
+            }
+        })
     }
 
     async fn vote(
@@ -433,13 +458,23 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let address = self.address();
-        let target = self.target.as_str();
+        let sending = async {
+            while !self.is_present().await {}
+            let (address, target) = (self.address(), self.target.as_str());
+            send::send(
+                &self.client,
+                &self.transfers,
+                &address,
+                target,
+                self.directory,
+                &vote,
+                snapshot,
+            )
+            .await
+        };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = send::send(&self.client, &self.transfers, &address, target, self.directory, &vote, snapshot) => {
-                sent.map(SnapshotResponse::new).map_err(|e| rpc_error(e).into())
-            }
+            sent = sending => sent.map(SnapshotResponse::new).map_err(|e| rpc_error(e).into()),
         }
     }
 

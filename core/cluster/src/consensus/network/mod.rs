@@ -1,5 +1,6 @@
 //! Raft RPCs between nodes.
 
+mod absence;
 pub(super) mod addresses;
 pub(super) mod client;
 pub(super) mod service;

@@ -509,6 +509,8 @@ public data class Status(
     val damage: String?,
     /** Whether the database's pages have checksums. `VACUUM` adds them to an older database. */
     val pageChecksums: Boolean,
+    /** Whether the node is suspended. See `Node.suspend`. */
+    val suspended: Boolean,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -554,6 +556,7 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     spaceWarning = spaceWarning,
     damage = damage,
     pageChecksums = pageChecksums,
+    suspended = suspended,
 )
 
 /** A member of the cluster. */

@@ -570,6 +570,23 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         detachable { native.transferLeadership(id, seconds) }
     }
 
+    /**
+     * Disconnects from the cluster until [resume]. A leader first transfers leadership. Idempotent.
+     *
+     * Local reads and live queries keep working. Calls that need another node wait until their
+     * timeout, and then fail with `SUSPENDED`. This affects all handles of the node.
+     */
+    public suspend fun suspend() {
+        val native = open()
+        detachable { native.setSuspended(true) }
+    }
+
+    /** Ends a suspension. The node reconnects and catches up in the background. Idempotent. */
+    public suspend fun resume() {
+        val native = open()
+        detachable { native.setSuspended(false) }
+    }
+
     /** Promotes a learner to voter once it has caught up. */
     public suspend fun promote(nodeId: String, timeout: Duration? = null) {
         val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")

@@ -10,7 +10,7 @@ import org.tomlj.TomlTable
 
 private val RUNNERS = setOf("sqlite3", "python", "rust", "node", "kotlin", "swift")
 private val KINDS = setOf("Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config")
-private val VERBS = setOf("execute", "execute_batch", "query", "session", "script", "transaction", "watch", "watch_next", "feed")
+private val VERBS = setOf("execute", "execute_batch", "query", "session", "script", "transaction", "watch", "watch_next", "lifecycle", "feed")
 private val ROWS = setOf("columns", "rows")
 private val COUNTS = setOf("rows_affected", "last_insert_rowid")
 
@@ -136,6 +136,7 @@ private fun step(raw: TomlTable, prefix: String): Step {
             when (verb) {
                 "execute" -> ROWS + COUNTS + "params"
                 "session" -> ROWS + "params" + "in_transaction"
+                "lifecycle" -> emptySet()
                 "script" -> setOf("rows_affected")
                 "feed" -> setOf("rows", "tables", "snapshot")
                 else -> ROWS + "params"

@@ -131,6 +131,11 @@ private suspend fun callDifference(node: Node, handles: Handles, step: Step, lev
                     val affected = node.executeScript(step.calls.single().sql).rowsAffected
                     listOf(ExecuteResult(affected, 0, 0, Rows(emptyList(), emptyList())))
                 }
+                "lifecycle" -> {
+                    val suspends = step.calls.single().sql == "suspend"
+                    if (suspends) node.suspend() else node.resume()
+                    return if (node.status().suspended == suspends) null else "the status differs"
+                }
                 "transaction" -> {
                     val rows = node.transaction { tx -> runBlock(tx, step.block) }
                     listOf(ExecuteResult(0, 0, 0, rows))
