@@ -21,6 +21,7 @@ public class Migration private constructor(
     internal val work: (suspend (Transaction) -> Unit)?,
 ) {
     /** A migration that runs an SQL script. */
+    @JvmOverloads
     public constructor(version: Long, name: String, sql: String, foreignKeysOff: Boolean = false) :
         this(version, name, foreignKeysOff, sql, null)
 

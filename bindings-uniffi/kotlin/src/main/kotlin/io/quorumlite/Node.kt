@@ -25,7 +25,7 @@ import kotlinx.coroutines.flow.Flow
 public class Node internal constructor(private val native: NativeNode) : AutoCloseable {
     private val closing = AtomicBoolean()
 
-    private fun open(): NativeNode {
+    internal fun open(): NativeNode {
         if (closing.get()) throw closedError()
         return native
     }
@@ -118,7 +118,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         key: String? = null,
     ): QueuedWrite = enqueue(Statement(sql, params), timeout, key)
 
-    private suspend fun enqueue(s: Statement, timeout: Duration?, key: String?): QueuedWrite {
+    internal suspend fun enqueue(s: Statement, timeout: Duration?, key: String?): QueuedWrite {
         val (statement, seconds) = statement(s) to seconds(timeout, "timeout")
         val checked = key?.let { text(it, "key") }
         val native = open()

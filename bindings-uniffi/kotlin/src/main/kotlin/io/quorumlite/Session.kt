@@ -40,7 +40,7 @@ public class Session internal constructor(private val native: NativeSession) : A
     public suspend fun execute(sql: String, params: Map<String, Any?>): TransactionResult =
         execute(Statement(sql, params))
 
-    private suspend fun execute(s: Statement): TransactionResult {
+    internal suspend fun execute(s: Statement): TransactionResult {
         val statement = statement(s)
         val native = open()
         return cancellable { native.execute(statement, it)?.let(::TransactionResult) }

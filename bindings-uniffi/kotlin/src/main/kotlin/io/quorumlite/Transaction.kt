@@ -64,7 +64,7 @@ public class Transaction internal constructor(private val native: NativeTransact
     public fun queryStream(sql: String, params: Map<String, Any?>): Flow<Row> =
         queryStream(Statement(sql, params))
 
-    private fun queryStream(s: Statement): Flow<Row> {
+    internal fun queryStream(s: Statement): Flow<Row> {
         val statement = statement(s)
         return rowFlow { native.queryStream(statement, it) }
     }

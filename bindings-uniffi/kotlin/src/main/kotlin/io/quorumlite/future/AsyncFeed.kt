@@ -2,6 +2,7 @@ package io.quorumlite.future
 
 import io.quorumlite.Commit
 import io.quorumlite.Feed
+import java.time.Duration
 import java.util.concurrent.CompletableFuture
 import java.util.concurrent.atomic.AtomicBoolean
 import java.util.function.Consumer
@@ -24,6 +25,11 @@ public class AsyncFeed internal constructor(private val feed: Feed, private val 
             feed.use { it.commits().deliverTo(listener) }
         }
 
+    /** Returns the next commit, or null after [timeout] or [close]. Cancelling the future closes this consumer. */
+    @JvmOverloads
+    public fun next(timeout: Duration? = null): CompletableFuture<Commit?> =
+        calls.promise<Commit?>(abandoned = { feed.close() }) { feed.next(timeout.toKotlin()) }
+
     /** Durably acknowledges all commits up to [position]: see [Feed.ack]. */
     public fun ack(position: Long): CompletableFuture<Void?> = calls.completion { feed.ack(position) }
 
@@ -32,6 +38,9 @@ public class AsyncFeed internal constructor(private val feed: Feed, private val 
 
     /** Whether this consumer is closed. */
     public val isClosed: Boolean get() = feed.isClosed
+
+    /** Closes this consumer, and waits until another can take over: see [Feed.shutdown]. */
+    public fun shutdown(): CompletableFuture<Void?> = calls.completion { feed.shutdown() }
 
     /** Closes this consumer without blocking. The feed keeps recording. Idempotent. */
     override fun close(): Unit = feed.close()

@@ -1,26 +1,37 @@
 package io.quorumlite.future
 
 import io.quorumlite.BackupSummary
+import io.quorumlite.CheckReport
 import io.quorumlite.Config
+import io.quorumlite.ContentHash
+import io.quorumlite.Event
 import io.quorumlite.ExecuteResult
 import io.quorumlite.FeedInfo
+import io.quorumlite.LockHolder
+import io.quorumlite.LogLevel
+import io.quorumlite.LogRecord
 import io.quorumlite.Member
+import io.quorumlite.Migration
 import io.quorumlite.MigrationReport
 import io.quorumlite.Node
 import io.quorumlite.Quorumlite
+import io.quorumlite.Recovery
 import io.quorumlite.Row
 import io.quorumlite.Rows
 import io.quorumlite.ScriptSummary
 import io.quorumlite.Statement
 import io.quorumlite.Status
+import java.io.InputStream
+import java.io.OutputStream
+import java.time.Duration
 import java.util.concurrent.CompletableFuture
 import java.util.concurrent.CompletionStage
 import java.util.function.Consumer
 import java.util.function.Function
 import kotlinx.coroutines.CoroutineStart
+import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.withContext
-import kotlinx.coroutines.yield
 
 /**
  * The Java API of [Node], with a [CompletableFuture] for each suspending call.
@@ -28,7 +39,7 @@ import kotlinx.coroutines.yield
  * Futures fail with [io.quorumlite.QuorumliteException] or [IllegalArgumentException]. `cancel` and
  * `orTimeout` stop a read, but **cancelled does not mean not written**. Cancelling a derived future
  * (`thenApply`) does not affect the call. Concurrent calls are unordered. A chained stage may block
- * on another future.
+ * on another future. A null or omitted duration has the same default as in [Node].
  *
  * @property node the underlying Kotlin node.
  */
@@ -50,7 +61,27 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     ): CompletableFuture<List<ExecuteResult>> = calls.promise { node.executeBatch(statements, options.timeout, options.key) }
 
     /** Runs an SQL script: see [Node.executeScript]. */
-    public fun executeScript(script: String): CompletableFuture<ScriptSummary> = calls.promise { node.executeScript(script) }
+    @JvmOverloads
+    public fun executeScript(script: String, timeout: Duration? = null): CompletableFuture<ScriptSummary> =
+        calls.promise { node.executeScript(script, timeout.toKotlin()) }
+
+    /** Runs the SQL script in a file: see [Node.executeScriptFile]. */
+    @JvmOverloads
+    public fun executeScriptFile(path: String, timeout: Duration? = null): CompletableFuture<ScriptSummary> =
+        calls.promise { node.executeScriptFile(path, timeout.toKotlin()) }
+
+    /** Queues a write: see [Node.enqueue]. Await this future before the next call to keep their order. */
+    public fun enqueue(sql: String, vararg params: Any?): CompletableFuture<AsyncQueuedWrite> =
+        enqueue(Statement(sql, params.asList()))
+
+    /** Queues a write; a [Statement] may have named parameters too. */
+    @JvmOverloads
+    public fun enqueue(statement: Statement, options: WriteOptions = WriteOptions()): CompletableFuture<AsyncQueuedWrite> =
+        calls.promise { AsyncQueuedWrite(node.enqueue(statement, options.timeout, options.key), calls) }
+
+    /** Waits for the queued writes: see [Node.flush]. */
+    @JvmOverloads
+    public fun flush(timeout: Duration? = null): CompletableFuture<Void?> = calls.completion { node.flush(timeout.toKotlin()) }
 
     /** Runs a query, with positional parameters. The result is limited to 64 MiB. */
     public fun query(sql: String, vararg params: Any?): CompletableFuture<Rows> = query(Statement(sql, params.asList()))
@@ -71,10 +102,7 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         each: Consumer<Row>,
     ): CompletableFuture<Void?> =
         calls.completion {
-            val rows = node.queryStream(statement, options.consistency, options.maxStaleness, options.timeout, null)
-            // Leave the caller's thread, so that the caller gets a future that it can cancel.
-            yield()
-            rows.collect { each.accept(it) }
+            node.queryStream(statement, options.consistency, options.maxStaleness, options.timeout, null).streamTo(each)
         }
 
     /**
@@ -102,6 +130,32 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
             }
         }
 
+    /** Opens a SQLite-style connection, which accepts BEGIN and COMMIT as SQL: see [Node.session]. */
+    @JvmOverloads
+    public fun session(options: SessionOptions = SessionOptions()): AsyncSession =
+        with(options) {
+            AsyncSession(node.session(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode), calls)
+        }
+
+    /** Waits for a cluster-wide lock: see [Node.lock]. After a cancellation the lock is not held. */
+    @JvmOverloads
+    public fun lock(name: String, options: LockOptions = LockOptions()): CompletableFuture<AsyncLock> =
+        calls.promise<AsyncLock>(abandoned = { it.release() }) { AsyncLock(node.lock(name, options.ttl, options.timeout), calls) }
+
+    /** Like [lock], but returns null if the lock is held. */
+    @JvmOverloads
+    public fun tryLock(name: String, options: LockOptions = LockOptions()): CompletableFuture<AsyncLock?> =
+        calls.promise<AsyncLock?>(abandoned = { it?.release() }) {
+            node.tryLock(name, options.ttl, options.timeout)?.let { AsyncLock(it, calls) }
+        }
+
+    /** Returns the holder of a lock, or null: see [Node.lockHolder]. */
+    public fun lockHolder(name: String): CompletableFuture<LockHolder?> = calls.promise { node.lockHolder(name) }
+
+    /** Calls [listener] with a lock's holder or null, now and after each change. Cancel the future to stop. */
+    public fun watchLock(name: String, listener: Consumer<LockHolder?>): CompletableFuture<Void?> =
+        calls.completion { node.watchLock(name).deliverTo(listener) }
+
     /** Creates a feed, unless it exists with the same definition: see [Node.createFeed]. */
     @JvmOverloads
     public fun createFeed(name: String, options: FeedOptions = FeedOptions()): CompletableFuture<Void?> =
@@ -121,13 +175,33 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         calls.promise<AsyncFeed>(abandoned = { it.close() }) { AsyncFeed(node.feed(name), calls) }
 
     /** Applies a folder's migration files, named like `0001_people.sql`: see [Node.migrate]. */
-    public fun migrate(folder: String): CompletableFuture<MigrationReport> = calls.promise { node.migrate(folder) }
+    @JvmOverloads
+    public fun migrate(folder: String, dryRun: Boolean = false, timeout: Duration? = null): CompletableFuture<MigrationReport> =
+        calls.promise { node.migrate(folder, dryRun, timeout.toKotlin()) }
 
-    /** Writes an online backup to a new SQLite file: see [Node.backup]. */
-    public fun backup(path: String): CompletableFuture<BackupSummary> = calls.promise { node.backup(path) }
+    /** Applies migrations, which are SQL or [code][migration]: see [Node.migrate]. */
+    @JvmOverloads
+    public fun migrate(
+        migrations: List<Migration>,
+        dryRun: Boolean = false,
+        timeout: Duration? = null,
+    ): CompletableFuture<MigrationReport> = calls.promise { node.migrate(migrations, dryRun, timeout.toKotlin()) }
+
+    /** Writes an online backup to a file: see [Node.backup]. */
+    @JvmOverloads
+    public fun backup(path: String, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
+        calls.promise { with(options) { node.backup(path, format, overwrite, vacuum, compress, after, progress::accept) } }
+
+    /** Writes an online backup to a stream, and leaves it open. */
+    @JvmOverloads
+    public fun backup(to: OutputStream, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
+        calls.promise { with(options) { node.backup(to, format, vacuum, compress, after, progress::accept) } }
 
     /** Replaces the database on all nodes with an SQLite file: see [Node.load]. */
     public fun load(path: String): CompletableFuture<BackupSummary> = calls.promise { node.load(path) }
+
+    /** Replaces the database on all nodes with a stream's content: see [Node.load]. */
+    public fun load(from: InputStream): CompletableFuture<BackupSummary> = calls.promise { node.load(from) }
 
     /** Whether this process runs the node, as opposed to calling the process that does. */
     public fun isOwner(): Boolean = node.isOwner()
@@ -135,14 +209,77 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     /** Returns the state of this node and its cluster, without waiting. */
     public fun status(): Status = node.status()
 
+    /** Calls [listener] with each event from now on, until the node closes or the future is cancelled. It may block. */
+    public fun events(listener: Consumer<Event>): CompletableFuture<Void?> =
+        // Unlike `deliverTo`, this subscribes before it returns.
+        calls.completion { node.events().collect { withContext(Dispatchers.IO) { listener.accept(it) } } }
+
     /** Returns this node's metrics in Prometheus's text format; never waits. */
     public fun metricsText(): String = node.metricsText()
 
     /** Lists the cluster's members and checks whether each is reachable. */
     public fun members(): CompletableFuture<List<Member>> = calls.promise { node.members() }
 
-    /** Waits for a leader and returns its ID. */
-    public fun waitForLeader(): CompletableFuture<String> = calls.promise { node.waitForLeader() }
+    /** Waits for a leader and returns its ID: see [Node.waitForLeader]. */
+    @JvmOverloads
+    public fun waitForLeader(timeout: Duration? = null): CompletableFuture<String> =
+        calls.promise { node.waitForLeader(timeout.toKotlin()) }
+
+    /** Makes a voter the leader: see [Node.transferLeadership]. */
+    @JvmOverloads
+    public fun transferLeadership(nodeId: String, timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.transferLeadership(nodeId, timeout.toKotlin()) }
+
+    /** Makes a learner a voter: see [Node.promote]. */
+    @JvmOverloads
+    public fun promote(nodeId: String, timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.promote(nodeId, timeout.toKotlin()) }
+
+    /** Makes a voter a learner: see [Node.demote]. */
+    @JvmOverloads
+    public fun demote(nodeId: String, force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.demote(nodeId, force, timeout.toKotlin()) }
+
+    /** Removes a member from the cluster: see [Node.removeMember]. */
+    @JvmOverloads
+    public fun removeMember(nodeId: String, force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.removeMember(nodeId, force, timeout.toKotlin()) }
+
+    /** Removes this node from the cluster: see [Node.leave]. */
+    @JvmOverloads
+    public fun leave(force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.leave(force, timeout.toKotlin()) }
+
+    /** Keeps this many voters automatically, or stops doing so with null: see [Node.keepVoters]. */
+    @JvmOverloads
+    public fun keepVoters(
+        voters: Int?,
+        replaceAfter: Duration? = null,
+        removeAfter: Duration? = null,
+        timeout: Duration? = null,
+    ): CompletableFuture<Void?> =
+        calls.completion { node.keepVoters(voters, replaceAfter.toKotlin(), removeAfter.toKotlin(), timeout.toKotlin()) }
+
+    /** Voids the log entry at which the cluster has halted: see [Node.voidCommand]. */
+    @JvmOverloads
+    public fun voidCommand(index: Long, force: Boolean = false, timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.voidCommand(index, force, timeout.toKotlin()) }
+
+    /** Retries the log entry at which this node has halted: see [Node.retryApply]. */
+    @JvmOverloads
+    public fun retryApply(timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.retryApply(timeout.toKotlin()) }
+
+    /** Resets the cluster's clock to the leader's: see [Node.resetClock]. */
+    @JvmOverloads
+    public fun resetClock(timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.resetClock(timeout.toKotlin()) }
+
+    /** Hashes this node's database, to compare replicas: see [Node.contentHash]. */
+    public fun contentHash(): CompletableFuture<ContentHash> = calls.promise { node.contentHash() }
+
+    /** Whether this handle is closed or closing. */
+    public val isClosed: Boolean get() = node.isClosed
 
     /** Stops the node and releases its directory, even if cancelled: see [Node.shutdown]. */
     public fun shutdown(): CompletableFuture<Void?> = calls.completion { withContext(NonCancellable) { node.shutdown() } }
@@ -162,5 +299,30 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
 
         /** Opens a standalone node. */
         @JvmStatic public fun open(dir: String): CompletableFuture<AsyncNode> = open(Config(dir))
+
+        /** Checks a data directory that no node has open, and changes nothing. */
+        @JvmStatic
+        public fun check(dir: String): CompletableFuture<CheckReport> =
+            calls.promise(CoroutineStart.DEFAULT) { Quorumlite.check(dir) }
+
+        /** Turns a closed directory into a new cluster, which **can lose writes**: see [Quorumlite.recoverLostQuorum]. */
+        @JvmStatic
+        public fun recoverLostQuorum(dir: String): CompletableFuture<Recovery> =
+            calls.promise(CoroutineStart.DEFAULT) { Quorumlite.recoverLostQuorum(dir) }
+
+        /** Sends log records at [level] and above to [callback]: see [Quorumlite.startLogging]. */
+        @JvmStatic
+        public fun startLogging(level: LogLevel, callback: Consumer<LogRecord>): Unit =
+            Quorumlite.startLogging(level, callback::accept)
+
+        /** A migration that runs [work] as [transaction] does, so possibly more than once. */
+        @JvmStatic
+        @JvmOverloads
+        public fun <T> migration(
+            version: Long,
+            name: String,
+            foreignKeysOff: Boolean = false,
+            work: Function<AsyncTransaction, out CompletionStage<T>>,
+        ): Migration = Migration(version, name, foreignKeysOff) { runWork(it, work) }
     }
 }

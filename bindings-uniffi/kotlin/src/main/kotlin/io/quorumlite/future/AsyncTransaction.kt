@@ -1,11 +1,13 @@
 package io.quorumlite.future
 
+import io.quorumlite.Row
 import io.quorumlite.Rows
 import io.quorumlite.Statement
 import io.quorumlite.Transaction
 import io.quorumlite.TransactionResult
 import java.util.concurrent.CompletableFuture
 import java.util.concurrent.CompletionStage
+import java.util.function.Consumer
 import java.util.function.Function
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.CoroutineStart
@@ -29,6 +31,10 @@ public class AsyncTransaction internal constructor(private val tx: Transaction, 
 
     /** Runs a query; a [Statement] may have named parameters too. */
     public fun query(statement: Statement): CompletableFuture<Rows> = calls.promise { tx.query(statement) }
+
+    /** Calls [each] for every row of a result of any size: see [Transaction.queryStream]. */
+    public fun queryStream(statement: Statement, each: Consumer<Row>): CompletableFuture<Void?> =
+        calls.completion { tx.queryStream(statement).streamTo(each) }
 
     /** Runs a write. */
     public fun execute(sql: String, vararg params: Any?): CompletableFuture<TransactionResult> =

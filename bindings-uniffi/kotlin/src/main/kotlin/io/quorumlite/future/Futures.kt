@@ -9,6 +9,8 @@ import java.util.concurrent.ExecutionException
 import java.util.concurrent.ForkJoinPool
 import java.util.function.Consumer
 import java.util.function.Function
+import kotlin.time.Duration
+import kotlin.time.toKotlinDuration
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Dispatchers
@@ -18,6 +20,7 @@ import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.future.await
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.withContext
+import kotlinx.coroutines.yield
 
 /**
  * Completes futures and runs their chained stages. A ForkJoinPool adds a thread when a stage blocks
@@ -66,6 +69,14 @@ internal fun CoroutineScope.completion(call: suspend () -> Unit): CompletableFut
 /** Calls [listener] for each value. Listeners may block on I/O, so they do not run on [threads]. */
 internal suspend fun <T> Flow<T>.deliverTo(listener: Consumer<T>): Unit =
     withContext(Dispatchers.IO) { collect { listener.accept(it) } }
+
+/** Calls [each] for every row, after leaving the caller's thread so that the caller can cancel. */
+internal suspend fun <T> Flow<T>.streamTo(each: Consumer<T>) {
+    yield()
+    collect { each.accept(it) }
+}
+
+internal fun java.time.Duration?.toKotlin(): Duration? = this?.toKotlinDuration()
 
 /** Awaits a callback. Unwraps exceptions from `join` and `get`, so that conflicts are retried. */
 internal suspend fun <A, T> Function<A, out CompletionStage<T>>.await(argument: A): T {

@@ -2,9 +2,12 @@
 
 package io.quorumlite.future
 
+import io.quorumlite.BackupFormat
+import io.quorumlite.BackupProgress
 import io.quorumlite.Consistency
 import io.quorumlite.TransactionMode
 import io.quorumlite.Webhook
+import java.util.function.Consumer
 import kotlin.time.Duration
 import kotlin.time.toKotlinDuration
 
@@ -112,4 +115,89 @@ public class TransactionOptions private constructor(
     /** An idempotency key: a write with this key is applied at most once. */
     public fun key(key: String): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
+}
+
+/** Options for [io.quorumlite.Node.session]. Each method returns a modified copy. */
+public class SessionOptions private constructor(
+    internal val consistency: Consistency?,
+    internal val timeout: Duration?,
+    internal val idleTimeout: Duration?,
+    internal val totalTimeout: Duration?,
+    internal val after: Long,
+    internal val transactionMode: TransactionMode,
+) {
+    /** The default options. */
+    public constructor() : this(null, null, null, null, 0, TransactionMode.DEFERRED)
+
+    /** The read consistency level; by default the node's. */
+    public fun consistency(consistency: Consistency): SessionOptions =
+        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode)
+
+    /** The deadline of each call. */
+    public fun timeout(timeout: java.time.Duration): SessionOptions =
+        SessionOptions(consistency, timeout.toKotlinDuration(), idleTimeout, totalTimeout, after, transactionMode)
+
+    /** How long a transaction may be idle. */
+    public fun idleTimeout(idleTimeout: java.time.Duration): SessionOptions =
+        SessionOptions(consistency, timeout, idleTimeout.toKotlinDuration(), totalTimeout, after, transactionMode)
+
+    /** How long a transaction may last in total. */
+    public fun totalTimeout(totalTimeout: java.time.Duration): SessionOptions =
+        SessionOptions(consistency, timeout, idleTimeout, totalTimeout.toKotlinDuration(), after, transactionMode)
+
+    /** Reads see at least this log index: see [AsyncSession.index]. */
+    public fun after(after: Long): SessionOptions =
+        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode)
+
+    /** The meaning of a plain BEGIN; deferred by default. */
+    public fun transactionMode(transactionMode: TransactionMode): SessionOptions =
+        SessionOptions(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode)
+}
+
+/** Options for [io.quorumlite.Node.lock]. Each method returns a modified copy. */
+public class LockOptions private constructor(
+    internal val ttl: Duration?,
+    internal val timeout: Duration?,
+) {
+    /** The default options. */
+    public constructor() : this(null, null)
+
+    /** How long the lock outlives a holder that has stopped renewing it. */
+    public fun ttl(ttl: java.time.Duration): LockOptions = LockOptions(ttl.toKotlinDuration(), timeout)
+
+    /** The deadline for acquiring the lock. */
+    public fun timeout(timeout: java.time.Duration): LockOptions = LockOptions(ttl, timeout.toKotlinDuration())
+}
+
+/** Options for [io.quorumlite.Node.backup]. Each method returns a modified copy. */
+public class BackupOptions private constructor(
+    internal val format: BackupFormat,
+    internal val overwrite: Boolean,
+    internal val vacuum: Boolean,
+    internal val compress: Boolean,
+    internal val after: Long,
+    internal val progress: Consumer<BackupProgress>,
+) {
+    /** The default options. */
+    public constructor() : this(BackupFormat.SQLITE, false, false, false, 0, Consumer {})
+
+    /** An SQLite file, which is the default, or SQL text. */
+    public fun format(format: BackupFormat): BackupOptions = BackupOptions(format, overwrite, vacuum, compress, after, progress)
+
+    /** Replaces an existing file. */
+    public fun overwrite(overwrite: Boolean): BackupOptions =
+        BackupOptions(format, overwrite, vacuum, compress, after, progress)
+
+    /** Removes free pages from the copy. */
+    public fun vacuum(vacuum: Boolean): BackupOptions = BackupOptions(format, overwrite, vacuum, compress, after, progress)
+
+    /** Compresses with gzip. */
+    public fun compress(compress: Boolean): BackupOptions = BackupOptions(format, overwrite, vacuum, compress, after, progress)
+
+    /** The backup includes at least this log index. */
+    public fun after(after: Long): BackupOptions = BackupOptions(format, overwrite, vacuum, compress, after, progress)
+
+    /** Receives progress reports. It must not block. */
+    public fun progress(progress: Consumer<BackupProgress>): BackupOptions =
+        BackupOptions(format, overwrite, vacuum, compress, after, progress)
 }
