@@ -25,6 +25,7 @@ KINDS = {"Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config"}
 VERBS = (
     "execute",
     "execute_batch",
+    "outbox",
     "query",
     "session",
     "script",
@@ -232,7 +233,7 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
     results = {"columns", "rows"}
     block: Block = []
     options: dict[str, Any] = {}
-    if verb == "execute_batch":
+    if verb in ("execute_batch", "outbox"):
         _only(raw, {verb, "results", "error"}, "step")
         calls = []
         for statement in raw[verb]:

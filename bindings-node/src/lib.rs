@@ -17,6 +17,7 @@ mod logging;
 mod migration;
 mod node;
 mod operation;
+mod outbox;
 mod outcome;
 mod queue;
 mod redirect;

@@ -117,7 +117,7 @@ fn described<'e>(env: &'e Env, info: &StatementInfo) -> Result<Object<'e>> {
     Ok(o)
 }
 
-fn failure<'e>(env: &'e Env, f: &Failure) -> Result<Object<'e>> {
+pub(crate) fn failure<'e>(env: &'e Env, f: &Failure) -> Result<Object<'e>> {
     let (kind, code, message) = match f {
         Failure::Core(e) => (e.kind().as_str(), e.code(), e.message().to_owned()),
         Failure::Panic => (

@@ -13,6 +13,7 @@ const KINDS = ["Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config"];
 const VERBS = [
   "execute",
   "execute_batch",
+  "outbox",
   "query",
   "session",
   "script",
@@ -71,7 +72,7 @@ function step(raw, prefix) {
   const results = ["columns", "rows"];
   const counts = ["rows_affected", "last_insert_rowid"];
   let calls, outcomes;
-  if (verb === "execute_batch") {
+  if (verb === "execute_batch" || verb === "outbox") {
     only(raw, [verb, "results", "error"], "step");
     raw[verb].forEach((s) => only(s, ["sql", "params"], "statement"));
     (raw.results ?? []).forEach((r) => only(r, [...results, ...counts], "result"));
@@ -318,6 +319,9 @@ async function runCall(node, state, step, consistency) {
       results = [{ rowsAffected, rows: { columns: [], arrays: [] } }];
     } else if (verb === "transaction") {
       results = [{ rows: await node.transaction((tx) => runBlock(tx, block)) }];
+    } else if (verb === "outbox") {
+      await throughOutbox(node.outbox, calls);
+      results = calls.map(() => ({}));
     } else {
       results = await node.executeBatch(calls.map((c) => [c.sql, c.params]));
     }
@@ -336,4 +340,16 @@ async function runCall(node, state, step, consistency) {
       return difference(o, rows.columns, rows.arrays, rowsAffected, lastInsertRowid);
     })
     .find((d) => d !== undefined);
+}
+
+/** Sends one write, and throws its error if it is rejected. */
+async function throughOutbox(outbox, calls) {
+  const id = await outbox.addBatch(calls.map((c) => [c.sql, c.params]));
+  await outbox.flush();
+  assert.deepEqual(await outbox.pending(), []);
+  const [write] = await outbox.rejected();
+  if (!write) return;
+  assert.deepEqual([write.id, write.statements.map(([sql]) => sql)], [id, calls.map((c) => c.sql)]);
+  await outbox.dismiss(id);
+  throw write.error;
 }

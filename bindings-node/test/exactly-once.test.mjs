@@ -65,3 +65,19 @@ test("close flushes the queue", async (t) => {
   assert.equal((await again.query("SELECT * FROM t")).length, 1000);
   await again.close();
 });
+
+test("the outbox keeps call order, and lists rejected writes as addBatch takes them", async (t) => {
+  const node = await table(t);
+  const numbers = Array.from({ length: 20 }, (_, i) => i);
+  await Promise.all(numbers.map((i) => node.outbox.add(INSERT, [i])));
+  const statements = [
+    [INSERT, [2n ** 62n]],
+    ["INSERT INTO later VALUES (:a)", { a: Buffer.from("x") }],
+  ];
+  await node.outbox.addBatch(statements);
+  await node.outbox.flush({ timeoutMs: 30_000 });
+  const values = (await node.query("SELECT v FROM t ORDER BY id")).map((row) => row.v);
+  assert.deepEqual(values, numbers);
+  const [write] = await node.outbox.rejected();
+  assert.deepEqual([write.statements, write.error.code], [statements, "SQLITE_ERROR"]);
+});

@@ -272,6 +272,7 @@ export function wholeNumber(what: string) {
 
 /** An index in the log. */
 export const logIndex = wholeNumber("an index in the log");
+export const writeId = wholeNumber("the ID of a write");
 
 /** An options object with only the keys in `allowed`. Undefined and null count as empty. */
 export function options<K extends string>(

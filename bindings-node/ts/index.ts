@@ -8,6 +8,7 @@ export { Lock, type LockHolder, type LockOptions } from "./lock.js";
 export { startLogging } from "./logging.js";
 export type { MigrateOptions, Migration, MigrationReport } from "./migration.js";
 export { Node, open } from "./node.js";
+export type { Outbox, OutboxWrite } from "./outbox.js";
 export { Session } from "./session.js";
 export { sql } from "./sql.js";
 export { QueuedWrite } from "./queue.js";

@@ -8,6 +8,7 @@ import type { Change, Commit } from "./changes.js";
 import type { Failure } from "./errors.js";
 import type { LockHolder } from "./lock.js";
 import type { MigrationReport } from "./migration.js";
+import type { OutboxWrite } from "./outbox.js";
 import type {
   CheckReport,
   BackupProgress,
@@ -237,6 +238,8 @@ export interface AdminArguments {
   timeout: Seconds;
 }
 
+type NativeOutboxWrite = Omit<OutboxWrite, "error"> & { failure?: Failure };
+
 export interface NativeNode {
   isOwner(): boolean;
   execute(
@@ -413,6 +416,10 @@ interface Native {
     wait: boolean,
     cancel: Cancel,
   ): Pending<NativeLock | null>;
+  outboxAdd(node: NativeNode, sqls: string[], params: NativeParams[]): Pending<number>;
+  outboxList(node: NativeNode, rejected: boolean): Pending<NativeOutboxWrite[]>;
+  outboxDismiss(node: NativeNode, id: number): Pending<null>;
+  outboxFlush(node: NativeNode, timeout: Seconds, cancel: Cancel): Pending<null>;
   lockHolder(node: NativeNode, name: string, cancel: Cancel): Pending<LockHolder | null>;
   nextLockHolder(
     node: NativeNode,

@@ -12,6 +12,7 @@ import * as locks from "./lock.js";
 import type { Lock, LockHolder, LockOptions } from "./lock.js";
 import { type MigrateOptions, type Migration, type MigrationReport, migrate } from "./migration.js";
 import { type AdminArguments, type NativeNode, native } from "./native.js";
+import { type Outbox, outboxOf } from "./outbox.js";
 import { call, unwrap } from "./outcome.js";
 import { type QueuedWrite, toQueuedWrite } from "./queue.js";
 import { toResult, toRows, toRowsSync } from "./rows.js";
@@ -213,6 +214,11 @@ export class Node {
     return toQueuedWrite(
       await call(signal, (cancel) => this.#native.enqueue(statement, bound, timeout, key, cancel)),
     );
+  }
+
+  /** The durable outbox of this node's directory, for writes that must work offline. */
+  get outbox(): Outbox {
+    return outboxOf(this.#native, this.#dates);
   }
 
   /** Waits until every write queued so far has succeeded or failed. */

@@ -23,6 +23,7 @@ mod migrations;
 mod node;
 mod operation;
 mod options;
+mod outbox;
 mod outcome;
 mod poll;
 mod process;
@@ -69,6 +70,8 @@ mod _quorumlite {
     use crate::node::{NativeNode, close_lingering, open};
     #[pymodule_export]
     use crate::operation::Operation;
+    #[pymodule_export]
+    use crate::outbox::{outbox_add, outbox_dismiss, outbox_flush, outbox_list};
     #[pymodule_export]
     use crate::process::shutdown;
     #[pymodule_export]

@@ -65,7 +65,7 @@ impl Columns {
     }
 }
 
-fn value_to_py<'py>(py: Python<'py>, v: &Value) -> Bound<'py, PyAny> {
+pub(crate) fn value_to_py<'py>(py: Python<'py>, v: &Value) -> Bound<'py, PyAny> {
     match v {
         Value::Null => py.None().into_bound(py),
         Value::Integer(i) => PyInt::new(py, *i).into_any(),

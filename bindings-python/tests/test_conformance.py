@@ -166,6 +166,9 @@ def run_call(
             getattr(node, call.sql)()
             assert node.status().suspended == (call.sql == "suspend")
             differences = []
+        elif step.verb == "outbox":
+            through_outbox(node.outbox, step)
+            differences = []
         elif step.verb == "script":
             affected = node.execute_script(call.sql).rows_affected
             expected = step.outcomes[0].rows_affected
@@ -193,6 +196,18 @@ def run_call(
     if step.error is not None:
         return f"succeeded instead of failing with {step.error}"
     return next((difference for difference in differences if difference is not None), None)
+
+
+def through_outbox(outbox: quorumlite.Outbox, step: case_format.Step) -> None:
+    """Sends one write, and raises its error if it is rejected."""
+    write_id = outbox.add_batch([(call.sql, call.params) for call in step.calls])
+    outbox.flush()
+    assert outbox.pending() == []
+    for write in outbox.rejected():
+        assert write.id == write_id
+        assert [sql for sql, _ in write.statements] == [call.sql for call in step.calls]
+        outbox.dismiss(write_id)
+        raise write.error
 
 
 def run_block(tx: quorumlite.Transaction, block: case_format.Block) -> quorumlite.Rows:

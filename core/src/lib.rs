@@ -86,7 +86,7 @@ pub use lock::{Lock, LockHolder, LockOptions};
 pub use migration::{
     MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
 };
-pub use node::{AdminCommand, Console, Node, TemporaryFeed};
+pub use node::{AdminCommand, Console, Node, Outbox, OutboxWrite, TemporaryFeed};
 pub use offline::{check, recover_lost_quorum};
 pub use quorumlite_base::cancel::Cancel;
 pub use quorumlite_base::changes::{Change, ChangeOp, Commit, FeedOptions, Webhook, WebhookFormat};

@@ -74,6 +74,8 @@ export const ErrorCode = {
   APPLY_HALTED: "APPLY_HALTED",
   /** This node stopped during the write, which may still be applied; the message says why. */
   STOPPED_MAYBE_APPLIED: "STOPPED_MAYBE_APPLIED",
+  /** The files of the outbox cannot be read or written. */
+  OUTBOX_STORAGE: "OUTBOX_STORAGE",
   /**
    * A disk write or fsync failed and this node has stopped, or the disk is too full to open it.
    */
@@ -396,6 +398,8 @@ export const ErrorCode = {
   CONFIG_CONSISTENCY: "CONFIG_CONSISTENCY",
   /** The role is unknown. */
   CONFIG_ROLE: "CONFIG_ROLE",
+  /** An empty batch was added to the outbox, or a pending write was dismissed. */
+  CONFIG_OUTBOX: "CONFIG_OUTBOX",
   /** An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it. */
   CONFIG_KEY: "CONFIG_KEY",
   /**
@@ -496,6 +500,11 @@ export const ErrorCode = {
   FORMAT_TOO_OLD: "FORMAT_TOO_OLD",
   /** Another version wrote the log, in a format that this one does not read. */
   LOG_VERSION: "LOG_VERSION",
+  /**
+   * The file of one write in the outbox is damaged; it is listed as rejected, without
+   * statements. It may have been applied before.
+   */
+  CORRUPTION_OUTBOX: "CORRUPTION_OUTBOX",
   /** The log on disk is damaged before its last synced record, or is missing. */
   CORRUPTION_LOG: "CORRUPTION_LOG",
   /** `check` or `backup` found damaged database pages, or the WAL has lost synced frames. */
@@ -547,6 +556,11 @@ export const ErrorCode = {
   FORBIDDEN_VACUUM: "FORBIDDEN_VACUUM",
   /** The PRAGMA would change a fixed setting. */
   FORBIDDEN_PRAGMA: "FORBIDDEN_PRAGMA",
+  /**
+   * The leader refused a write of the outbox before running it, and the reason was lost with
+   * the connection.
+   */
+  OUTBOX_REFUSED: "OUTBOX_REFUSED",
   /**
    * The statement creates a temporary table or view outside a session, or a temporary trigger
    * or virtual table.
@@ -624,6 +638,13 @@ export const ErrorCode = {
    * acknowledged a position twice.
    */
   CONFLICT_FEED: "CONFLICT_FEED",
+  /**
+   * The cluster no longer knows whether it applied this write of the outbox: it was added under
+   * another device's token, or comes from a very old backup.
+   */
+  OUTBOX_MAYBE_APPLIED: "OUTBOX_MAYBE_APPLIED",
+  /** A write of the outbox reached the log before the previous one had an outcome. */
+  OUTBOX_ORDER: "OUTBOX_ORDER",
   /** A lock was lost before its release; a write that it guarded was not applied. */
   LOCK_LOST: "LOCK_LOST",
   /** Another file was loaded into the cluster during this load, which changed nothing. */

@@ -7,7 +7,7 @@ export type Role = "voter" | "learner";
 export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong" | "acknowledged";
 
 /** The type of an event. Later releases may add types. */
-export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "halted" | "resumed" | "command_voided" | "diverged" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "alarm" | "alarm_cleared" | "missed";
+export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "halted" | "resumed" | "command_voided" | "diverged" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "alarm" | "alarm_cleared" | "outbox_changed" | "missed";
 
 /** The severity of a `Finding`. */
 export type Severity = "error" | "note";
@@ -508,7 +508,7 @@ export interface Event {
    * The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
    * `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
    * `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
-   * `backup_failed`, `alarm`, `alarm_cleared`, `missed`.
+   * `backup_failed`, `alarm`, `alarm_cleared`, `outbox_changed`, `missed`.
    */
   kind: EventKind;
   /** The ID of the node concerned, such as the new leader or an unreachable member. */

@@ -65,10 +65,11 @@ from ._migrations import Migration, MigrationReport
 from ._node import open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
 from ._redirect import install
-from ._results import ColumnInfo, LockHolder, ScriptSummary, StatementInfo
+from ._results import ColumnInfo, LockHolder, OutboxWrite, ScriptSummary, StatementInfo
 from ._sync.feed import Feed
 from ._sync.lock import Lock
 from ._sync.node import Node
+from ._sync.outbox import Outbox
 from ._sync.queue import QueuedWrite
 from ._sync.session import Session
 from ._sync.streams import EventStream, RowStream, Watch
@@ -122,6 +123,8 @@ __all__ = [
     "Node",
     "NotSupportedError",
     "OperationalError",
+    "Outbox",
+    "OutboxWrite",
     "Params",
     "Path",
     "ProgrammingError",

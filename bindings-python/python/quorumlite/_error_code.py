@@ -66,6 +66,8 @@ class ErrorCode:
     its process; reads at ``none`` and ``session`` still work."""
     STOPPED_MAYBE_APPLIED: Final = "STOPPED_MAYBE_APPLIED"
     """This node stopped during the write, which may still be applied; the message says why."""
+    OUTBOX_STORAGE: Final = "OUTBOX_STORAGE"
+    """The files of the outbox cannot be read or written."""
     STORAGE_FAILED: Final = "STORAGE_FAILED"
     """A disk write or fsync failed and this node has stopped, or the disk is too full to open
     it."""
@@ -320,6 +322,8 @@ class ErrorCode:
     """The consistency level is unknown."""
     CONFIG_ROLE: Final = "CONFIG_ROLE"
     """The role is unknown."""
+    CONFIG_OUTBOX: Final = "CONFIG_OUTBOX"
+    """An empty batch was added to the outbox, or a pending write was dismissed."""
     CONFIG_KEY: Final = "CONFIG_KEY"
     """An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use
     it."""
@@ -396,6 +400,9 @@ class ErrorCode:
     """The data uses a feature version that this release no longer supports."""
     LOG_VERSION: Final = "LOG_VERSION"
     """Another version wrote the log, in a format that this one does not read."""
+    CORRUPTION_OUTBOX: Final = "CORRUPTION_OUTBOX"
+    """The file of one write in the outbox is damaged; it is listed as rejected, without
+    statements. It may have been applied before."""
     CORRUPTION_LOG: Final = "CORRUPTION_LOG"
     """The log on disk is damaged before its last synced record, or is missing."""
     CORRUPTION_DATABASE: Final = "CORRUPTION_DATABASE"
@@ -441,6 +448,9 @@ class ErrorCode:
     """``VACUUM INTO`` was sent over HTTP, or in a session with an authorizer."""
     FORBIDDEN_PRAGMA: Final = "FORBIDDEN_PRAGMA"
     """The PRAGMA would change a fixed setting."""
+    OUTBOX_REFUSED: Final = "OUTBOX_REFUSED"
+    """The leader refused a write of the outbox before running it, and the reason was lost with
+    the connection."""
     FORBIDDEN_TEMP: Final = "FORBIDDEN_TEMP"
     """The statement creates a temporary table or view outside a session, or a temporary trigger
     or virtual table."""
@@ -499,6 +509,11 @@ class ErrorCode:
     CONFLICT_FEED: Final = "CONFLICT_FEED"
     """A feed consumer is not the active one or was inactive for a while, or a transaction
     acknowledged a position twice."""
+    OUTBOX_MAYBE_APPLIED: Final = "OUTBOX_MAYBE_APPLIED"
+    """The cluster no longer knows whether it applied this write of the outbox: it was added
+    under another device's token, or comes from a very old backup."""
+    OUTBOX_ORDER: Final = "OUTBOX_ORDER"
+    """A write of the outbox reached the log before the previous one had an outcome."""
     LOCK_LOST: Final = "LOCK_LOST"
     """A lock was lost before its release; a write that it guarded was not applied."""
     LOAD_SUPERSEDED: Final = "LOAD_SUPERSEDED"

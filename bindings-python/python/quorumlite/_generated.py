@@ -762,11 +762,12 @@ def make_content_hash(fields: dict[str, Any]) -> ContentHash:
 class Event(Record):
     """A change on a node or in its cluster."""
 
-    kind: Literal['leader_changed', 'member_joined', 'member_removed', 'member_changed', 'peer_unreachable', 'peer_reachable', 'stopped', 'halted', 'resumed', 'command_voided', 'diverged', 'snapshot_begun', 'snapshot_installed', 'backup_made', 'backup_failed', 'alarm', 'alarm_cleared', 'missed']
+    kind: Literal['leader_changed', 'member_joined', 'member_removed', 'member_changed', 'peer_unreachable', 'peer_reachable', 'stopped', 'halted', 'resumed', 'command_voided', 'diverged', 'snapshot_begun', 'snapshot_installed', 'backup_made', 'backup_failed', 'alarm', 'alarm_cleared', 'outbox_changed', 'missed']
     """The type of the event. One of ``leader_changed``, ``member_joined``, ``member_removed``,
     ``member_changed``, ``peer_unreachable``, ``peer_reachable``, ``stopped``, ``halted``,
     ``resumed``, ``command_voided``, ``diverged``, ``snapshot_begun``, ``snapshot_installed``,
-    ``backup_made``, ``backup_failed``, ``alarm``, ``alarm_cleared``, ``missed``."""
+    ``backup_made``, ``backup_failed``, ``alarm``, ``alarm_cleared``, ``outbox_changed``,
+    ``missed``."""
     node_id: str | None
     """The ID of the node concerned, such as the new leader or an unreachable member."""
     term: int | None

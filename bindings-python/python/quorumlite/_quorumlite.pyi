@@ -48,6 +48,10 @@ __all__ = [
     "open",
     "open_feed",
     "open_watch",
+    "outbox_add",
+    "outbox_dismiss",
+    "outbox_flush",
+    "outbox_list",
     "parse_url",
     "plain_size",
     "recover_lost_quorum",
@@ -240,6 +244,10 @@ class NativeLock:
 def take_lock(
     node: NativeNode, name: object, ttl: object, timeout: object, wait: bool
 ) -> Operation[Any]: ...
+def outbox_add(node: NativeNode, statements: object) -> Operation[int]: ...
+def outbox_list(node: NativeNode, rejected: bool) -> Operation[list[tuple[int, Any, Any]]]: ...
+def outbox_dismiss(node: NativeNode, write_id: int) -> Operation[None]: ...
+def outbox_flush(node: NativeNode, timeout: object) -> Operation[None]: ...
 def lock_holder(node: NativeNode, name: object) -> Operation[tuple[str, int] | None]: ...
 def next_lock_holder(
     node: NativeNode, name: str, known: int | None

@@ -1,10 +1,12 @@
-"""The records returned by sessions, scripts and locks."""
+"""The records returned by sessions, scripts, locks and the outbox."""
 
 from __future__ import annotations
 
 from typing import final
 
+from ._errors import Error
 from ._record import Record
+from ._types import Value
 
 
 @final
@@ -52,3 +54,15 @@ class LockHolder(Record):
 
     node_id: str
     token: int
+
+
+@final
+class OutboxWrite(Record):
+    """A pending or rejected write of an ``Outbox``."""
+
+    id: int
+    """The ID that ``add`` returned. IDs increase, with gaps."""
+    statements: tuple[tuple[str, tuple[Value, ...] | dict[str, Value]], ...]
+    """Pairs of SQL and parameters, as ``add_batch`` takes them."""
+    error: Error | None
+    """Why the write was rejected, if it was."""

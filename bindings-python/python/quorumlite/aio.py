@@ -16,6 +16,7 @@ from . import _exit, _quorumlite
 from ._async.feed import AsyncFeed
 from ._async.lock import AsyncLock
 from ._async.node import AsyncNode
+from ._async.outbox import AsyncOutbox
 from ._async.queue import AsyncQueuedWrite
 from ._async.session import AsyncSession
 from ._async.streams import AsyncEventStream, AsyncRowStream, AsyncWatch
@@ -62,6 +63,7 @@ __all__ = [
     "AsyncFeed",
     "AsyncLock",
     "AsyncNode",
+    "AsyncOutbox",
     "AsyncQueuedWrite",
     "AsyncRowStream",
     "AsyncSession",

@@ -230,7 +230,10 @@ impl Error {
     /// idempotency key could apply it twice.
     pub fn maybe_applied(&self) -> bool {
         self.0.effect == Effect::Unknown
-            || matches!(self.code(), "RESULT_DROPPED" | "EXPIRED_IDENTITY" | "PEER_TIMEOUT")
+            || matches!(
+                self.code(),
+                "RESULT_DROPPED" | "EXPIRED_IDENTITY" | "PEER_TIMEOUT" | "OUTBOX_MAYBE_APPLIED"
+            )
     }
 
     /// Whether the failed write may have been applied.

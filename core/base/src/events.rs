@@ -54,6 +54,8 @@ pub enum EventKind {
     Alarm,
     /// The cause of an earlier alarm is gone.
     AlarmCleared,
+    /// A write of the outbox was added, applied, rejected or dismissed.
+    OutboxChanged,
     /// This stream's buffer overflowed and its oldest events were dropped.
     Missed,
 }
@@ -79,6 +81,7 @@ impl EventKind {
             EventKind::BackupFailed => "backup_failed",
             EventKind::Alarm => "alarm",
             EventKind::AlarmCleared => "alarm_cleared",
+            EventKind::OutboxChanged => "outbox_changed",
             EventKind::Missed => "missed",
         }
     }
@@ -104,6 +107,7 @@ impl EventKind {
             "backup_failed" => EventKind::BackupFailed,
             "alarm" => EventKind::Alarm,
             "alarm_cleared" => EventKind::AlarmCleared,
+            "outbox_changed" => EventKind::OutboxChanged,
             "missed" => EventKind::Missed,
             _ => return None,
         })

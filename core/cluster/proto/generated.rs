@@ -89,6 +89,9 @@ pub struct Command {
     /// Present if the transaction holds the write lock. Needs its own entry kind.
     #[prost(message, optional, tag = "8")]
     pub locked: ::core::option::Option<Locked>,
+    /// From feature version 10.
+    #[prost(message, optional, tag = "17")]
+    pub outbox: ::core::option::Option<OutboxPosition>,
 }
 /// What a command from the holder of the write lock has in addition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -108,6 +111,25 @@ pub struct Locked {
     /// front. Empty in the commit.
     #[prost(bytes = "bytes", tag = "5")]
     pub chunk: ::prost::bytes::Bytes,
+}
+/// Identifies a write of a durable outbox.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OutboxPosition {
+    /// The device that added the write, or 0 with the cluster's credentials.
+    #[prost(uint64, tag = "1")]
+    pub device: u64,
+    #[prost(fixed64, tag = "2")]
+    pub outbox: u64,
+    /// The epoch: its start in milliseconds since 1970, made to increase, and a random number.
+    #[prost(uint64, tag = "3")]
+    pub epoch_ms: u64,
+    #[prost(fixed64, tag = "4")]
+    pub epoch_nonce: u64,
+    #[prost(uint64, tag = "5")]
+    pub sequence: u64,
+    /// A sequence number of this epoch that must have an outcome first, or 0.
+    #[prost(uint64, tag = "6")]
+    pub previous: u64,
 }
 /// An idempotency key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -417,6 +439,16 @@ impl Method {
             _ => None,
         }
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OutboxRecord {
+    #[prost(message, optional, tag = "1")]
+    pub position: ::core::option::Option<OutboxPosition>,
+    #[prost(message, repeated, tag = "2")]
+    pub statements: ::prost::alloc::vec::Vec<Statement>,
+    /// Present if the write was rejected.
+    #[prost(message, optional, tag = "3")]
+    pub error: ::core::option::Option<::quorumlite_transport::WireError>,
 }
 /// A Raft vote.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -41,6 +41,7 @@ use crate::maintenance::{backups, observer, replica_check, shipper, status, watc
 use crate::membership::feature_versions::VersionUpgrade;
 use crate::membership::service::MembershipService;
 use crate::membership::{digests, feature_versions, removal, voter_manager};
+use crate::outbox::Outbox;
 use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::failover::Failover;
@@ -59,6 +60,7 @@ pub struct ClusterCore {
     pub consensus: Arc<Consensus>,
     pub peers: Arc<Peers>,
     pub writes: Arc<Writes>,
+    pub outbox: Arc<Outbox>,
     pub reads: Arc<Reads>,
     pub membership: Arc<MembershipService>,
     pub upgrade: Arc<VersionUpgrade>,
@@ -221,6 +223,7 @@ impl ClusterCore {
         let router = Router::new(&replica, &peers);
         let arbiter = LeaseArbiter::new(&replica, &peers);
         let writes = Writes::new(&replica, &router, &arbiter, request_ids);
+        let outbox = Outbox::new(&replica, &writes, events.clone(), config.dir(), 0);
         let reads = Reads::new(&replica, &router);
         let membership = MembershipService::new(&replica, &peers, &router);
         let upgrade = VersionUpgrade::new(&replica, &peers, config.peers.clone());
@@ -266,6 +269,7 @@ impl ClusterCore {
             consensus,
             peers,
             writes,
+            outbox,
             reads,
             membership,
             upgrade,
@@ -326,6 +330,7 @@ impl ClusterCore {
                     observer::start(&core.observer);
                     status::start(&core.reporter);
                     shipper::start(&core.backups, archive);
+                    core.outbox.start();
                     webhooks.start(&core.client_tasks, &core.stop_clients);
                 });
                 Ok(core)
@@ -413,6 +418,7 @@ impl ClusterCore {
         self.announcement.lock().take();
         self.stop_clients.cancel();
         self.client_tasks.close();
+        self.outbox.stop().await;
         self.backups.stop().await;
         tokio::join!(self.consensus.leadership.step_down(), self.client_tasks.wait());
         self.reporter.record_end().await;

@@ -30,6 +30,7 @@ mod import_file;
 mod lock_file;
 mod maintenance;
 mod membership;
+mod outbox;
 mod peers;
 pub mod proto;
 pub mod random;

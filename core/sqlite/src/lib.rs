@@ -92,6 +92,7 @@ pub use sql::{
 };
 pub use state::keys::Key;
 pub use state::meta::{Applied, Engine, Position};
+pub use state::outboxes::OutboxPosition;
 pub use state::record::{CommandResult, result_dropped};
 pub use state::storage_pragmas::NEXT_AUTO_VACUUM;
 pub use storage::check::check_database;

@@ -7,6 +7,7 @@ mod feeds;
 mod lifecycle;
 mod locks;
 mod members;
+mod outbox;
 mod reads;
 mod repair;
 mod status;
@@ -17,7 +18,10 @@ mod writes;
 use std::sync::Arc;
 
 pub use admin::AdminCommand;
+pub use outbox::{Outbox, OutboxWrite};
 use quorumlite_base::error::Result;
+use quorumlite_base::sync::Mutex;
+use tokio::sync::oneshot;
 pub use tool::{Console, TemporaryFeed};
 
 use crate::backend::{Backend, Route};
@@ -35,6 +39,8 @@ pub struct Node {
     pub(crate) backend: Backend,
     lock_queues: Arc<Queues>,
     pub(crate) dispatcher: Arc<LazyDispatcher>,
+    /// Completes with the latest [`Outbox::add_batch`], for which the next one waits.
+    last_outbox_add: Arc<Mutex<Option<oneshot::Receiver<()>>>>,
 }
 
 impl Node {
@@ -43,7 +49,12 @@ impl Node {
     }
 
     pub(crate) fn on(backend: Backend) -> Node {
-        Node { backend, lock_queues: Arc::default(), dispatcher: Arc::default() }
+        Node {
+            backend,
+            lock_queues: Arc::default(),
+            dispatcher: Arc::default(),
+            last_outbox_add: Arc::default(),
+        }
     }
 
     /// Whether calls run in this process. Otherwise the handle is a client of the process that owns

@@ -16,8 +16,8 @@ use super::client::Client;
 use super::{admin, backups, reads, sessions, subscriptions, transactions, writes};
 use crate::protocol::request::Body;
 use crate::protocol::{
-    Empty, MAX_REPLY_BYTES, Read, ReadMode, Reply, Request, admin_call, frame, from_micros, reply,
-    subscription_call, unsupported,
+    Empty, MAX_REPLY_BYTES, Read, ReadMode, Reply, Request, admin_call, frame, from_micros,
+    outbox_call, reply, subscription_call, unsupported,
 };
 
 /// Runs `request`, and passes the frame of its reply to `send`. With `may_block`, a read may run on
@@ -105,6 +105,10 @@ fn route<'a>(
         Body::Session(call) => boxed(sessions::handle(client, call, timeout)),
         Body::Transaction(call) => boxed(transactions::handle(client, call, timeout)),
         Body::Admin(call) => boxed(admin::handle(client, call, timeout)),
+        Body::Outbox(call) => boxed(async move {
+            let call = call.call.ok_or_else(unsupported)?;
+            Ok(Reply { body: client.node.outbox().call(call, timeout).await?, ..Reply::default() })
+        }),
         Body::Backup(call) => boxed(backups::handle(client, call, timeout)),
         Body::Cancel(_) | Body::Ping(_) | Body::CallbackResult(_) | Body::Disconnect(_) => {
             boxed(async { Err(unsupported()) })
@@ -123,6 +127,7 @@ fn is_long_poll(body: &Body) -> bool {
     use admin_call::Call::{NextEvent, WaitForLeader};
     match body {
         Body::Subscription(_) => true,
+        Body::Outbox(outbox) => matches!(outbox.call, Some(outbox_call::Call::Flush(_))),
         Body::Admin(admin) => matches!(admin.call, Some(NextEvent(_) | WaitForLeader(_))),
         _ => false,
     }

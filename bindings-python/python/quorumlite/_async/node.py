@@ -28,6 +28,7 @@ from .backup import load_backup, write_backup
 from .cluster import AsyncClusterMethods
 from .feed import AsyncFeedMethods
 from .lock import AsyncLock
+from .outbox import AsyncOutbox
 from .queue import AsyncQueuedWrite
 from .session import AsyncSession
 from .streams import AsyncRowStream, AsyncWatch
@@ -148,6 +149,11 @@ class AsyncNode(AsyncClusterMethods, AsyncFeedMethods):
             TimeoutError: Some are unfinished after ``timeout`` seconds. They stay queued.
         """
         await run(self._native.flush, timeout)
+
+    @property
+    def outbox(self) -> AsyncOutbox:
+        """The durable outbox of this node's directory, for writes that must work offline."""
+        return AsyncOutbox._wrap(self._native, self)
 
     async def query(
         self,

@@ -27,6 +27,7 @@ from .backup import load_backup, write_backup
 from .cluster import ClusterMethods
 from .feed import FeedMethods
 from .lock import Lock
+from .outbox import Outbox
 from .queue import QueuedWrite
 from .session import Session
 from .streams import RowStream, Watch
@@ -145,6 +146,11 @@ class Node(ClusterMethods, FeedMethods):
             TimeoutError: Some are unfinished after ``timeout`` seconds. They stay queued.
         """
         self._native.flush(timeout).wait()
+
+    @property
+    def outbox(self) -> Outbox:
+        """The durable outbox of this node's directory, for writes that must work offline."""
+        return Outbox._wrap(self._native, self)
 
     def query(
         self,

@@ -61,6 +61,8 @@ public enum ErrorCode {
     public static let `applyHalted` = "APPLY_HALTED"
     /// This node stopped during the write, which may still be applied; the message says why.
     public static let `stoppedMaybeApplied` = "STOPPED_MAYBE_APPLIED"
+    /// The files of the outbox cannot be read or written.
+    public static let `outboxStorage` = "OUTBOX_STORAGE"
     /// A disk write or fsync failed and this node has stopped, or the disk is too full to open
     /// it.
     public static let `storageFailed` = "STORAGE_FAILED"
@@ -307,6 +309,8 @@ public enum ErrorCode {
     public static let `configConsistency` = "CONFIG_CONSISTENCY"
     /// The role is unknown.
     public static let `configRole` = "CONFIG_ROLE"
+    /// An empty batch was added to the outbox, or a pending write was dismissed.
+    public static let `configOutbox` = "CONFIG_OUTBOX"
     /// An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it.
     public static let `configKey` = "CONFIG_KEY"
     /// The idempotency key belongs to an applied write with different SQL or parameters; this
@@ -382,6 +386,9 @@ public enum ErrorCode {
     public static let `formatTooOld` = "FORMAT_TOO_OLD"
     /// Another version wrote the log, in a format that this one does not read.
     public static let `logVersion` = "LOG_VERSION"
+    /// The file of one write in the outbox is damaged; it is listed as rejected, without
+    /// statements. It may have been applied before.
+    public static let `corruptionOutbox` = "CORRUPTION_OUTBOX"
     /// The log on disk is damaged before its last synced record, or is missing.
     public static let `corruptionLog` = "CORRUPTION_LOG"
     /// `check` or `backup` found damaged database pages, or the WAL has lost synced frames.
@@ -425,6 +432,9 @@ public enum ErrorCode {
     public static let `forbiddenVacuum` = "FORBIDDEN_VACUUM"
     /// The PRAGMA would change a fixed setting.
     public static let `forbiddenPragma` = "FORBIDDEN_PRAGMA"
+    /// The leader refused a write of the outbox before running it, and the reason was lost with
+    /// the connection.
+    public static let `outboxRefused` = "OUTBOX_REFUSED"
     /// The statement creates a temporary table or view outside a session, or a temporary
     /// trigger or virtual table.
     public static let `forbiddenTemp` = "FORBIDDEN_TEMP"
@@ -483,6 +493,11 @@ public enum ErrorCode {
     /// A feed consumer is not the active one or was inactive for a while, or a transaction
     /// acknowledged a position twice.
     public static let `conflictFeed` = "CONFLICT_FEED"
+    /// The cluster no longer knows whether it applied this write of the outbox: it was added
+    /// under another device's token, or comes from a very old backup.
+    public static let `outboxMaybeApplied` = "OUTBOX_MAYBE_APPLIED"
+    /// A write of the outbox reached the log before the previous one had an outcome.
+    public static let `outboxOrder` = "OUTBOX_ORDER"
     /// A lock was lost before its release; a write that it guarded was not applied.
     public static let `lockLost` = "LOCK_LOST"
     /// Another file was loaded into the cluster during this load, which changed nothing.

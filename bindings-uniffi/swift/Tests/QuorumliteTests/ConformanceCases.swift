@@ -132,7 +132,7 @@ struct Step {
 
     init(_ raw: Any, _ prefix: String) throws {
         let verbs = [
-            "execute", "execute_batch", "query", "session", "script", "transaction",
+            "execute", "execute_batch", "outbox", "query", "session", "script", "transaction",
             "watch", "watch_next", "lifecycle", "feed",
         ]
         let given = (raw as? [String: Any]).map { t in verbs.filter { t[$0] != nil } } ?? []
@@ -141,7 +141,7 @@ struct Step {
         let results = ["columns", "rows"]
         let counts = ["rows_affected", "last_insert_rowid"]
         let table: Table
-        if verb == "execute_batch" {
+        if verb == "execute_batch" || verb == "outbox" {
             table = try Table(raw, [verb, "results", "error"], "step")
             calls = try table.list(verb).map {
                 let call = try Table($0, ["sql", "params"], "statement")

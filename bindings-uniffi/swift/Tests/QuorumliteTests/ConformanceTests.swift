@@ -130,6 +130,16 @@ final class ConformanceTests: NodeTestCase {
                 results = [(try await handles.watch(step), nil, nil)]
             case "feed":
                 results = [(try await handles.feed(XCTUnwrap(step.feed)), nil, nil)]
+            case "outbox":
+                let id = try await node.outbox.addBatch(step.calls)
+                try await node.outbox.flush()
+                if try await !node.outbox.pending().isEmpty { return "a write is still pending" }
+                guard let write = try await node.outbox.rejected().first else {
+                    return step.error.map { "succeeded instead of failing with \($0)" }
+                }
+                if write.id != id || write.statements != step.calls { return "rejected \(write)" }
+                try await node.outbox.dismiss(id)
+                throw try XCTUnwrap(write.error)
             default:
                 results = try await node.executeBatch(step.calls).map {
                     ($0.rows, $0.rowsAffected, $0.lastInsertRowid)

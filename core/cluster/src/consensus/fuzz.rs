@@ -78,6 +78,10 @@ fn batch(random: &mut Random) -> proto::CommandBatch {
                     chunk: random.bytes(8).into(),
                     ..Default::default()
                 }),
+                outbox: (random.below(3) == 0).then(|| proto::OutboxPosition {
+                    sequence: number(random),
+                    ..Default::default()
+                }),
                 key: (random.below(3) == 0)
                     .then(|| proto::Key { name: random.bytes(16), request: random.bytes(16) }),
             })

@@ -48,14 +48,23 @@ impl Writes {
             let command = codec::statements_to_proto(std::slice::from_ref(statement), &[]);
             (proto::Command { key: key.as_ref().map(codec::key_to_proto), ..command }, *id)
         };
-        let (commands, mut limits): (Vec<_>, _) =
-            (accepted.map(command).collect(), deadline.into());
-        let mut results = match self.arbiter.queue.share(&mut limits).await {
-            Ok(_turn) => self.send_group(commands, None, limits).await.into_iter(),
-            Err(error) => vec![Err(error); commands.len()].into_iter(),
-        };
+        let commands = accepted.map(command).collect();
+        let mut results = self.send_in_turn(commands, deadline).await.into_iter();
         let mut next = || results.next().unwrap_or_else(|| Err(missing_result()));
         refusals.into_iter().map(|refusal| refusal.map_or_else(&mut next, Err)).collect()
+    }
+
+    /// Like [`Writes::send_group`], after this node's earlier transactions.
+    pub(crate) async fn send_in_turn(
+        &self,
+        commands: Vec<(proto::Command, Option<ExternalId>)>,
+        deadline: Instant,
+    ) -> Vec<CommandResult> {
+        let mut limits = deadline.into();
+        match self.arbiter.queue.share(&mut limits).await {
+            Ok(_turn) => self.send_group(commands, None, limits).await,
+            Err(error) => vec![Err(error); commands.len()],
+        }
     }
 
     /// Checks a write before it is sent.

@@ -26,6 +26,7 @@ use crate::sql;
 use crate::sql::distinct_texts;
 use crate::state::active_settings::ActiveSettings;
 use crate::state::keys::Key;
+use crate::state::outboxes::OutboxPosition;
 use crate::state::record::CommandResult;
 
 /// Statements that are applied atomically and exactly once.
@@ -45,6 +46,8 @@ pub struct Command {
     pub steps: Vec<Step>,
     /// The idempotency key, if any.
     pub key: Option<Key>,
+    /// Present if the command comes from a durable outbox.
+    pub outbox: Option<Box<OutboxPosition>>,
     /// Present if the transaction holds the write lock.
     pub locked: Option<Box<Locked>>,
 }

@@ -64,6 +64,11 @@ impl Writer {
             }
             Lookup::Expired => return Ok(Outcome::Done(Err(dedup::expired()))),
         }
+        if let Some(outbox) = &command.outbox
+            && let Some(answer) = outbox.answer(conn, index, command.statements.is_empty())?
+        {
+            return Ok(Outcome::Done(answer));
+        }
         if command.key.is_some() && keys::prepare(conn)? {
             // Creating the key tables changed the schema.
             self.stale_statistics = true;
@@ -158,6 +163,9 @@ impl Writer {
             }
             self.dedup.record(index, &request_id, result, !command.steps.is_empty());
             applied.note_result(index, slot, result);
+            if let Some(outbox) = &command.outbox {
+                outbox.store(conn, result)?;
+            }
             // A failed command leaves its key unused.
             if let (Some(key), Ok(_)) = (&command.key, result)
                 && !InjectedBug::ForgetKeys.is_active()

@@ -371,6 +371,7 @@ fn validate_schema(
             statements: Arc::new([sql.into()]),
             steps,
             key: None,
+            outbox: None,
             locked: None,
         };
         let kind = EntryKind::Commands { timestamp_us: 1, commands: vec![command] };

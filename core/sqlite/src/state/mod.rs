@@ -7,6 +7,7 @@ pub(crate) mod dedup;
 pub(crate) mod hashing;
 pub(crate) mod keys;
 pub(crate) mod meta;
+pub(crate) mod outboxes;
 pub(crate) mod record;
 pub(crate) mod settings;
 pub(crate) mod storage_pragmas;

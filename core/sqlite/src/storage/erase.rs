@@ -20,6 +20,7 @@ use crate::exec::connection::prepare_to_check;
 use crate::policy::modules;
 use crate::runtime::error::bad_image;
 use crate::runtime::{error, internal};
+use crate::state::outboxes::IS_REJECTION;
 use crate::state::record::{RecordMessage, RowMessage};
 use crate::storage::copy::{check_cancelled, on_copy};
 
@@ -31,10 +32,16 @@ pub(super) fn erase_deleted(copy: &Path, cancel: &Cancel) -> Result<()> {
     // Closing this connection moves the whole WAL into the file.
     on_copy(copy, cancel, prepare_to_check, |conn| {
         internal::run(conn, "BEGIN")?;
-        rewrite(conn, ["_quorumlite_recent", "log_index", "results"], |row: &mut RowMessage| {
-            row.records.iter_mut().for_each(RecordMessage::erase_values);
-        })?;
-        rewrite(conn, ["_quorumlite_keys", "name", "result"], RecordMessage::erase_values)?;
+        rewrite(
+            conn,
+            ["_quorumlite_recent", "log_index", "results", "1"],
+            |row: &mut RowMessage| {
+                row.records.iter_mut().for_each(RecordMessage::erase_values);
+            },
+        )?;
+        rewrite(conn, ["_quorumlite_keys", "name", "result", "1"], RecordMessage::erase_values)?;
+        let rejections = ["_quorumlite_meta", "key", "value", IS_REJECTION];
+        rewrite(conn, rejections, RecordMessage::erase_values)?;
         internal::run(conn, "COMMIT")
     })?;
     on_copy(copy, cancel, modules::install, |conn| {
@@ -43,31 +50,35 @@ pub(super) fn erase_deleted(copy: &Path, cancel: &Cancel) -> Result<()> {
     })
 }
 
-/// Edits the messages in `column` of `table`, if that exists.
+/// Edits the messages in `column` of `table`, if that exists, in the rows that meet `condition`.
 fn rewrite<M: Message + Default>(
     conn: &Connection,
-    [table, key, column]: [&str; 3],
+    [table, key, column, condition]: [&str; 4],
     edit: fn(&mut M),
 ) -> Result<()> {
     if !internal::with(conn, "SELECT 1 FROM sqlite_schema WHERE name = ?1", |s| s.exists([table]))?
     {
         return Ok(());
     }
-    internal::with(conn, &format!("SELECT {key}, {column} FROM {table}"), |select| {
-        let mut update =
-            conn.prepare(&format!("UPDATE {table} SET {column} = ?2 WHERE {key} = ?1"))?;
-        let mut rows = select.raw_query();
-        while let Some(row) = rows.next()? {
-            let (id, before): (SqlValue, Vec<u8>) = (row.get(0)?, row.get(1)?);
-            let Ok(mut message) = M::decode(&before[..]) else { continue };
-            edit(&mut message);
-            let after = message.encode_to_vec();
-            if after != before {
-                update.execute(params![id, after])?;
+    internal::with(
+        conn,
+        &format!("SELECT {key}, {column} FROM {table} WHERE {condition}"),
+        |select| {
+            let mut update =
+                conn.prepare(&format!("UPDATE {table} SET {column} = ?2 WHERE {key} = ?1"))?;
+            let mut rows = select.raw_query();
+            while let Some(row) = rows.next()? {
+                let (id, before): (SqlValue, Vec<u8>) = (row.get(0)?, row.get(1)?);
+                let Ok(mut message) = M::decode(&before[..]) else { continue };
+                edit(&mut message);
+                let after = message.encode_to_vec();
+                if after != before {
+                    update.execute(params![id, after])?;
+                }
             }
-        }
-        Ok(())
-    })
+            Ok(())
+        },
+    )
 }
 
 fn erase_used_pages(conn: &Connection) -> Result<()> {

@@ -163,6 +163,7 @@ fn run_ours(r: &mut Replica, load: &Workload, numbers: &mut impl Iterator<Item =
                             statements: numbers.into_iter().map(|n| statement(load, n)).collect(),
                             steps: Vec::new(),
                             key: None,
+                            outbox: None,
                             locked: None,
                         }
                     })

@@ -152,6 +152,7 @@ pub(super) fn command(client: u128, sequence: u64, acked_below: u64, sql: &[&str
         statements: sql.iter().map(|s| Statement::from(*s)).collect(),
         steps: Vec::new(),
         key: None,
+        outbox: None,
         locked: None,
     }
 }

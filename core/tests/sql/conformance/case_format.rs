@@ -35,6 +35,7 @@ struct RawStep {
     execute: Option<String>,
     query: Option<String>,
     execute_batch: Option<Vec<RawStatement>>,
+    outbox: Option<Vec<RawStatement>>,
     session: Option<String>,
     script: Option<String>,
     transaction: Option<Vec<Action>>,
@@ -139,6 +140,7 @@ pub enum Call {
     Execute(Statement),
     Query(Statement),
     Batch(Vec<Statement>),
+    Outbox(Vec<Statement>),
     Session(Statement),
     Script(String),
     Transaction(Vec<Action>),
@@ -229,6 +231,7 @@ impl Step {
             Call::Watch(s) => format!("watch: {}", s.sql),
             Call::WatchNext(arrives) => format!("watch_next: {arrives}"),
             Call::Feed(call) => format!("feed: {:?}", call.action),
+            Call::Outbox(list) => format!("outbox: {list:?}"),
             Call::Batch(list) => {
                 let sql: Vec<_> = list.iter().map(|s| s.sql.as_str()).collect();
                 format!("execute_batch: {}", sql.join("; "))
@@ -322,6 +325,10 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
         }
         (None, Some(sql), None) if raw.results.is_none() && !counts => {
             (Call::Query(statement(sql, &raw.params, prefix)?), vec![outcome.decode(prefix)?])
+        }
+        (None, None, None) if raw.outbox.is_some() && raw.params.is_none() && !expects => {
+            let list = raw.outbox.iter().flatten().map(|s| statement(&s.sql, &s.params, prefix));
+            (Call::Outbox(list.collect::<Result<_, _>>()?), Vec::new())
         }
         (None, None, Some(list)) if raw.params.is_none() && !expects => {
             let statements: Result<Vec<_>, _> =

@@ -26,6 +26,18 @@ fn cases() -> Vec<Case> {
     case_format::load(&directory).expect("the cases follow conformance/README.md")
 }
 
+/// Sends one write, and returns its error if it is rejected.
+async fn through_outbox(node: &Node, statements: &[Statement]) -> Result<(), Error> {
+    let outbox = node.outbox();
+    let id = outbox.add_batch(statements.to_vec()).await?;
+    outbox.flush(None).await?;
+    assert!(outbox.pending().await?.is_empty());
+    let Some(write) = outbox.rejected().await?.pop() else { return Ok(()) };
+    assert_eq!((write.id, &write.statements[..]), (id, statements));
+    outbox.dismiss(id).await?;
+    Err(write.error.expect("a reason"))
+}
+
 fn at(consistency: Option<Consistency>) -> ReadOptions {
     ReadOptions { consistency, ..ReadOptions::default() }
 }
@@ -47,6 +59,7 @@ async fn run_step(
             .execute_with(statement.clone(), WriteOptions::default())
             .await
             .map(|result| step.outcomes[0].difference(&result)),
+        Call::Outbox(statements) => through_outbox(node, statements).await.map(|()| None),
         Call::Batch(statements) => node
             .execute_batch_with(statements.clone(), WriteOptions::default())
             .await

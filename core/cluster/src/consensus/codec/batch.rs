@@ -46,6 +46,7 @@ impl Proposed {
         let rest = proto::Command {
             steps: command.steps,
             key: command.key,
+            outbox: command.outbox,
             locked: command.locked,
             ..Default::default()
         };

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{
-    Chunk, Command, Key, Locked, Observed, RecordedCalls, Repeats, Step, StepKind,
+    Chunk, Command, Key, Locked, Observed, OutboxPosition, RecordedCalls, Repeats, Step, StepKind,
 };
 
 use super::message::{decode, encode, malformed};
@@ -35,6 +35,7 @@ pub(crate) fn command_of(
         locked: command.locked.as_ref().map(locked_from_proto),
         steps: steps_from_proto(&command.steps, statements.len(), is_chunked)?,
         key: command.key.as_ref().map(key_from_proto).transpose()?,
+        outbox: command.outbox.map(outbox_from_proto),
         client,
         sequence: command.sequence,
         acked_below: command.acked_below,
@@ -47,6 +48,12 @@ fn locked_from_proto(locked: &proto::Locked) -> Box<Locked> {
     let proto::Locked { base, version, chunks, used_steps, chunk } = locked.clone();
     let chunk = (!chunk.is_empty()).then_some(chunk);
     Box::new(Locked { base, version, chunks, used_steps, chunk, decode: decode_chunk })
+}
+
+fn outbox_from_proto(position: proto::OutboxPosition) -> Box<OutboxPosition> {
+    let proto::OutboxPosition { device, outbox, sequence, previous, .. } = position;
+    let epoch = u128::from(position.epoch_ms) << 64 | u128::from(position.epoch_nonce);
+    Box::new(OutboxPosition { device, outbox, epoch, sequence, previous })
 }
 
 /// A command that has only `statements` and their `steps`.

@@ -40,6 +40,7 @@ impl Source {
             statements: [Statement::from(sql)].into(),
             steps: Vec::new(),
             key: None,
+            outbox: None,
             locked: None,
         };
         let entry = Entry {

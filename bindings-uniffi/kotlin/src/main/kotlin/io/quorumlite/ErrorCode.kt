@@ -76,6 +76,8 @@ public object ErrorCode {
     public const val APPLY_HALTED: String = "APPLY_HALTED"
     /** This node stopped during the write, which may still be applied; the message says why. */
     public const val STOPPED_MAYBE_APPLIED: String = "STOPPED_MAYBE_APPLIED"
+    /** The files of the outbox cannot be read or written. */
+    public const val OUTBOX_STORAGE: String = "OUTBOX_STORAGE"
     /**
      * A disk write or fsync failed and this node has stopped, or the disk is too full to open
      * it.
@@ -407,6 +409,8 @@ public object ErrorCode {
     public const val CONFIG_CONSISTENCY: String = "CONFIG_CONSISTENCY"
     /** The role is unknown. */
     public const val CONFIG_ROLE: String = "CONFIG_ROLE"
+    /** An empty batch was added to the outbox, or a pending write was dismissed. */
+    public const val CONFIG_OUTBOX: String = "CONFIG_OUTBOX"
     /** An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it. */
     public const val CONFIG_KEY: String = "CONFIG_KEY"
     /**
@@ -509,6 +513,11 @@ public object ErrorCode {
     public const val FORMAT_TOO_OLD: String = "FORMAT_TOO_OLD"
     /** Another version wrote the log, in a format that this one does not read. */
     public const val LOG_VERSION: String = "LOG_VERSION"
+    /**
+     * The file of one write in the outbox is damaged; it is listed as rejected, without
+     * statements. It may have been applied before.
+     */
+    public const val CORRUPTION_OUTBOX: String = "CORRUPTION_OUTBOX"
     /** The log on disk is damaged before its last synced record, or is missing. */
     public const val CORRUPTION_LOG: String = "CORRUPTION_LOG"
     /** `check` or `backup` found damaged database pages, or the WAL has lost synced frames. */
@@ -560,6 +569,11 @@ public object ErrorCode {
     public const val FORBIDDEN_VACUUM: String = "FORBIDDEN_VACUUM"
     /** The PRAGMA would change a fixed setting. */
     public const val FORBIDDEN_PRAGMA: String = "FORBIDDEN_PRAGMA"
+    /**
+     * The leader refused a write of the outbox before running it, and the reason was lost with
+     * the connection.
+     */
+    public const val OUTBOX_REFUSED: String = "OUTBOX_REFUSED"
     /**
      * The statement creates a temporary table or view outside a session, or a temporary trigger
      * or virtual table.
@@ -638,6 +652,13 @@ public object ErrorCode {
      * acknowledged a position twice.
      */
     public const val CONFLICT_FEED: String = "CONFLICT_FEED"
+    /**
+     * The cluster no longer knows whether it applied this write of the outbox: it was added
+     * under another device's token, or comes from a very old backup.
+     */
+    public const val OUTBOX_MAYBE_APPLIED: String = "OUTBOX_MAYBE_APPLIED"
+    /** A write of the outbox reached the log before the previous one had an outcome. */
+    public const val OUTBOX_ORDER: String = "OUTBOX_ORDER"
     /** A lock was lost before its release; a write that it guarded was not applied. */
     public const val LOCK_LOST: String = "LOCK_LOST"
     /** Another file was loaded into the cluster during this load, which changed nothing. */

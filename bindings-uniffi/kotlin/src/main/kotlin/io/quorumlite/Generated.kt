@@ -708,7 +708,7 @@ public data class Event(
      * The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
      * `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
      * `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
-     * `backup_failed`, `alarm`, `alarm_cleared`, `missed`.
+     * `backup_failed`, `alarm`, `alarm_cleared`, `outbox_changed`, `missed`.
      */
     val kind: String,
     /** The ID of the node concerned, such as the new leader or an unreachable member. */

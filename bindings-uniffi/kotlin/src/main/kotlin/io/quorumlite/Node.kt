@@ -125,6 +125,9 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         return detachable { QueuedWrite(native.enqueue(statement, seconds, checked)) }
     }
 
+    /** The durable outbox of this node's directory. */
+    public val outbox: Outbox get() = Outbox { open() }
+
     /** Waits until every write queued so far has succeeded or failed. */
     public suspend fun flush(timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")

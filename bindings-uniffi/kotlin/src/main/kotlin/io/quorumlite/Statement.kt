@@ -9,11 +9,13 @@ package io.quorumlite
  * [IllegalArgumentException].
  *
  * @property sql exactly one SQL statement.
+ * @property positional the parameters, unless they are named.
+ * @property named the parameters, if they are named.
  */
 public class Statement private constructor(
     public val sql: String,
-    internal val positional: List<*>?,
-    internal val named: Map<*, *>?,
+    public val positional: List<*>?,
+    public val named: Map<*, *>?,
 ) {
     /** With positional parameters, or none. */
     public constructor(sql: String, vararg params: Any?) : this(sql, params.asList(), null)

@@ -10,7 +10,7 @@ import org.tomlj.TomlTable
 
 private val RUNNERS = setOf("sqlite3", "python", "rust", "node", "kotlin", "swift")
 private val KINDS = setOf("Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config")
-private val VERBS = setOf("execute", "execute_batch", "query", "session", "script", "transaction", "watch", "watch_next", "lifecycle", "feed")
+private val VERBS = setOf("execute", "execute_batch", "outbox", "query", "session", "script", "transaction", "watch", "watch_next", "lifecycle", "feed")
 private val ROWS = setOf("columns", "rows")
 private val COUNTS = setOf("rows_affected", "last_insert_rowid")
 
@@ -107,7 +107,7 @@ private fun step(raw: TomlTable, prefix: String): Step {
     val calls: List<Call>
     val expected: List<Expected>
     var block = emptyList<Any>()
-    if (verb == "execute_batch") {
+    if (verb == "execute_batch" || verb == "outbox") {
         raw.only(setOf(verb, "results", "error"), "step")
         calls =
             raw.getArray(verb).items().map {

@@ -126,6 +126,7 @@ private suspend fun callDifference(node: Node, handles: Handles, step: Step, lev
         try {
             when (step.verb) {
                 "execute_batch" -> node.executeBatch(step.calls.map(Call::statement))
+                "outbox" -> throughOutbox(node.outbox, step.calls.map(Call::statement))
                 "session" -> listOf(inSession(handles.session, step.calls.single()))
                 "script" -> {
                     val affected = node.executeScript(step.calls.single().sql).rowsAffected
@@ -237,3 +238,15 @@ private fun show(thing: List<Any?>): String =
             }
         }
         .take(400)
+
+/** Sends one write, and throws its error if it is rejected. The results are empty. */
+private suspend fun throughOutbox(outbox: Outbox, statements: List<Statement>): List<ExecuteResult> {
+    val id = outbox.addBatch(statements)
+    outbox.flush()
+    kotlin.check(outbox.pending().isEmpty())
+    val write = outbox.rejected().firstOrNull()
+    if (write == null) return statements.map { ExecuteResult(0, 0, 0, Rows(emptyList(), emptyList())) }
+    kotlin.check(write.id == id && write.statements.map { it.sql } == statements.map { it.sql })
+    outbox.dismiss(id)
+    throw checkNotNull(write.error)
+}

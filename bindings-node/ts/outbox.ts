@@ -1,0 +1,84 @@
+/** `Outbox`: writes that wait on this node's disk until the cluster can take them. */
+
+import * as check from "./arguments.js";
+import { QuorumliteError } from "./errors.js";
+import { type NativeNode, native } from "./native.js";
+import { call, unwrap } from "./outcome.js";
+import type { Bindable, CallOptions, Dates, Sql, Statement, Value } from "./types.js";
+
+/** A pending or rejected write of an `Outbox`. */
+export interface OutboxWrite {
+  /** The ID that `add` returned. IDs increase, with gaps. */
+  readonly id: number;
+  /** The statements, which are applied atomically. */
+  readonly statements: [sql: string, params: Value[] | { [name: string]: Value }][];
+  /** Why the write was rejected, if it was. */
+  readonly error: QuorumliteError | null;
+}
+
+/**
+ * Writes that survive restarts and any time offline, from `node.outbox`.
+ *
+ * While the node is open, it sends them in call order. Each is applied exactly once, or is listed
+ * by `rejected`. Reads do not show pending writes. Each change causes an `outbox_changed` event.
+ */
+export interface Outbox {
+  /**
+   * Adds a write, and returns its ID once it is on this node's disk. Needs no network.
+   *
+   * @throws {QuorumliteError} `Forbidden` if the statement cannot be replicated.
+   */
+  add<P extends object = object>(sql: string | Sql, params?: Bindable<P> | null): Promise<number>;
+
+  /** Like `add`, for several statements that are applied or rejected together. */
+  addBatch(statements: Iterable<Statement> & object): Promise<number>;
+
+  /** The writes without a known outcome, oldest first. An applied one stays until reads show it. */
+  pending(): Promise<OutboxWrite[]>;
+
+  /** The rejected writes, oldest first. They stay on disk until they are dismissed. */
+  rejected(): Promise<OutboxWrite[]>;
+
+  /**
+   * Deletes a rejected write, if it exists.
+   *
+   * @throws {QuorumliteError} `Config` if the write is pending.
+   */
+  dismiss(id: number): Promise<void>;
+
+  /**
+   * Waits until every write that is pending now has been applied or rejected.
+   *
+   * @throws {QuorumliteError} `Timeout` if some are still pending, which does not cancel them.
+   */
+  flush(options?: CallOptions): Promise<void>;
+}
+
+export function outboxOf(node: NativeNode, dates: Dates | undefined): Outbox {
+  const list = async (rejected: boolean) =>
+    unwrap(await native.outboxList(node, rejected)).map(({ id, statements, failure }) => ({
+      id,
+      statements,
+      error: failure ? new QuorumliteError(failure) : null,
+    }));
+  return {
+    async add(sql, params) {
+      const [statement, bound] = check.statement(sql, params, dates);
+      return unwrap(await native.outboxAdd(node, [statement], [bound]));
+    },
+    async addBatch(statements) {
+      const { sqls, params } = check.statements(statements, dates);
+      return unwrap(await native.outboxAdd(node, sqls, params));
+    },
+    pending: () => list(false),
+    rejected: () => list(true),
+    async dismiss(id) {
+      unwrap(await native.outboxDismiss(node, check.writeId(id, "id")));
+    },
+    async flush(options) {
+      const o = check.options(options, "flush", ["timeoutMs", "signal"]);
+      const timeout = check.duration(o.timeoutMs, "timeoutMs");
+      await call(check.signal(o.signal), (cancel) => native.outboxFlush(node, timeout, cancel));
+    },
+  };
+}

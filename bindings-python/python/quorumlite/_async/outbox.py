@@ -1,0 +1,67 @@
+"""``AsyncOutbox``: writes that wait on this node's disk until the cluster can take them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import final
+
+from .. import _quorumlite
+from .._handle import Handle
+from .._quorumlite import NativeNode
+from .._results import OutboxWrite
+from .._tasks import run
+from .._types import Params, Statement
+
+
+@final
+class AsyncOutbox(Handle[NativeNode]):
+    """Writes that survive restarts and any time offline.
+
+    While the node is open, it sends them in order. Each is applied exactly once, or is listed by
+    ``rejected``. Reads do not show pending writes. Each change causes an ``outbox_changed`` event.
+    """
+
+    __slots__ = ()
+    _CREATED_BY = "node.outbox"
+
+    async def add(self, sql: str, params: Params = None) -> int:
+        """Add a write, and return its ID once it is on this node's disk. Needs no network.
+
+        Raises:
+            ForbiddenError: The statement cannot be replicated.
+            UnavailableError: The disk is full or has failed (``OUTBOX_STORAGE``).
+        """
+        return await self.add_batch([(sql, params)])
+
+    async def add_batch(self, statements: Iterable[Statement]) -> int:
+        """Like ``add``, for several statements that are applied or rejected together."""
+        return await run(_quorumlite.outbox_add, self._native, statements)
+
+    async def pending(self) -> list[OutboxWrite]:
+        """Return the writes without a known outcome, oldest first.
+
+        An applied write stays in this list until local reads show it.
+        """
+        writes = await run(_quorumlite.outbox_list, self._native, False)
+        return [OutboxWrite(*fields) for fields in writes]
+
+    async def rejected(self) -> list[OutboxWrite]:
+        """Return the rejected writes, oldest first. They stay on disk until they are dismissed."""
+        writes = await run(_quorumlite.outbox_list, self._native, True)
+        return [OutboxWrite(*fields) for fields in writes]
+
+    async def dismiss(self, write_id: int) -> None:
+        """Delete a rejected write, if it exists.
+
+        Raises:
+            ConfigError: The write is pending.
+        """
+        await run(_quorumlite.outbox_dismiss, self._native, write_id)
+
+    async def flush(self, *, timeout: float | None = None) -> None:
+        """Wait until every write that is pending now has been applied or rejected.
+
+        Raises:
+            TimeoutError: Some are still pending after ``timeout`` seconds. They stay pending.
+        """
+        await run(_quorumlite.outbox_flush, self._native, timeout)

@@ -1,0 +1,97 @@
+package io.quorumlite
+
+import io.quorumlite.ffi.NativeNode
+import io.quorumlite.ffi.NativeOutboxWrite
+import kotlin.time.Duration
+
+/**
+ * Writes that survive restarts and any time offline, from [Node.outbox].
+ *
+ * While the node is open, it sends them in order. Each is applied exactly once, or is listed as [rejected].
+ * Reads do not show pending writes. Each change causes an `outbox_changed` [Event].
+ */
+public class Outbox internal constructor(private val node: () -> NativeNode) {
+    /**
+     * Adds a write, and returns its ID once it is on this node's disk. Needs no network.
+     *
+     * @throws QuorumliteException.Forbidden if the statement cannot be replicated.
+     */
+    public suspend fun add(sql: String, vararg params: Any?): Long = addBatch(listOf(Statement(sql, params.asList())))
+
+    /** Adds a write with positional parameters. */
+    public suspend fun add(sql: String, params: List<Any?>): Long = addBatch(listOf(Statement(sql, params)))
+
+    /** Adds a write with named parameters. */
+    public suspend fun add(sql: String, params: Map<String, Any?>): Long = addBatch(listOf(Statement(sql, params)))
+
+    /** Like [add], for several statements that are applied or rejected together. */
+    public suspend fun addBatch(statements: List<Statement>): Long {
+        val checked = statements(statements)
+        val native = node()
+        return detachable { native.outboxAdd(checked).toLong() }
+    }
+
+    /** The writes without a known outcome, oldest first. An applied write stays until local reads show it. */
+    public suspend fun pending(): List<OutboxWrite> = list(rejected = false)
+
+    /** The rejected writes, oldest first. They stay on disk until they are dismissed. */
+    public suspend fun rejected(): List<OutboxWrite> = list(rejected = true)
+
+    /**
+     * Deletes the rejected write [id], if it exists.
+     *
+     * @throws QuorumliteException.Config if the write is pending.
+     */
+    public suspend fun dismiss(id: Long) {
+        val native = node()
+        detachable { native.outboxDismiss(id.toULong()) }
+    }
+
+    /**
+     * Waits until every write that is pending now has been applied or rejected.
+     *
+     * @throws QuorumliteException.Timeout if some are still pending, which does not cancel them.
+     */
+    public suspend fun flush(timeout: Duration? = null) {
+        val seconds = seconds(timeout, "timeout")
+        val native = node()
+        detachable { native.outboxFlush(seconds) }
+    }
+
+    private suspend fun list(rejected: Boolean): List<OutboxWrite> {
+        val native = node()
+        return detachable { native.outboxList(rejected).map { it.use(::outboxWrite) } }
+    }
+}
+
+/**
+ * A pending or rejected write of an [Outbox].
+ *
+ * @property id the ID that [Outbox.add] returned. IDs increase, with gaps.
+ * @property statements the statements, which are applied atomically.
+ * @property error why the write was rejected, if it was.
+ */
+public class OutboxWrite internal constructor(
+    public val id: Long,
+    public val statements: List<Statement>,
+    public val error: QuorumliteException?,
+) {
+    override fun toString(): String = "OutboxWrite(id=$id, statements=$statements, error=${error?.code})"
+}
+
+private fun outboxWrite(native: NativeOutboxWrite): OutboxWrite {
+    val statements =
+        native.statements().map { stored ->
+            val values = stored.values.map(::toKotlinValue)
+            val names = stored.names
+            if (names == null) Statement(stored.sql, values) else Statement(stored.sql, names.zip(values).toMap())
+        }
+    val error =
+        try {
+            mapErrors { native.check() }
+            null
+        } catch (e: QuorumliteException) {
+            e
+        }
+    return OutboxWrite(native.id().toLong(), statements, error)
+}

@@ -1,0 +1,87 @@
+import Foundation
+internal import QuorumliteFFI
+
+extension Node {
+    /// The durable outbox of this node's directory.
+    public var outbox: Outbox { Outbox(node: self) }
+}
+
+/// Writes that survive restarts and any time offline.
+///
+/// While the node is open, it sends them in order. Each is applied exactly once, or is listed by
+/// `rejected`. Reads do not show pending writes. Each change causes an `outbox_changed` event.
+public struct Outbox: Sendable {
+    let node: Node
+
+    /// Adds a write, and returns its ID once it is on this node's disk. Needs no network.
+    ///
+    /// - Throws: `forbidden` if the statement cannot be replicated.
+    @discardableResult
+    public func add(_ sql: String, _ params: Params = []) async throws -> UInt64 {
+        try await addBatch([Statement(sql, params)])
+    }
+
+    /// Like `add`, for several statements that are applied or rejected together.
+    @discardableResult
+    public func addBatch(_ statements: [Statement]) async throws -> UInt64 {
+        try await detachable { [node] in
+            try await node.native.outboxAdd(statements: statements.map(\.native))
+        }
+    }
+
+    /// The writes without a known outcome, oldest first. An applied write stays until local reads
+    /// show it.
+    public func pending() async throws -> [OutboxWrite] {
+        try await list(rejected: false)
+    }
+
+    /// The rejected writes, oldest first. They stay on disk until they are dismissed.
+    public func rejected() async throws -> [OutboxWrite] {
+        try await list(rejected: true)
+    }
+
+    /// Deletes a rejected write, if it exists.
+    ///
+    /// - Throws: `config` if the write is pending.
+    public func dismiss(_ id: UInt64) async throws {
+        try await detachable { [node] in try await node.native.outboxDismiss(id: id) }
+    }
+
+    /// Waits until every write that is pending now has been applied or rejected.
+    ///
+    /// - Throws: `timeout` if some are still pending after `timeout` seconds. They stay pending.
+    public func flush(timeout: TimeInterval? = nil) async throws {
+        try await detachable { [node] in try await node.native.outboxFlush(timeout: timeout) }
+    }
+
+    private func list(rejected: Bool) async throws -> [OutboxWrite] {
+        try await detachable { [node] in
+            try await node.native.outboxList(rejected: rejected).map { OutboxWrite($0) }
+        }
+    }
+}
+
+/// A pending or rejected write of an `Outbox`.
+public struct OutboxWrite: Sendable, Identifiable {
+    /// The ID that `Outbox.add` returned. IDs increase, with gaps.
+    public let id: UInt64
+    /// The statements, which are applied atomically.
+    public let statements: [Statement]
+    /// Why the write was rejected, if it was.
+    public let error: QuorumliteError?
+
+    init(_ native: NativeOutboxWrite) {
+        id = native.id()
+        statements = native.statements().map { stored in
+            let values = stored.values.map { Value($0) }
+            guard let names = stored.names else { return Statement(stored.sql, .positional(values)) }
+            return Statement(stored.sql, .named(Dictionary(zip(names, values)) { _, last in last }))
+        }
+        do {
+            try native.check()
+            self.error = nil
+        } catch let failure {
+            self.error = QuorumliteError(any: failure)
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! [`Outbox`]: writes that wait on this node's disk until the cluster has applied or rejected them.
+
+mod sender;
+mod store;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use quorumlite_base::env::{self, blocking};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::events::{Event, EventKind, Events};
+use quorumlite_base::host::files;
+use quorumlite_base::statement::Statement;
+use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::{DEVICES_FEATURE_VERSION, precheck_statements};
+use store::Store;
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::consensus::codec;
+use crate::proto::OutboxRecord;
+use crate::replica::Replica;
+use crate::routing::writes::{Writes, check_size};
+
+/// The durable outbox of a data directory.
+pub struct Outbox {
+    replica: Arc<Replica>,
+    writes: Arc<Writes>,
+    events: Events,
+    data_dir: PathBuf,
+    /// See [`quorumlite_sqlite::OutboxPosition::device`].
+    device: u64,
+    /// Opened on first use. The lock is fair, so calls run in the order in which they reach it.
+    store: Arc<tokio::sync::Mutex<Option<Store>>>,
+    /// Wakes the sender, also from a pause between attempts.
+    wake: Notify,
+    /// The last sequence number that has an outcome.
+    settled: watch::Sender<u64>,
+    /// Why the last attempt to send failed.
+    last_error: Mutex<Option<Error>>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
+impl Outbox {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        writes: &Arc<Writes>,
+        events: Events,
+        data_dir: &Path,
+        device: u64,
+    ) -> Arc<Outbox> {
+        Arc::new(Outbox {
+            replica: replica.clone(),
+            writes: writes.clone(),
+            events,
+            data_dir: data_dir.to_owned(),
+            device,
+            store: Arc::default(),
+            wake: Notify::new(),
+            settled: watch::Sender::new(0),
+            last_error: Mutex::default(),
+            tasks: TaskTracker::new(),
+            stop: CancellationToken::new(),
+        })
+    }
+
+    /// Starts sending, beginning with the writes of earlier runs.
+    pub(crate) fn start(self: &Arc<Self>) {
+        if files::exists(&self.data_dir.join(store::FOLDER)) {
+            self.wake.notify_one();
+        }
+        let this = self.clone();
+        env::spawn_tracked(&self.tasks, async move {
+            this.stop.run_until_cancelled(this.send_all()).await;
+        });
+    }
+
+    /// Returns when nothing uses the files any more.
+    pub(crate) async fn stop(&self) {
+        self.stop.cancel();
+        self.tasks.close();
+        self.tasks.wait().await;
+        drop(self.store.lock().await);
+    }
+
+    /// Stores one atomic write, and returns its ID once it is on disk.
+    pub async fn add(self: &Arc<Self>, statements: &[Statement], deadline: Instant) -> Result<u64> {
+        if statements.is_empty() {
+            return Err(Error::config("CONFIG_OUTBOX", "a write needs at least one statement"));
+        }
+        let version = self.replica.consensus.database().feature_version().load(Ordering::Acquire);
+        if version < DEVICES_FEATURE_VERSION {
+            let message = "the outbox needs a newer feature version: upgrade all members";
+            return Err(Error::config("CONFIG_FEATURE", message));
+        }
+        check_size(statements.iter().map(Statement::size).sum(), statements.len())?;
+        precheck_statements(statements)?;
+        self.writes.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
+        let (this, statements) =
+            (self.clone(), statements.iter().map(codec::statement_to_proto).collect());
+        self.with_store(move |store| {
+            let id = store.add(this.device, statements)?;
+            this.wake.notify_one();
+            this.changed(format!("write {id} was added to the outbox"));
+            Ok(id)
+        })
+        .await
+    }
+
+    /// The rejected or the pending writes, oldest first.
+    pub async fn list(&self, rejected: bool) -> Result<Vec<OutboxRecord>> {
+        self.with_store(move |store| store.list(rejected)).await
+    }
+
+    /// Deletes a rejected write, if it exists.
+    pub async fn dismiss(self: &Arc<Self>, id: u64) -> Result<()> {
+        let this = self.clone();
+        self.with_store(move |store| {
+            store.dismiss(id)?;
+            this.changed(format!("write {id} of the outbox was dismissed"));
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until the writes that are pending now have an outcome.
+    pub async fn flush(&self, deadline: Instant) -> Result<()> {
+        let Some(last) = self.with_store(|store| Ok(store.last_pending())).await? else {
+            return Ok(());
+        };
+        self.wake.notify_one();
+        let mut settled = self.settled.subscribe();
+        if env::timeout_at(deadline, settled.wait_for(|id| *id >= last)).await.is_ok() {
+            return Ok(());
+        }
+        self.replica.check_running()?;
+        let cause = self.last_error.lock().as_ref().map(|e| format!(" ({}: {e})", e.code()));
+        let message = format!(
+            "the outbox still has pending writes{}; they will be sent when possible",
+            cause.unwrap_or_default()
+        );
+        Err(Error::new(ErrorKind::Timeout, "TIMEOUT_QUEUE", message))
+    }
+
+    /// Runs `work` on a blocking thread. Once started, it finishes even if the caller leaves.
+    async fn with_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Store) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let mut slot = self.store.clone().lock_owned().await;
+        if self.stop.is_cancelled() {
+            return Err(Error::closed());
+        }
+        let (replica, dir) = (self.replica.clone(), self.data_dir.clone());
+        let done = blocking::run(move || {
+            if !replica.identity.is_in_place() {
+                let message = format!("{} was moved or removed while it was open", dir.display());
+                return Err(Error::config("CONFIG_DIRECTORY", message));
+            }
+            let store = slot.take().map_or_else(|| Store::open(&dir), Ok)?;
+            work(slot.insert(store))
+        });
+        done.await.map_err(|e| Error::closed().with_source(e))?
+    }
+
+    fn changed(&self, message: String) {
+        self.events.send(Event::new(EventKind::OutboxChanged, message));
+    }
+}

@@ -1,0 +1,138 @@
+//! Sends the writes of an [`Outbox`], one group at a time.
+//!
+//! Only the log decides an outcome. After any other answer the write stays pending and is sent
+//! again, because an earlier attempt may have applied it.
+
+use std::time::Duration;
+
+use prost::Message;
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::CommandResult;
+
+use super::Outbox;
+use crate::consensus::transfer_time;
+use crate::proto::{self, OutboxPosition, OutboxRecord};
+
+/// The time for one attempt, in addition to the transfer.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after a failed attempt doubles from the first value to the second.
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+
+impl Outbox {
+    /// Runs until the node stops.
+    pub(super) async fn send_all(&self) {
+        let mut backoff = MIN_BACKOFF;
+        self.wake.notified().await;
+        while self.replica.stopped().is_none() {
+            let sent = boxed(self.send_next()).await;
+            *self.last_error.lock() = sent.as_ref().err().cloned();
+            match sent {
+                Ok(true) => backoff = MIN_BACKOFF,
+                Ok(false) => self.wake.notified().await,
+                Err(error) => {
+                    tracing::debug!(%error, "the outbox will send its writes again");
+                    self.pause(backoff).await;
+                    backoff = (backoff * 2).min(MAX_BACKOFF);
+                }
+            }
+        }
+    }
+
+    async fn pause(&self, backoff: Duration) {
+        _ = env::timeout(backoff, self.wake.notified()).await;
+    }
+
+    /// Settles at least one write, or returns false if none is pending.
+    async fn send_next(&self) -> Result<bool> {
+        let mut group = self.with_store(|store| store.next_group()).await?;
+        let Some(first) = group.first() else { return Ok(false) };
+        if first.error.is_none() {
+            let index = self.decide(&mut group).await?;
+            // An application that shows pending writes beside its rows never misses one.
+            let mut applied = self.replica.consensus.apply.applied();
+            applied.wait_for(|applied| *applied >= index).await.map_err(|_| Error::closed())?;
+        }
+        let last = group.last().map_or(0, OutboxRecord::id);
+        let rejected = group.iter().filter(|record| record.error.is_some()).count();
+        let applied = group.len() - rejected;
+        self.with_store(move |store| store.settle(&group)).await?;
+        if rejected > 0 {
+            tracing::warn!(rejected, "the cluster rejected writes of the outbox");
+        }
+        self.changed(format!("writes of the outbox: {applied} applied, {rejected} rejected"));
+        self.settled.send_replace(last);
+        Ok(true)
+    }
+
+    /// Cuts `group` to the writes that have an outcome, and sets the errors of rejected ones.
+    /// Returns the log index of the last outcome.
+    async fn decide(&self, group: &mut Vec<OutboxRecord>) -> Result<u64> {
+        let mut results = self.send(group).await;
+        if group.len() > 1 && refusal(&results).is_some() {
+            // Another write may be the reason why the whole request was refused.
+            results = self.send(&group[..1]).await;
+        }
+        if let Some(reason) = refusal(&results).cloned() {
+            let empty = OutboxRecord { position: group[0].position, ..OutboxRecord::default() };
+            results = self.send(&[empty]).await;
+            if let Some(Err(error)) = results.first_mut()
+                && let ("OUTBOX_REFUSED", Some(index)) = (error.code(), error.index())
+            {
+                *error = reason.with_index(index);
+            }
+        }
+        let (mut decided, mut last_index) = (0, 0);
+        for (record, result) in group.iter_mut().zip(results) {
+            match outcome(result) {
+                Ok((index, error)) => {
+                    record.error = error.as_ref().map(Into::into);
+                    (decided, last_index) = (decided + 1, index.max(last_index));
+                }
+                Err(error) if decided == 0 => return Err(error),
+                Err(_) => break,
+            }
+        }
+        group.truncate(decided);
+        Ok(last_index)
+    }
+
+    async fn send(&self, group: &[OutboxRecord]) -> Vec<CommandResult> {
+        let (mut commands, mut previous, mut bytes) = (Vec::new(), 0, 0);
+        for record in group {
+            let command = proto::Command {
+                outbox: record.position.map(|position| OutboxPosition { previous, ..position }),
+                statements: record.statements.clone(),
+                ..proto::Command::default()
+            };
+            (previous, bytes) = (record.id(), bytes + command.encoded_len());
+            commands.push((command, None));
+        }
+        let deadline = env::now() + ATTEMPT_TIMEOUT + transfer_time(2 * bytes);
+        self.writes.send_in_turn(commands, deadline).await
+    }
+}
+
+/// The error of the first write, if its statements kept it out of the log.
+fn refusal(results: &[CommandResult]) -> Option<&Error> {
+    let error = results.first()?.as_ref().err()?;
+    let is_permanent = error.kind() == ErrorKind::Sql && error.code() != "SQLITE_FULL"
+        || error.code() == "FORBIDDEN_RIGHTS";
+    (is_permanent && error.index().is_none()).then_some(error)
+}
+
+/// The log index that decided a write, and its error if it was rejected. Fails if it is undecided.
+fn outcome(result: CommandResult) -> Result<(u64, Option<Error>)> {
+    let error = match result {
+        Ok(results) => return Ok((results.last().map_or(0, |last| last.index), None)),
+        Err(error) => error,
+    };
+    match (error.code(), error.index()) {
+        ("OUTBOX_ORDER" | "EXPIRED_IDENTITY" | "FORBIDDEN_TOKEN", _) | (_, None) => Err(error),
+        _ if error.kind() == ErrorKind::Corruption => Err(error),
+        ("RESULT_DROPPED", Some(index)) => Ok((index, None)),
+        (_, Some(index)) => Ok((index, Some(error))),
+    }
+}

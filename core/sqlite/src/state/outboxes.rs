@@ -1,0 +1,127 @@
+//! What the cluster remembers about durable outboxes, in `_quorumlite_meta`. Part of the replicated
+//! format.
+//!
+//! An outbox divides its writes into *epochs*, and never continues one after a restart. A directory
+//! restored from a backup therefore reuses sequence numbers only in a new epoch, where they are not
+//! duplicates. Each epoch has a row with its last sequence number, and one for each rejected write.
+//! Nothing expires with time.
+
+use prost::Message;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::ExecuteResult;
+use rusqlite::Connection;
+use rusqlite::types::Value as SqlValue;
+
+use crate::runtime::internal;
+use crate::state::meta;
+use crate::state::record::{CommandResult, RecordMessage, RequestId};
+
+/// The epochs kept for each outbox. Only a restored directory needs more than the newest.
+const MAX_EPOCHS: i64 = 64;
+/// Selects the rows that hold a [`RecordMessage`].
+pub(crate) const IS_REJECTION: &str = "key GLOB 'outbox:*' AND typeof(value) = 'blob'";
+
+/// Identifies a write of an outbox.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OutboxPosition {
+    /// The device that added the write, or 0 with the cluster's credentials.
+    pub device: u64,
+    pub outbox: u64,
+    /// Unique, and higher for each later epoch of the outbox.
+    pub epoch: u128,
+    pub sequence: u64,
+    /// A sequence number of this epoch that must have an outcome first, or 0.
+    pub previous: u64,
+}
+
+impl OutboxPosition {
+    /// The result that the write gets at `index` without running, if any. A write without
+    /// statements replaces one that the leader refused, so that no delayed copy is applied later.
+    ///
+    /// # Errors
+    /// A local failure.
+    pub(crate) fn answer(
+        &self,
+        conn: &Connection,
+        index: u64,
+        is_empty: bool,
+    ) -> Result<Option<CommandResult>> {
+        let last = meta::integer(conn, &self.epoch_key())?.map(i64::cast_unsigned);
+        if last.is_none() && self.next_to_evict(conn)?.is_some_and(|key| self.epoch_key() < key) {
+            return Ok(Some(Err(unknown_outcome("the directory is an old copy of another"))));
+        }
+        let last = last.unwrap_or(0);
+        Ok(Some(if self.sequence <= last {
+            match meta::get(conn, &self.rejection_key())? {
+                Some(SqlValue::Blob(bytes)) => RecordMessage::decode(&bytes[..])
+                    .map_err(|_| meta::not_a_replica("the record of an outbox is damaged"))?
+                    .to_result(index),
+                _ => Ok(vec![ExecuteResult { index, ..ExecuteResult::default() }]),
+            }
+        } else if self.previous > last {
+            let message = "an earlier write of the outbox has no outcome yet";
+            Err(Error::new(ErrorKind::Conflict, "OUTBOX_ORDER", message))
+        } else if is_empty {
+            let message = "the leader refused the write, and it has no effect";
+            let refused = Err(Error::new(ErrorKind::Forbidden, "OUTBOX_REFUSED", message));
+            self.store(conn, &refused)?;
+            refused
+        } else {
+            return Ok(None);
+        }))
+    }
+
+    /// Stores the write's outcome, in its transaction.
+    ///
+    /// # Errors
+    /// A local failure.
+    pub(crate) fn store(&self, conn: &Connection, result: &CommandResult) -> Result<()> {
+        let key = self.epoch_key();
+        if meta::get(conn, &key)?.is_none()
+            && let Some(oldest) = self.next_to_evict(conn)?
+        {
+            delete_prefix(conn, &oldest)?;
+        }
+        if result.is_err() {
+            let anonymous = RequestId { client: 0, sequence: 0, acked_below: 0 };
+            let record = RecordMessage::new(&anonymous, None, result, 0, false);
+            meta::put(conn, &self.rejection_key(), record.encode_to_vec())?;
+        }
+        meta::put(conn, &key, self.sequence.cast_signed())
+    }
+
+    /// The key of the oldest epoch, if the outbox has its maximum. All evicted ones sort before it.
+    fn next_to_evict(&self, conn: &Connection) -> Result<Option<String>> {
+        let sql = "SELECT count(*), min(key) FROM _quorumlite_meta \
+                   WHERE key > ?1 AND key < ?1 || '~' AND typeof(value) = 'integer'";
+        let (count, oldest): (i64, Option<String>) = internal::with(conn, sql, |s| {
+            s.query_row([self.prefix()], |row| Ok((row.get(0)?, row.get(1)?)))
+        })?;
+        Ok(oldest.filter(|_| count >= MAX_EPOCHS))
+    }
+
+    fn prefix(&self) -> String {
+        format!("outbox:{:x}:{:x}:", self.device, self.outbox)
+    }
+
+    fn epoch_key(&self) -> String {
+        format!("{}{:032x}", self.prefix(), self.epoch)
+    }
+
+    fn rejection_key(&self) -> String {
+        format!("{}:{}", self.epoch_key(), self.sequence)
+    }
+}
+
+fn delete_prefix(conn: &Connection, prefix: &str) -> Result<()> {
+    let sql = "DELETE FROM _quorumlite_meta WHERE key >= ?1 AND key < ?1 || '~'";
+    internal::with(conn, sql, |s| s.execute([prefix])).map(drop)
+}
+
+fn unknown_outcome(reason: &str) -> Error {
+    let message = format!(
+        "the cluster cannot tell whether it applied this write earlier, because {reason}: check \
+         the data, and add the write again if it is missing"
+    );
+    Error::new(ErrorKind::Conflict, "OUTBOX_MAYBE_APPLIED", message).with_retryable(false)
+}
