@@ -312,6 +312,8 @@ pub struct Status {
     pub damage: Option<String>,
     pub page_checksums: bool,
     pub suspended: bool,
+    pub connected: bool,
+    pub staleness_us: Option<f64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -360,6 +362,8 @@ impl From<quorumlite::Status> for Status {
             damage: from.damage,
             page_checksums: from.page_checksums,
             suspended: from.suspended,
+            connected: from.connected,
+            staleness_us: from.staleness_us.map(|v| v as f64),
         }
     }
 }

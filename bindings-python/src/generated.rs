@@ -229,6 +229,8 @@ pub(crate) struct Status {
     pub damage: Option<String>,
     pub page_checksums: bool,
     pub suspended: bool,
+    pub connected: bool,
+    pub staleness_us: Option<u64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -277,6 +279,8 @@ impl From<quorumlite::Status> for Status {
             damage: from.damage,
             page_checksums: from.page_checksums,
             suspended: from.suspended,
+            connected: from.connected,
+            staleness_us: from.staleness_us,
         }
     }
 }
@@ -516,6 +520,8 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("damage", self.damage)?;
         dict.set_item("page_checksums", self.page_checksums)?;
         dict.set_item("suspended", self.suspended)?;
+        dict.set_item("connected", self.connected)?;
+        dict.set_item("staleness_us", self.staleness_us)?;
         Ok(dict)
     }
 }

@@ -55,6 +55,8 @@ export const ErrorCode = {
    * connected.
    */
   NO_LEADER: "NO_LEADER",
+  /** This dial-out replica cannot reach a member. Nothing was sent. */
+  OFFLINE: "OFFLINE",
   /** The leader changed during the call, and the call did not complete in time. */
   LEADER_CHANGED: "LEADER_CHANGED",
   /** The contacted node is not the leader, and no leader was found in time. */

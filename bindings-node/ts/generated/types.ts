@@ -7,7 +7,7 @@ export type Role = "voter" | "learner";
 export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong" | "acknowledged";
 
 /** The type of an event. Later releases may add types. */
-export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "halted" | "resumed" | "command_voided" | "diverged" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "alarm" | "alarm_cleared" | "outbox_changed" | "missed";
+export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "halted" | "resumed" | "command_voided" | "diverged" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "alarm" | "alarm_cleared" | "outbox_changed" | "connected" | "disconnected" | "missed";
 
 /** The severity of a `Finding`. */
 export type Severity = "error" | "note";
@@ -55,8 +55,9 @@ export interface NodeOptions {
    */
   insecure?: boolean | undefined;
   /**
-   * Whether the node is a voter, or a learner that keeps a replica without voting. Default:
-   * `voter`.
+   * Whether the node is a voter, or a learner that keeps a replica without voting. A learner
+   * with `join` and without `listen` is a dial-out replica, which accepts no connections.
+   * Default: `voter`.
    */
   role?: Role | undefined;
   /**
@@ -403,6 +404,13 @@ export interface Status {
   pageChecksums: boolean;
   /** Whether the node is suspended. See `Node.suspend`. */
   suspended: boolean;
+  /** Whether this dial-out replica has a connection to a member, or this member has a leader. */
+  connected: boolean;
+  /**
+   * An upper bound on the age of this node's data, in microseconds. `null` if the data has not
+   * been current since the node opened or the machine woke from sleep.
+   */
+  stalenessUs: number | null;
 }
 
 /** A member of the cluster. */
@@ -508,7 +516,8 @@ export interface Event {
    * The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
    * `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
    * `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
-   * `backup_failed`, `alarm`, `alarm_cleared`, `outbox_changed`, `missed`.
+   * `backup_failed`, `alarm`, `alarm_cleared`, `outbox_changed`, `connected`, `disconnected`,
+   * `missed`.
    */
   kind: EventKind;
   /** The ID of the node concerned, such as the new leader or an unreachable member. */

@@ -49,6 +49,8 @@ class ErrorCode:
     NO_LEADER: Final = "NO_LEADER"
     """No leader was elected before the deadline; a majority of the voters must be running and
     connected."""
+    OFFLINE: Final = "OFFLINE"
+    """This dial-out replica cannot reach a member. Nothing was sent."""
     LEADER_CHANGED: Final = "LEADER_CHANGED"
     """The leader changed during the call, and the call did not complete in time."""
     NOT_LEADER: Final = "NOT_LEADER"

@@ -58,7 +58,8 @@ class Options(TypedDict, total=False):
     """Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port
     can then read and write."""
     role: Role
-    """Whether the node is a voter, or a learner that keeps a replica without voting."""
+    """Whether the node is a voter, or a learner that keeps a replica without voting. A learner
+    with ``join`` and without ``listen`` is a dial-out replica, which accepts no connections."""
     timeout: float | None
     """How long opening waits for the node to join and be ready, and the default timeout of
     every call. The default is 10 seconds and the maximum is one day. Given in seconds."""
@@ -185,7 +186,9 @@ _ARGUMENTS = """
         key: The PEM file of this node's private key.
         insecure: Allows unencrypted TCP on addresses other than loopback. Anyone who can reach
             the port can then read and write.
-        role: Whether the node is a voter, or a learner that keeps a replica without voting.
+        role: Whether the node is a voter, or a learner that keeps a replica without voting. A
+            learner with ``join`` and without ``listen`` is a dial-out replica, which accepts no
+            connections.
         timeout: How long opening waits for the node to join and be ready, and the default
             timeout of every call. The default is 10 seconds and the maximum is one day. Given
             in seconds.
@@ -561,6 +564,12 @@ class Status(Record, Ready):
     database."""
     suspended: bool
     """Whether the node is suspended. See ``Node.suspend``."""
+    connected: bool
+    """Whether this dial-out replica has a connection to a member, or this member has a
+    leader."""
+    staleness_us: int | None
+    """An upper bound on the age of this node's data, in microseconds. ``None`` if the data has
+    not been current since the node opened or the machine woke from sleep."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -608,6 +617,8 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["damage"],
         fields["page_checksums"],
         fields["suspended"],
+        fields["connected"],
+        fields["staleness_us"],
     )
 
 
@@ -762,12 +773,12 @@ def make_content_hash(fields: dict[str, Any]) -> ContentHash:
 class Event(Record):
     """A change on a node or in its cluster."""
 
-    kind: Literal['leader_changed', 'member_joined', 'member_removed', 'member_changed', 'peer_unreachable', 'peer_reachable', 'stopped', 'halted', 'resumed', 'command_voided', 'diverged', 'snapshot_begun', 'snapshot_installed', 'backup_made', 'backup_failed', 'alarm', 'alarm_cleared', 'outbox_changed', 'missed']
+    kind: Literal['leader_changed', 'member_joined', 'member_removed', 'member_changed', 'peer_unreachable', 'peer_reachable', 'stopped', 'halted', 'resumed', 'command_voided', 'diverged', 'snapshot_begun', 'snapshot_installed', 'backup_made', 'backup_failed', 'alarm', 'alarm_cleared', 'outbox_changed', 'connected', 'disconnected', 'missed']
     """The type of the event. One of ``leader_changed``, ``member_joined``, ``member_removed``,
     ``member_changed``, ``peer_unreachable``, ``peer_reachable``, ``stopped``, ``halted``,
     ``resumed``, ``command_voided``, ``diverged``, ``snapshot_begun``, ``snapshot_installed``,
     ``backup_made``, ``backup_failed``, ``alarm``, ``alarm_cleared``, ``outbox_changed``,
-    ``missed``."""
+    ``connected``, ``disconnected``, ``missed``."""
     node_id: str | None
     """The ID of the node concerned, such as the new leader or an unreachable member."""
     term: int | None

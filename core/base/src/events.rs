@@ -56,6 +56,10 @@ pub enum EventKind {
     AlarmCleared,
     /// A write of the outbox was added, applied, rejected or dismissed.
     OutboxChanged,
+    /// This dial-out replica has connected to a member.
+    Connected,
+    /// This dial-out replica has lost its connection.
+    Disconnected,
     /// This stream's buffer overflowed and its oldest events were dropped.
     Missed,
 }
@@ -82,6 +86,8 @@ impl EventKind {
             EventKind::Alarm => "alarm",
             EventKind::AlarmCleared => "alarm_cleared",
             EventKind::OutboxChanged => "outbox_changed",
+            EventKind::Connected => "connected",
+            EventKind::Disconnected => "disconnected",
             EventKind::Missed => "missed",
         }
     }
@@ -108,6 +114,8 @@ impl EventKind {
             "alarm" => EventKind::Alarm,
             "alarm_cleared" => EventKind::AlarmCleared,
             "outbox_changed" => EventKind::OutboxChanged,
+            "connected" => EventKind::Connected,
+            "disconnected" => EventKind::Disconnected,
             "missed" => EventKind::Missed,
             _ => return None,
         })

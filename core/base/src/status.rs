@@ -113,6 +113,11 @@ pub struct Status {
     pub page_checksums: bool,
     /// Whether the node is suspended. See `Node::suspend`.
     pub suspended: bool,
+    /// Whether this dial-out replica has a connection to a member, or this member has a leader.
+    pub connected: bool,
+    /// An upper bound on the age of this node's data, in microseconds. `None` if the data has not
+    /// been current since the node opened or the machine woke from sleep.
+    pub staleness_us: Option<u64>,
 }
 
 /// The definition and progress of a change feed.

@@ -255,201 +255,6 @@ pub struct ExecuteResult {
     #[prost(uint64, tag = "5")]
     pub indirect_changes: u64,
 }
-/// The body of an entry that executes a step of a load.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadEntry {
-    /// A random ID of the load.
-    #[prost(fixed64, tag = "1")]
-    pub load: u64,
-    /// The leader's clock, microseconds since 1970. Only a restore to a time looks at it.
-    #[prost(sint64, tag = "5")]
-    pub timestamp_us: i64,
-    /// What is done.
-    #[prost(oneof = "load_entry::Act", tags = "2, 3, 4, 6")]
-    pub act: ::core::option::Option<load_entry::Act>,
-}
-/// Nested message and enum types in `LoadEntry`.
-pub mod load_entry {
-    /// What is done.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Act {
-        #[prost(message, tag = "2")]
-        Keep(super::LoadChunk),
-        #[prost(message, tag = "3")]
-        Install(super::LoadEnd),
-        #[prost(message, tag = "4")]
-        Abandon(super::LoadAbandoned),
-        #[prost(message, tag = "6")]
-        Vacuum(super::LoadVacuum),
-    }
-}
-/// A chunk of the file.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadChunk {
-    /// Counts from 0. Chunk 0 aborts any other load.
-    #[prost(uint64, tag = "1")]
-    pub number: u64,
-    /// LZ4 block with its uncompressed size in front.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub bytes: ::prost::bytes::Bytes,
-    /// CRC32C of the uncompressed bytes.
-    #[prost(fixed32, tag = "3")]
-    pub crc: u32,
-}
-/// Replaces the database with the received chunks.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadEnd {
-    #[prost(uint64, tag = "1")]
-    pub chunks: u64,
-    /// The data version that the database must have, if the file was derived from it.
-    #[prost(uint64, optional, tag = "2")]
-    pub base: ::core::option::Option<u64>,
-}
-/// Replaces the database with a compact copy of itself.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadVacuum {}
-/// Discards the received chunks.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadAbandoned {}
-/// Asks the leader to execute a step.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LoadRequest {
-    #[prost(message, optional, tag = "1")]
-    pub step: ::core::option::Option<LoadEntry>,
-    #[prost(uint64, tag = "2")]
-    pub timeout_ms: u64,
-}
-/// An RPC method.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Method {
-    Append = 1,
-    Vote = 2,
-    Transfer = 3,
-    SnapshotBegin = 4,
-    SnapshotChunk = 5,
-    SnapshotEnd = 6,
-    SnapshotPages = 7,
-    Execute = 16,
-    Query = 17,
-    ReadIndex = 18,
-    LogBarrier = 19,
-    CancelQuery = 20,
-    /// Sent only by builds before feature version 6.
-    ReserveWrites = 21,
-    ExecuteGroup = 23,
-    RenewLease = 24,
-    ReleaseLease = 25,
-    AnnounceHolder = 26,
-    Join = 32,
-    RemoveMember = 33,
-    TransferLeadership = 34,
-    Ping = 35,
-    JoinVia = 36,
-    ReplicaHash = 37,
-    VoidCommand = 38,
-    ResetClock = 39,
-    Hold = 40,
-    ListMembers = 41,
-    Promote = 42,
-    Demote = 43,
-    KeepVoters = 44,
-    Load = 45,
-    Digests = 46,
-    RequestPages = 47,
-}
-impl Method {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Append => "METHOD_APPEND",
-            Self::Vote => "METHOD_VOTE",
-            Self::Transfer => "METHOD_TRANSFER",
-            Self::SnapshotBegin => "METHOD_SNAPSHOT_BEGIN",
-            Self::SnapshotChunk => "METHOD_SNAPSHOT_CHUNK",
-            Self::SnapshotEnd => "METHOD_SNAPSHOT_END",
-            Self::SnapshotPages => "METHOD_SNAPSHOT_PAGES",
-            Self::Execute => "METHOD_EXECUTE",
-            Self::Query => "METHOD_QUERY",
-            Self::ReadIndex => "METHOD_READ_INDEX",
-            Self::LogBarrier => "METHOD_LOG_BARRIER",
-            Self::CancelQuery => "METHOD_CANCEL_QUERY",
-            Self::ReserveWrites => "METHOD_RESERVE_WRITES",
-            Self::ExecuteGroup => "METHOD_EXECUTE_GROUP",
-            Self::RenewLease => "METHOD_RENEW_LEASE",
-            Self::ReleaseLease => "METHOD_RELEASE_LEASE",
-            Self::AnnounceHolder => "METHOD_ANNOUNCE_HOLDER",
-            Self::Join => "METHOD_JOIN",
-            Self::RemoveMember => "METHOD_REMOVE_MEMBER",
-            Self::TransferLeadership => "METHOD_TRANSFER_LEADERSHIP",
-            Self::Ping => "METHOD_PING",
-            Self::JoinVia => "METHOD_JOIN_VIA",
-            Self::ReplicaHash => "METHOD_REPLICA_HASH",
-            Self::VoidCommand => "METHOD_VOID_COMMAND",
-            Self::ResetClock => "METHOD_RESET_CLOCK",
-            Self::Hold => "METHOD_HOLD",
-            Self::ListMembers => "METHOD_LIST_MEMBERS",
-            Self::Promote => "METHOD_PROMOTE",
-            Self::Demote => "METHOD_DEMOTE",
-            Self::KeepVoters => "METHOD_KEEP_VOTERS",
-            Self::Load => "METHOD_LOAD",
-            Self::Digests => "METHOD_DIGESTS",
-            Self::RequestPages => "METHOD_REQUEST_PAGES",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "METHOD_APPEND" => Some(Self::Append),
-            "METHOD_VOTE" => Some(Self::Vote),
-            "METHOD_TRANSFER" => Some(Self::Transfer),
-            "METHOD_SNAPSHOT_BEGIN" => Some(Self::SnapshotBegin),
-            "METHOD_SNAPSHOT_CHUNK" => Some(Self::SnapshotChunk),
-            "METHOD_SNAPSHOT_END" => Some(Self::SnapshotEnd),
-            "METHOD_SNAPSHOT_PAGES" => Some(Self::SnapshotPages),
-            "METHOD_EXECUTE" => Some(Self::Execute),
-            "METHOD_QUERY" => Some(Self::Query),
-            "METHOD_READ_INDEX" => Some(Self::ReadIndex),
-            "METHOD_LOG_BARRIER" => Some(Self::LogBarrier),
-            "METHOD_CANCEL_QUERY" => Some(Self::CancelQuery),
-            "METHOD_RESERVE_WRITES" => Some(Self::ReserveWrites),
-            "METHOD_EXECUTE_GROUP" => Some(Self::ExecuteGroup),
-            "METHOD_RENEW_LEASE" => Some(Self::RenewLease),
-            "METHOD_RELEASE_LEASE" => Some(Self::ReleaseLease),
-            "METHOD_ANNOUNCE_HOLDER" => Some(Self::AnnounceHolder),
-            "METHOD_JOIN" => Some(Self::Join),
-            "METHOD_REMOVE_MEMBER" => Some(Self::RemoveMember),
-            "METHOD_TRANSFER_LEADERSHIP" => Some(Self::TransferLeadership),
-            "METHOD_PING" => Some(Self::Ping),
-            "METHOD_JOIN_VIA" => Some(Self::JoinVia),
-            "METHOD_REPLICA_HASH" => Some(Self::ReplicaHash),
-            "METHOD_VOID_COMMAND" => Some(Self::VoidCommand),
-            "METHOD_RESET_CLOCK" => Some(Self::ResetClock),
-            "METHOD_HOLD" => Some(Self::Hold),
-            "METHOD_LIST_MEMBERS" => Some(Self::ListMembers),
-            "METHOD_PROMOTE" => Some(Self::Promote),
-            "METHOD_DEMOTE" => Some(Self::Demote),
-            "METHOD_KEEP_VOTERS" => Some(Self::KeepVoters),
-            "METHOD_LOAD" => Some(Self::Load),
-            "METHOD_DIGESTS" => Some(Self::Digests),
-            "METHOD_REQUEST_PAGES" => Some(Self::RequestPages),
-            _ => None,
-        }
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct OutboxRecord {
-    #[prost(message, optional, tag = "1")]
-    pub position: ::core::option::Option<OutboxPosition>,
-    #[prost(message, repeated, tag = "2")]
-    pub statements: ::prost::alloc::vec::Vec<Statement>,
-    /// Present if the write was rejected.
-    #[prost(message, optional, tag = "3")]
-    pub error: ::core::option::Option<::quorumlite_transport::WireError>,
-}
 /// A Raft vote.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Vote {
@@ -621,6 +426,379 @@ pub struct TransferRequest {
     pub to: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
+}
+/// The first message of a snapshot transfer.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SnapshotBegin {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<Vote>,
+    #[prost(message, optional, tag = "2")]
+    pub last_log_id: ::core::option::Option<LogId>,
+    #[prost(message, optional, tag = "3")]
+    pub membership_log_id: ::core::option::Option<LogId>,
+    #[prost(message, optional, tag = "4")]
+    pub membership: ::core::option::Option<Membership>,
+    /// Bytes of the whole image.
+    #[prost(uint64, tag = "5")]
+    pub length: u64,
+    /// Chosen by the sender; names the transfer in what follows.
+    #[prost(fixed64, tag = "6")]
+    pub transfer: u64,
+    /// Bytes of a page.
+    #[prost(uint32, tag = "7")]
+    pub page_size: u32,
+    /// The feature version of the content; 0 if it is of none, and from older versions.
+    #[prost(uint32, tag = "8")]
+    pub feature_version: u32,
+    /// As in `VoteRequest`.
+    #[prost(bytes = "vec", tag = "9")]
+    pub directory: ::prost::alloc::vec::Vec<u8>,
+    /// The transfer answers a `PagesRequest`, and is installed outside Raft.
+    #[prost(bool, tag = "10")]
+    pub requested: bool,
+}
+/// Asks a member to send a snapshot. The response is empty, and follows the transfer.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PagesRequest {
+    /// The receiver.
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// The ID that the transfer must have.
+    #[prost(fixed64, tag = "2")]
+    pub transfer: u64,
+    /// The image must include this log index.
+    #[prost(uint64, tag = "3")]
+    pub min_index: u64,
+    /// How long the donor may take to pin an image.
+    #[prost(uint64, tag = "4")]
+    pub wait_ms: u64,
+}
+/// The answer to `SnapshotBegin`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotBeginResponse {
+    /// The receiver has something to compare with: it wants `SnapshotPages` first.
+    #[prost(bool, tag = "1")]
+    pub compare: bool,
+}
+/// Hashes of consecutive pages. The receiver replies with those that it lacks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotPages {
+    #[prost(fixed64, tag = "1")]
+    pub transfer: u64,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    /// The first 16 bytes of each page's SHA-256.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub hashes: ::prost::bytes::Bytes,
+}
+/// The answer to `SnapshotPages`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotPagesResponse {
+    /// A bit for each page that is lacking, the lowest bit of a byte first.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub pages: ::prost::bytes::Bytes,
+}
+/// Ranges of the image, compressed with LZ4.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotChunk {
+    #[prost(fixed64, tag = "1")]
+    pub transfer: u64,
+    /// The offset and length of each range in `data`.
+    #[prost(uint64, repeated, tag = "2")]
+    pub runs: ::prost::alloc::vec::Vec<u64>,
+    /// LZ4 block with its uncompressed size in front.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub data: ::prost::bytes::Bytes,
+    /// CRC32C of the uncompressed bytes.
+    #[prost(fixed32, tag = "4")]
+    pub crc: u32,
+}
+/// The image is complete: verify and install it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotEnd {
+    #[prost(fixed64, tag = "1")]
+    pub transfer: u64,
+}
+/// The receiver's vote after a snapshot was installed or refused.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotResponse {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<Vote>,
+}
+/// Requests the applied entries after the replica's position.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowRequest {
+    /// The replica's last applied entry; absent if it has no usable database.
+    #[prost(message, optional, tag = "1")]
+    pub applied: ::core::option::Option<LogId>,
+    /// Its result digest there.
+    #[prost(fixed64, tag = "2")]
+    pub digest: u64,
+    /// How long to wait for an entry or another leader. With 0, no entries are returned.
+    #[prost(uint64, tag = "3")]
+    pub wait_ms: u64,
+    /// `FollowResponse.term` of the last answer.
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+    /// The replica's content hash from the last scrub, and the index of that scrub.
+    #[prost(string, tag = "5")]
+    pub hash: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "6")]
+    pub hash_index: u64,
+}
+/// The answer to `FollowRequest`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FollowResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<Entry>,
+    /// The result digests after the last of these entries, as far back as they are known.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub digests: ::prost::alloc::vec::Vec<u64>,
+    /// The replica must fetch pages instead.
+    #[prost(bool, tag = "3")]
+    pub needs_pages: bool,
+    /// The member's leader and its term; empty and 0 if it has none.
+    #[prost(string, tag = "4")]
+    pub leader: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub term: u64,
+    /// The member's applied index and the age of that state, if known.
+    #[prost(uint64, tag = "6")]
+    pub applied_index: u64,
+    #[prost(uint64, optional, tag = "7")]
+    pub staleness_us: ::core::option::Option<u64>,
+    /// How long the member held the request.
+    #[prost(uint64, tag = "8")]
+    pub held_us: u64,
+}
+/// Requests a page image that includes a log index.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PinImageRequest {
+    #[prost(uint64, tag = "1")]
+    pub min_index: u64,
+}
+/// An image that the member keeps for as long as it is used, within limits.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PinImageResponse {
+    #[prost(fixed64, tag = "1")]
+    pub image: u64,
+    #[prost(message, optional, tag = "2")]
+    pub description: ::core::option::Option<SnapshotBegin>,
+}
+/// Requests a `SnapshotChunk` with these pages, or `SnapshotPages` from `hashes_from` on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchPagesRequest {
+    #[prost(fixed64, tag = "1")]
+    pub image: u64,
+    /// Page numbers, counted from 0.
+    #[prost(uint32, repeated, tag = "2")]
+    pub pages: ::prost::alloc::vec::Vec<u32>,
+    #[prost(uint32, optional, tag = "3")]
+    pub hashes_from: ::core::option::Option<u32>,
+}
+/// The body of an entry that executes a step of a load.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadEntry {
+    /// A random ID of the load.
+    #[prost(fixed64, tag = "1")]
+    pub load: u64,
+    /// The leader's clock, microseconds since 1970. Only a restore to a time looks at it.
+    #[prost(sint64, tag = "5")]
+    pub timestamp_us: i64,
+    /// What is done.
+    #[prost(oneof = "load_entry::Act", tags = "2, 3, 4, 6")]
+    pub act: ::core::option::Option<load_entry::Act>,
+}
+/// Nested message and enum types in `LoadEntry`.
+pub mod load_entry {
+    /// What is done.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Act {
+        #[prost(message, tag = "2")]
+        Keep(super::LoadChunk),
+        #[prost(message, tag = "3")]
+        Install(super::LoadEnd),
+        #[prost(message, tag = "4")]
+        Abandon(super::LoadAbandoned),
+        #[prost(message, tag = "6")]
+        Vacuum(super::LoadVacuum),
+    }
+}
+/// A chunk of the file.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadChunk {
+    /// Counts from 0. Chunk 0 aborts any other load.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// LZ4 block with its uncompressed size in front.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub bytes: ::prost::bytes::Bytes,
+    /// CRC32C of the uncompressed bytes.
+    #[prost(fixed32, tag = "3")]
+    pub crc: u32,
+}
+/// Replaces the database with the received chunks.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadEnd {
+    #[prost(uint64, tag = "1")]
+    pub chunks: u64,
+    /// The data version that the database must have, if the file was derived from it.
+    #[prost(uint64, optional, tag = "2")]
+    pub base: ::core::option::Option<u64>,
+}
+/// Replaces the database with a compact copy of itself.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadVacuum {}
+/// Discards the received chunks.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadAbandoned {}
+/// Asks the leader to execute a step.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadRequest {
+    #[prost(message, optional, tag = "1")]
+    pub step: ::core::option::Option<LoadEntry>,
+    #[prost(uint64, tag = "2")]
+    pub timeout_ms: u64,
+}
+/// An RPC method.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Method {
+    Append = 1,
+    Vote = 2,
+    Transfer = 3,
+    SnapshotBegin = 4,
+    SnapshotChunk = 5,
+    SnapshotEnd = 6,
+    SnapshotPages = 7,
+    Execute = 16,
+    Query = 17,
+    ReadIndex = 18,
+    LogBarrier = 19,
+    CancelQuery = 20,
+    /// Sent only by builds before feature version 6.
+    ReserveWrites = 21,
+    ExecuteGroup = 23,
+    RenewLease = 24,
+    ReleaseLease = 25,
+    AnnounceHolder = 26,
+    Join = 32,
+    RemoveMember = 33,
+    TransferLeadership = 34,
+    Ping = 35,
+    JoinVia = 36,
+    ReplicaHash = 37,
+    VoidCommand = 38,
+    ResetClock = 39,
+    Hold = 40,
+    ListMembers = 41,
+    Promote = 42,
+    Demote = 43,
+    KeepVoters = 44,
+    Load = 45,
+    Digests = 46,
+    RequestPages = 47,
+    Follow = 48,
+    PinImage = 49,
+    FetchPages = 50,
+}
+impl Method {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Append => "METHOD_APPEND",
+            Self::Vote => "METHOD_VOTE",
+            Self::Transfer => "METHOD_TRANSFER",
+            Self::SnapshotBegin => "METHOD_SNAPSHOT_BEGIN",
+            Self::SnapshotChunk => "METHOD_SNAPSHOT_CHUNK",
+            Self::SnapshotEnd => "METHOD_SNAPSHOT_END",
+            Self::SnapshotPages => "METHOD_SNAPSHOT_PAGES",
+            Self::Execute => "METHOD_EXECUTE",
+            Self::Query => "METHOD_QUERY",
+            Self::ReadIndex => "METHOD_READ_INDEX",
+            Self::LogBarrier => "METHOD_LOG_BARRIER",
+            Self::CancelQuery => "METHOD_CANCEL_QUERY",
+            Self::ReserveWrites => "METHOD_RESERVE_WRITES",
+            Self::ExecuteGroup => "METHOD_EXECUTE_GROUP",
+            Self::RenewLease => "METHOD_RENEW_LEASE",
+            Self::ReleaseLease => "METHOD_RELEASE_LEASE",
+            Self::AnnounceHolder => "METHOD_ANNOUNCE_HOLDER",
+            Self::Join => "METHOD_JOIN",
+            Self::RemoveMember => "METHOD_REMOVE_MEMBER",
+            Self::TransferLeadership => "METHOD_TRANSFER_LEADERSHIP",
+            Self::Ping => "METHOD_PING",
+            Self::JoinVia => "METHOD_JOIN_VIA",
+            Self::ReplicaHash => "METHOD_REPLICA_HASH",
+            Self::VoidCommand => "METHOD_VOID_COMMAND",
+            Self::ResetClock => "METHOD_RESET_CLOCK",
+            Self::Hold => "METHOD_HOLD",
+            Self::ListMembers => "METHOD_LIST_MEMBERS",
+            Self::Promote => "METHOD_PROMOTE",
+            Self::Demote => "METHOD_DEMOTE",
+            Self::KeepVoters => "METHOD_KEEP_VOTERS",
+            Self::Load => "METHOD_LOAD",
+            Self::Digests => "METHOD_DIGESTS",
+            Self::RequestPages => "METHOD_REQUEST_PAGES",
+            Self::Follow => "METHOD_FOLLOW",
+            Self::PinImage => "METHOD_PIN_IMAGE",
+            Self::FetchPages => "METHOD_FETCH_PAGES",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "METHOD_APPEND" => Some(Self::Append),
+            "METHOD_VOTE" => Some(Self::Vote),
+            "METHOD_TRANSFER" => Some(Self::Transfer),
+            "METHOD_SNAPSHOT_BEGIN" => Some(Self::SnapshotBegin),
+            "METHOD_SNAPSHOT_CHUNK" => Some(Self::SnapshotChunk),
+            "METHOD_SNAPSHOT_END" => Some(Self::SnapshotEnd),
+            "METHOD_SNAPSHOT_PAGES" => Some(Self::SnapshotPages),
+            "METHOD_EXECUTE" => Some(Self::Execute),
+            "METHOD_QUERY" => Some(Self::Query),
+            "METHOD_READ_INDEX" => Some(Self::ReadIndex),
+            "METHOD_LOG_BARRIER" => Some(Self::LogBarrier),
+            "METHOD_CANCEL_QUERY" => Some(Self::CancelQuery),
+            "METHOD_RESERVE_WRITES" => Some(Self::ReserveWrites),
+            "METHOD_EXECUTE_GROUP" => Some(Self::ExecuteGroup),
+            "METHOD_RENEW_LEASE" => Some(Self::RenewLease),
+            "METHOD_RELEASE_LEASE" => Some(Self::ReleaseLease),
+            "METHOD_ANNOUNCE_HOLDER" => Some(Self::AnnounceHolder),
+            "METHOD_JOIN" => Some(Self::Join),
+            "METHOD_REMOVE_MEMBER" => Some(Self::RemoveMember),
+            "METHOD_TRANSFER_LEADERSHIP" => Some(Self::TransferLeadership),
+            "METHOD_PING" => Some(Self::Ping),
+            "METHOD_JOIN_VIA" => Some(Self::JoinVia),
+            "METHOD_REPLICA_HASH" => Some(Self::ReplicaHash),
+            "METHOD_VOID_COMMAND" => Some(Self::VoidCommand),
+            "METHOD_RESET_CLOCK" => Some(Self::ResetClock),
+            "METHOD_HOLD" => Some(Self::Hold),
+            "METHOD_LIST_MEMBERS" => Some(Self::ListMembers),
+            "METHOD_PROMOTE" => Some(Self::Promote),
+            "METHOD_DEMOTE" => Some(Self::Demote),
+            "METHOD_KEEP_VOTERS" => Some(Self::KeepVoters),
+            "METHOD_LOAD" => Some(Self::Load),
+            "METHOD_DIGESTS" => Some(Self::Digests),
+            "METHOD_REQUEST_PAGES" => Some(Self::RequestPages),
+            "METHOD_FOLLOW" => Some(Self::Follow),
+            "METHOD_PIN_IMAGE" => Some(Self::PinImage),
+            "METHOD_FETCH_PAGES" => Some(Self::FetchPages),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OutboxRecord {
+    #[prost(message, optional, tag = "1")]
+    pub position: ::core::option::Option<OutboxPosition>,
+    #[prost(message, repeated, tag = "2")]
+    pub statements: ::prost::alloc::vec::Vec<Statement>,
+    /// Present if the write was rejected.
+    #[prost(message, optional, tag = "3")]
+    pub error: ::core::option::Option<::quorumlite_transport::WireError>,
 }
 /// A write forwarded to the leader.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -973,102 +1151,4 @@ pub struct DigestResponse {
     /// The voided entries from `first` on, which the receiver may not know of yet.
     #[prost(uint64, repeated, tag = "3")]
     pub voided: ::prost::alloc::vec::Vec<u64>,
-}
-/// The first message of a snapshot transfer.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SnapshotBegin {
-    #[prost(message, optional, tag = "1")]
-    pub vote: ::core::option::Option<Vote>,
-    #[prost(message, optional, tag = "2")]
-    pub last_log_id: ::core::option::Option<LogId>,
-    #[prost(message, optional, tag = "3")]
-    pub membership_log_id: ::core::option::Option<LogId>,
-    #[prost(message, optional, tag = "4")]
-    pub membership: ::core::option::Option<Membership>,
-    /// Bytes of the whole image.
-    #[prost(uint64, tag = "5")]
-    pub length: u64,
-    /// Chosen by the sender; names the transfer in what follows.
-    #[prost(fixed64, tag = "6")]
-    pub transfer: u64,
-    /// Bytes of a page.
-    #[prost(uint32, tag = "7")]
-    pub page_size: u32,
-    /// The feature version of the content; 0 if it is of none, and from older versions.
-    #[prost(uint32, tag = "8")]
-    pub feature_version: u32,
-    /// As in `VoteRequest`.
-    #[prost(bytes = "vec", tag = "9")]
-    pub directory: ::prost::alloc::vec::Vec<u8>,
-    /// The transfer answers a `PagesRequest`, and is installed outside Raft.
-    #[prost(bool, tag = "10")]
-    pub requested: bool,
-}
-/// Asks a member to send a snapshot. The response is empty, and follows the transfer.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PagesRequest {
-    /// The receiver.
-    #[prost(string, tag = "1")]
-    pub node_id: ::prost::alloc::string::String,
-    /// The ID that the transfer must have.
-    #[prost(fixed64, tag = "2")]
-    pub transfer: u64,
-    /// The image must include this log index.
-    #[prost(uint64, tag = "3")]
-    pub min_index: u64,
-    /// How long the donor may take to pin an image.
-    #[prost(uint64, tag = "4")]
-    pub wait_ms: u64,
-}
-/// The answer to `SnapshotBegin`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotBeginResponse {
-    /// The receiver has something to compare with: it wants `SnapshotPages` first.
-    #[prost(bool, tag = "1")]
-    pub compare: bool,
-}
-/// Hashes of consecutive pages. The receiver replies with those that it lacks.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotPages {
-    #[prost(fixed64, tag = "1")]
-    pub transfer: u64,
-    #[prost(uint64, tag = "2")]
-    pub offset: u64,
-    /// The first 16 bytes of each page's SHA-256.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub hashes: ::prost::bytes::Bytes,
-}
-/// The answer to `SnapshotPages`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotPagesResponse {
-    /// A bit for each page that is lacking, the lowest bit of a byte first.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub pages: ::prost::bytes::Bytes,
-}
-/// Ranges of the image, compressed with LZ4.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotChunk {
-    #[prost(fixed64, tag = "1")]
-    pub transfer: u64,
-    /// The offset and length of each range in `data`.
-    #[prost(uint64, repeated, tag = "2")]
-    pub runs: ::prost::alloc::vec::Vec<u64>,
-    /// LZ4 block with its uncompressed size in front.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub data: ::prost::bytes::Bytes,
-    /// CRC32C of the uncompressed bytes.
-    #[prost(fixed32, tag = "4")]
-    pub crc: u32,
-}
-/// The image is complete: verify and install it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotEnd {
-    #[prost(fixed64, tag = "1")]
-    pub transfer: u64,
-}
-/// The receiver's vote after a snapshot was installed or refused.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SnapshotResponse {
-    #[prost(message, optional, tag = "1")]
-    pub vote: ::core::option::Option<Vote>,
 }

@@ -187,7 +187,8 @@ impl Config {
         self
     }
 
-    /// Whether the node is a voter, or a learner that keeps a replica without voting.
+    /// Whether the node is a voter, or a learner that keeps a replica without voting. A learner with
+    /// `join` and without `listen` is a dial-out replica, which accepts no connections.
     pub fn role(mut self, role: Role) -> Self {
         self.role = role;
         self
@@ -550,6 +551,12 @@ impl Config {
         }
     }
 
+    /// Whether these are the options of a dial-out replica.
+    #[doc(hidden)]
+    pub fn is_dial_out(&self) -> bool {
+        self.role == Role::Learner && self.listen.is_none() && !self.join.is_empty()
+    }
+
     /// Whether a cluster that this node creates starts from a backup or an imported file.
     pub(crate) fn has_initial_data(&self) -> bool {
         self.restore.is_some() || self.inspected.is_some()
@@ -779,14 +786,15 @@ impl Config {
             ));
         }
         let Some(listen) = &self.listen else {
+            let is_standalone = !self.is_dial_out();
             for (given, name) in [
                 (self.advertise.is_some(), "advertise"),
-                (!self.join.is_empty(), "join"),
+                (is_standalone && !self.join.is_empty(), "join"),
                 (!self.peers.is_empty(), "peers"),
-                (security != Security::Plain, "secret or certificates"),
-                (self.insecure, "insecure"),
+                (is_standalone && security != Security::Plain, "secret or certificates"),
+                (is_standalone && self.insecure, "insecure"),
                 (self.announce, "announce"),
-                (self.role == Role::Learner, "role=\"learner\""),
+                (is_standalone && self.role == Role::Learner, "role=\"learner\""),
                 (!self.failure_domain.is_empty(), "failure_domain"),
                 (self.voters.is_some(), "voters"),
             ] {
@@ -800,7 +808,10 @@ impl Config {
                     ));
                 }
             }
-            return Ok(());
+            return self
+                .join
+                .iter()
+                .try_for_each(|address| self.validate_dialled(address, &security));
         };
         validate_address("listen", listen, true)?;
         if let Some(advertise) = &self.advertise {
@@ -871,6 +882,25 @@ impl Config {
                     "listen={listen:?} is reachable from other machines but nothing protects it; \
                      add secret=\"a long random text\" (the same on every node) or ca, cert and \
                      key, or set insecure=True if the network itself is trusted"
+                ),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks an address in the `join` of a dial-out replica.
+    fn validate_dialled(&self, address: &str, security: &Security) -> Result<()> {
+        if !is_service(address) {
+            validate_address("join", address, false)?;
+        }
+        let is_trusted = (self.insecure && !is_local_network(address))
+            || split_address(address).is_some_and(|(host, _)| is_loopback(host));
+        if *security == Security::Plain && !is_trusted {
+            return Err(Error::config(
+                "CONFIG_INSECURE",
+                format!(
+                    "nothing protects the connection to {address}; add the credentials for that \
+                     cluster, or set insecure=True if the network itself is trusted"
                 ),
             ));
         }

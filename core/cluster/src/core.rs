@@ -25,6 +25,8 @@ use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::{begin_timeline, clear_first_peer, clear_interrupted, restore};
 use crate::config::Config;
 use crate::consensus::{Consensus, Options};
+use crate::dial_out::follower;
+use crate::dial_out::source::Source;
 use crate::directory::DataDirectory;
 use crate::dispatch::{Dispatcher, Services};
 use crate::http_options::HttpOptions;
@@ -176,6 +178,7 @@ impl ClusterCore {
             transaction_entries: config.transaction_entries,
             pretended_clock_us: config.pretended_clock_us,
             pretended_engine: config.pretended_engine,
+            is_dial_out: config.is_dial_out(),
         };
         let (rejoin, node_id) =
             (Rejoin::new(directory.path(), &identity, config), identity.node_id());
@@ -219,7 +222,9 @@ impl ClusterCore {
         let replica = Replica::new(identity, client, consensus.clone(), server, address);
         let counters = Arc::<Counters>::default();
         let peers = Peers::new(&replica, http_url);
-        digests::start(&peers);
+        if !config.is_dial_out() {
+            digests::start(&peers);
+        }
         let router = Router::new(&replica, &peers);
         let arbiter = LeaseArbiter::new(&replica, &peers);
         let writes = Writes::new(&replica, &router, &arbiter, request_ids);
@@ -252,7 +257,10 @@ impl ClusterCore {
             upgrade: upgrade.clone(),
             replica: replica.clone(),
         });
+        let source = Source::new(&replica, &reads);
         let services = Arc::new(Services {
+            router,
+            source: source.clone(),
             failover: Failover::new(&replica),
             consensus: consensus.clone(),
             peers: peers.clone(),
@@ -301,12 +309,32 @@ impl ClusterCore {
         tracing::info_span!("cluster", node = core.replica.node_id())
             .in_scope(|| watchdog::start(&core.recovery, config.runaway_after));
         tracing::info_span!("cluster", node = core.replica.node_id()).in_scope(|| {
-            crate::maintenance::space::start(&core.recovery, config.max_database_bytes)
+            crate::maintenance::space::start(
+                &core.recovery,
+                config.max_database_bytes,
+                core.stop_clients.clone(),
+            )
         });
-        // Catching up may need pages from another member.
-        replica_check::start(&check, config.check_interval, &core.client_tasks, &core.stop_clients);
+        let (tasks, stop) = (&core.client_tasks, &core.stop_clients);
+        let enter = async {
+            if let Some(uplink) = &core.replica.uplink {
+                return follower::enter(
+                    &core.replica,
+                    uplink,
+                    &core.observer,
+                    (tasks, stop),
+                    &entering,
+                    deadline,
+                )
+                .await;
+            }
+            // Catching up may need pages from another member.
+            replica_check::start(&check, config.check_interval, tasks, stop);
+            source.start(tasks, stop);
+            core.bootstrap.enter_cluster(&entering, deadline).await
+        };
         let entered = tokio::select! {
-            entered = core.bootstrap.enter_cluster(&entering, deadline) => entered,
+            entered = enter => entered,
             () = abandoned => Err(Error::closed()),
         };
         let accept = |()| config.inspected.iter().try_for_each(|file| file.accept(&core.replica));
@@ -315,7 +343,9 @@ impl ClusterCore {
                 rejoin.finish(&core.consensus).await;
                 core.replica.identity.set_address(core.replica.address.clone());
                 core.upgrade.publish_feature_version();
-                engine_switch.start(&core.client_tasks, &core.stop_clients, deadline).await;
+                if !config.is_dial_out() {
+                    engine_switch.start(&core.client_tasks, &core.stop_clients, deadline).await;
+                }
                 if config.announce {
                     core.announce().await;
                 }
@@ -435,6 +465,7 @@ impl ClusterCore {
     pub fn check_same(&self, config: &Config) -> Result<()> {
         let same_node = config.node_id.as_deref().is_none_or(|id| id == self.replica.node_id());
         let same_options = config.listen == self.listen
+            && (!config.is_dial_out() || self.replica.is_dial_out())
             && (config.http.address.is_none() || config.http == self.http)
             && (!config.rqlite_defaults || self.rqlite_defaults);
         // Options that worked while this process was a client must keep working.

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_sqlite::Hold;
-use quorumlite_transport::{Handler, Local, Peer, recheck_compatible};
+use quorumlite_transport::{Handler, Lane, Local, Peer, recheck_compatible};
 
 use crate::consensus::{Consensus, codec};
+use crate::dial_out::source::Source;
 use crate::maintenance::load::Loader;
 use crate::maintenance::void::ApplyRecovery;
 use crate::membership::service::MembershipService;
@@ -18,6 +19,7 @@ use crate::proto::Method;
 use crate::replica::Replica;
 use crate::routing::deadline::{deadline, within};
 use crate::routing::failover::Failover;
+use crate::routing::leader::Router;
 use crate::routing::lease_arbiter::LeaseArbiter;
 use crate::routing::reads::Reads;
 use crate::routing::writes::Writes;
@@ -44,6 +46,9 @@ impl Handler for Dispatcher {
             services.replica.identity.admit(peer)?;
             recheck_compatible(&*services.replica.identity, peer)
         });
+        if peer.lane == Lane::Replica {
+            return Box::pin(answer_replica(services, admitted, peer.clone(), method, body));
+        }
         Box::pin(answer(services, admitted, same_cluster, method, body))
     }
 
@@ -57,7 +62,9 @@ impl Handler for Dispatcher {
     }
 
     fn disconnected(&self, peer: &Peer) {
-        if let Some(services) = self.services.get().and_then(Weak::upgrade) {
+        if let Some(services) = self.services.get().and_then(Weak::upgrade)
+            && peer.lane != Lane::Replica
+        {
             services.arbiter.disconnected(&peer.node_id);
             services.peers.poll_soon();
             services.failover.disconnected(peer);
@@ -68,6 +75,7 @@ impl Handler for Dispatcher {
         method == Method::Query as u32
             || method == Method::RenewLease as u32
             || method == Method::RequestPages as u32
+            || method == Method::Follow as u32
     }
 }
 
@@ -80,17 +88,7 @@ async fn answer(
     method: u32,
     body: Bytes,
 ) -> Result<Bytes> {
-    let services = services.ok_or_else(|| {
-        Error::new(ErrorKind::Unavailable, "STARTING", "the node is starting or stopping")
-    })?;
-    admitted?;
-    let method = Method::try_from(method.cast_signed()).map_err(|_| {
-        Error::new(
-            ErrorKind::Forbidden,
-            "UNKNOWN_METHOD",
-            "the node runs an older version that does not know this request; update it",
-        )
-    })?;
+    let (services, method) = accept(services, admitted, method)?;
     if !same_cluster && method != Method::JoinVia {
         return Err(Error::new(
             ErrorKind::Forbidden,
@@ -108,6 +106,60 @@ async fn answer(
     }
 }
 
+/// The checks that precede every request.
+fn accept(
+    services: Option<Arc<Services>>,
+    admitted: Result<()>,
+    method: u32,
+) -> Result<(Arc<Services>, Method)> {
+    let services = services.ok_or_else(|| {
+        Error::new(ErrorKind::Unavailable, "STARTING", "the node is starting or stopping")
+    })?;
+    admitted?;
+    let method = Method::try_from(method.cast_signed()).map_err(|_| {
+        Error::new(
+            ErrorKind::Forbidden,
+            "UNKNOWN_METHOD",
+            "the node runs an older version that does not know this request; update it",
+        )
+    })?;
+    Ok((services, method))
+}
+
+/// Answers a dial-out replica. What only the leader can do is relayed to it.
+async fn answer_replica(
+    services: Option<Arc<Services>>,
+    admitted: Result<()>,
+    peer: Peer,
+    method: u32,
+    body: Bytes,
+) -> Result<Bytes> {
+    let (services, method) = accept(services, admitted, method)?;
+    match method {
+        Method::Follow | Method::PinImage | Method::FetchPages => {
+            services.source.handle(&peer, method, body).await
+        }
+        Method::ReadIndex => Box::pin(services.reads.relay_read_index(body)).await,
+        _ if !is_relayed(method) => Err(Error::new(
+            ErrorKind::Forbidden,
+            "FORBIDDEN_PROTOCOL",
+            "only a member may send this request: make the call on a member",
+        )),
+        _ if services.consensus.leadership.is_leader() => {
+            answer(Some(services), Ok(()), true, method as u32, body).await
+        }
+        _ => Box::pin(services.router.relay(method, body)).await,
+    }
+}
+
+fn is_relayed(method: Method) -> bool {
+    use Method::*;
+    matches!(method, Execute | ExecuteGroup | RenewLease | ReleaseLease | Load)
+        || matches!(method, Query | CancelQuery | LogBarrier | ListMembers)
+        || matches!(method, Promote | Demote | RemoveMember | KeepVoters | TransferLeadership)
+        || matches!(method, ResetClock | VoidCommand)
+}
+
 /// The components that answer requests from other nodes.
 pub(crate) struct Services {
     pub consensus: Arc<Consensus>,
@@ -116,6 +168,8 @@ pub(crate) struct Services {
     pub reads: Arc<Reads>,
     pub arbiter: Arc<LeaseArbiter>,
     pub failover: Arc<Failover>,
+    pub router: Arc<Router>,
+    pub source: Arc<Source>,
     pub membership: Arc<MembershipService>,
     pub loader: Arc<Loader>,
     pub recovery: Arc<ApplyRecovery>,

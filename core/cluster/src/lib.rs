@@ -19,6 +19,7 @@ pub mod check;
 pub mod config;
 pub mod consensus;
 mod core;
+mod dial_out;
 mod directory;
 mod discovery;
 mod dispatch;
@@ -38,6 +39,7 @@ pub mod recover;
 mod registry;
 mod replica;
 mod routing;
+mod uplink;
 pub mod webhook;
 
 pub use bootstrap::probe::check_same_cluster;

@@ -74,12 +74,18 @@ impl Peers {
 
     /// The longest round trip in the last poll.
     pub fn longest_round_trip(&self) -> Duration {
+        if let Some(connection) = self.replica.uplink.as_ref().and_then(|up| up.connection()) {
+            return connection.round_trip;
+        }
         let answers = self.health.lock();
         answers.values().flatten().map(|answer| answer.round_trip).max().unwrap_or_default()
     }
 
     /// Pings all other members and stores their responses.
     pub(crate) async fn poll_all(&self) {
+        if self.replica.is_dial_out() {
+            return;
+        }
         let others = self.consensus.membership.others();
         let asked = others.map(|m| async move {
             let answer = self.poll_member(&m).await;

@@ -12,6 +12,7 @@ use quorumlite_transport::{Client, Server};
 use crate::consensus::Consensus;
 use crate::identity::Identity;
 use crate::proto;
+use crate::uplink::Uplink;
 
 /// The interval at which leader contact is checked.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -22,6 +23,8 @@ pub struct Replica {
     pub(crate) consensus: Arc<Consensus>,
     pub(crate) server: Option<Server>,
     pub(crate) address: Option<String>,
+    /// Only a dial-out replica has one.
+    pub(crate) uplink: Option<Arc<Uplink>>,
     /// The runtime on which the node was opened.
     pub(crate) runtime: env::Spawner,
     /// The committed index that was not yet applied when `open` returned, or 0. All reads except
@@ -50,6 +53,7 @@ impl Replica {
     ) -> Arc<Self> {
         Arc::new(Self {
             incarnation: (env::random::u32().unwrap_or(0) as u16).max(1),
+            uplink: consensus.leadership.is_dial_out().then(Arc::default),
             client,
             consensus,
             server,
@@ -90,6 +94,27 @@ impl Replica {
     /// The address at which other nodes reach this one.
     pub fn address(&self) -> Option<&str> {
         self.address.as_deref()
+    }
+
+    /// Whether this node is a dial-out replica.
+    pub fn is_dial_out(&self) -> bool {
+        self.uplink.is_some()
+    }
+
+    /// See `Status::connected`.
+    pub fn is_connected(&self) -> bool {
+        match &self.uplink {
+            Some(uplink) => uplink.connection().is_some(),
+            None => self.consensus.leadership.leader().is_some(),
+        }
+    }
+
+    /// Waits without a timer until a dial-out replica can send writes. Other nodes return at once.
+    pub async fn wait_connected(&self) {
+        if let Some(uplink) = &self.uplink {
+            let mut state = uplink.state.subscribe();
+            _ = state.wait_for(|state| state.connection.is_some() && !state.is_copying).await;
+        }
     }
 
     /// An error if this node was removed from the cluster.
@@ -140,6 +165,9 @@ impl Replica {
         if let Err(suspended) = self.client.check_not_suspended() {
             return suspended;
         }
+        if let Some(error) = self.uplink.as_ref().and_then(|uplink| uplink.error()) {
+            return error;
+        }
         if let Some(refusal) = self.identity.build_refusal() {
             return refusal;
         }
@@ -169,6 +197,9 @@ impl Replica {
             let now = env::now();
             if now >= deadline {
                 return Err(self.no_leader());
+            }
+            if let Some(uplink) = &self.uplink {
+                uplink.wanted.notify_one();
             }
             // Raft reports no change when a known leader becomes reachable again, so poll.
             watch.changed(deadline.min(now + POLL_INTERVAL)).await;

@@ -198,6 +198,9 @@ impl LocalNode {
         if !InjectedBug::ReadAfterFailure.is_active() {
             core.replica.check_running()?;
         }
+        if core.reads.needs_refresh(read.consistency, options.max_staleness) {
+            boxed(core.reads.refresh(read.deadline)).await;
+        }
         if self.is_caught_up(core, read.consistency) {
             core.reads.check_staleness(read.consistency, options.max_staleness)?;
             return Ok(read.deadline);
@@ -285,6 +288,9 @@ impl LocalNode {
             return Ok(None);
         }
         if let Err(e) = core.reads.check_staleness(consistency, options.max_staleness) {
+            if core.replica.is_dial_out() {
+                return Ok(None);
+            }
             return refused(e);
         }
         let readers = core.consensus.database().readers();

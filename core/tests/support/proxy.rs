@@ -20,6 +20,7 @@ pub struct Proxy {
     address: String,
     /// Each update cuts all connections. New ones are dropped while the value is true.
     cuts: watch::Sender<bool>,
+    silences: watch::Sender<()>,
 }
 
 impl Proxy {
@@ -42,12 +43,15 @@ impl Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
         let (cuts, cut) = watch::channel(false);
+        let (silences, silence) = watch::channel(());
         tokio::spawn(async move {
             while let Ok((mut near, _)) = listener.accept().await {
                 let (target, mut cut) = (target.clone(), cut.clone());
                 if *cut.borrow_and_update() {
                     continue;
                 }
+                let mut silence = silence.clone();
+                silence.mark_unchanged();
                 tokio::spawn(async move {
                     let Ok(mut far) = TcpStream::connect(target).await else { return };
                     let pass_on = async {
@@ -57,14 +61,16 @@ impl Proxy {
                             Link::Far(delay) => copy_later(near, far, delay).await,
                         }
                     };
+                    let mut pass_on = std::pin::pin!(pass_on);
                     tokio::select! {
-                        () = pass_on => {}
+                        () = &mut pass_on => {}
+                        Ok(()) = silence.changed() => _ = cut.changed().await,
                         _ = cut.changed() => {}
                     }
                 });
             }
         });
-        Proxy { address, cuts }
+        Proxy { address, cuts, silences }
     }
 
     pub fn address(&self) -> &str {
@@ -74,6 +80,11 @@ impl Proxy {
     /// Cuts all open connections, losing any data in flight.
     pub fn cut(&self) {
         self.cuts.send_modify(|_| {});
+    }
+
+    /// Stops forwarding on all open connections without closing them.
+    pub fn silence(&self) {
+        self.silences.send_replace(());
     }
 
     /// Cuts all open connections, and drops new ones while `blocked`.

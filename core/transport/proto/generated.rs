@@ -14,7 +14,7 @@ pub struct Hello {
     pub cluster_id: ::prost::alloc::vec::Vec<u8>,
     #[prost(string, tag = "5")]
     pub node_id: ::prost::alloc::string::String,
-    /// 1 control, 2 data, 3 bulk.
+    /// 1 control, 2 data, 3 bulk, 4 dial-out replica.
     #[prost(uint32, tag = "6")]
     pub lane: u32,
     /// The feature version of the cluster, or the build's oldest if there is none yet. Older

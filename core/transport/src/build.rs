@@ -4,7 +4,7 @@ use std::fmt;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 
-use crate::{Local, Peer};
+use crate::{Lane, Local, Peer};
 
 /// From this feature version on, members check their results, so their engines may differ.
 const MIXED_ENGINES_FEATURE_VERSION: u32 = 8;
@@ -77,7 +77,10 @@ pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
             peer.build
         ),
     );
-    local.on_incompatible_build(&refusal);
+    // A replica's build is never the reason why a member has no leader.
+    if peer.lane != Lane::Replica {
+        local.on_incompatible_build(&refusal);
+    }
     Err(refusal)
 }
 

@@ -18,7 +18,7 @@ use crate::call::{CallError, Calls, PendingCall};
 use crate::connection::{Outbox, Queued, Reader, Writer, write_loop};
 use crate::handshake::{Established, dial};
 use crate::wire::{Frame, FrameKind};
-use crate::{Lane, Limits, Local, Peer, Tls};
+use crate::{Lane, Limits, Link, Local, Peer, Tls};
 
 /// Calls other nodes. Connections open on demand and reconnect with exponential backoff. Clones
 /// share the pool, which closes when the last one is dropped.
@@ -212,6 +212,18 @@ impl Client {
                 return Err(error);
             }
         }
+    }
+
+    /// Opens a dial-out replica's connection, outside the pool.
+    ///
+    /// # Errors
+    /// `Forbidden` if either side refuses, otherwise `Unavailable`.
+    pub async fn link(&self, address: &str) -> Result<Link, Error> {
+        let (pool, limits) = (&self.pool, self.pool.limits.on(Lane::Replica));
+        let dialling = dial(address, None, pool.tls.as_deref(), &*pool.local, Lane::Replica);
+        let dialled = env::timeout(limits.connect, dialling).await;
+        let established = dialled.unwrap_or_else(|_| Err(connect_timeout(address)))?;
+        Ok(Link::start(established, address.into(), limits, pool.stop.child_token(), &pool.tasks))
     }
 
     /// Whether there is a connection to `address` now.
@@ -434,7 +446,7 @@ impl Pool {
 }
 
 /// Serves one connection until either side closes it; then every call on it has ended.
-async fn run(
+pub(super) async fn run(
     limits: Limits,
     interrupted: impl Future<Output = Error>,
     address: Arc<str>,
@@ -503,7 +515,7 @@ fn deadline(timeout: Duration) -> Instant {
     env::now() + timeout.min(Duration::from_secs(365 * 24 * 3600))
 }
 
-fn lost(address: &str, reason: impl std::fmt::Display) -> Error {
+pub(super) fn lost(address: &str, reason: impl std::fmt::Display) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "PEER_LOST",
@@ -527,7 +539,7 @@ fn connect_timeout(address: &str) -> Error {
     )
 }
 
-fn too_large(bytes: usize, lane: Lane) -> Error {
+pub(super) fn too_large(bytes: usize, lane: Lane) -> Error {
     Error::new(
         ErrorKind::Busy,
         "MESSAGE_TOO_LARGE",

@@ -29,6 +29,8 @@ use crate::{Build, ClusterId, Lane, Local, Peer, Tls, machines, same_cluster};
 
 /// The first byte of every TLS handshake. Our own hello starts with 0: it is shorter than 2^24.
 const TLS_HANDSHAKE: u8 = 0x16;
+/// The connections that dial-out replicas leave for members.
+const MEMBER_CONNECTIONS: usize = 256;
 /// How long a refused peer has to read the reason.
 const LINGER: Duration = Duration::from_millis(500);
 
@@ -235,6 +237,9 @@ pub(super) async fn accept(
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it sent no valid handshake").into());
     };
     let checked = check(hello, address, local).and_then(|peer| {
+        if peer.lane == Lane::Replica && permits.available_permits() <= MEMBER_CONNECTIONS {
+            return Err(too_many());
+        }
         let permit = permits.clone().try_acquire_owned().map_err(|_| too_many())?;
         Ok((peer, permit))
     });
@@ -260,6 +265,7 @@ fn check(hello: Hello, address: &str, local: &dyn Local) -> Result<Peer, Error> 
         1 => Lane::Control,
         2 => Lane::Data,
         3 => Lane::Bulk,
+        4 => Lane::Replica,
         other => return Err(protocol(format!("{address} asks for the unknown lane {other}"))),
     };
     let peer = Peer {
@@ -268,10 +274,10 @@ fn check(hello: Hello, address: &str, local: &dyn Local) -> Result<Peer, Error> 
         version,
         lane,
         build: build_from_wire(hello.announced_version, hello.feature_versions, hello.fingerprint),
-        address: member_address(hello.address),
+        address: member_address(hello.address).filter(|_| lane != Lane::Replica),
         peers_digest: None,
         instance: hello.instance,
-        expects: (!hello.expects.is_empty()).then_some(hello.expects),
+        expects: (!hello.expects.is_empty() && lane != Lane::Replica).then_some(hello.expects),
         device: None,
     };
     local.admit(&peer)?;
@@ -318,6 +324,7 @@ fn lane_number(lane: Lane) -> u32 {
         Lane::Control => 1,
         Lane::Data => 2,
         Lane::Bulk => 3,
+        Lane::Replica => 4,
     }
 }
 

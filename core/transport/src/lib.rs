@@ -19,6 +19,7 @@ mod client;
 mod connection;
 mod handshake;
 mod limits;
+mod link;
 mod listener;
 pub mod local_network;
 mod machines;
@@ -43,6 +44,7 @@ pub use call::{CallError, PendingCall};
 pub use client::Client;
 use futures_util::future::BoxFuture;
 pub use limits::Limits;
+pub use link::Link;
 pub use machines::{machines, resolve_service};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::token::Device;
@@ -65,6 +67,8 @@ pub enum Lane {
     Data,
     /// Snapshots.
     Bulk,
+    /// All requests of a dial-out replica, which is not a member.
+    Replica,
 }
 
 impl Lane {
@@ -77,14 +81,14 @@ impl Lane {
     fn max_frame(self) -> usize {
         match self {
             Lane::Control => 8 * 1024 * 1024,
-            Lane::Data | Lane::Bulk => 32 * 1024 * 1024,
+            Lane::Data | Lane::Bulk | Lane::Replica => 32 * 1024 * 1024,
         }
     }
 
     /// The maximum number of concurrently handled requests per connection.
     fn concurrency(self) -> u32 {
         match self {
-            Lane::Control | Lane::Data => 256,
+            Lane::Control | Lane::Data | Lane::Replica => 256,
             Lane::Bulk => 16,
         }
     }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::Lane;
+
 /// Connection timeouts and limits. The defaults suit both local and cross-region networks.
 #[derive(Debug, Clone)]
 pub struct Limits {
@@ -31,6 +33,21 @@ pub struct Limits {
     /// Bytes that wait to be written, and bytes of requests being handled, per connection. At least
     /// the largest frame.
     pub max_queued_bytes: u32,
+}
+
+impl Limits {
+    /// The limits on `lane`. A replica's network may be slow, and its radio should rest.
+    pub(crate) fn on(&self, lane: Lane) -> Limits {
+        match lane {
+            Lane::Replica => Limits {
+                connect: Duration::from_secs(8),
+                keep_alive: Duration::from_secs(50),
+                silence: Duration::from_secs(60),
+                ..self.clone()
+            },
+            _ => self.clone(),
+        }
+    }
 }
 
 impl Default for Limits {

@@ -212,7 +212,8 @@ impl Shared {
             (reader, ended)
         };
         tokio::pin!(reading);
-        let mut writing = std::pin::pin!(write_loop(&mut writer, &mut queue, &self.limits));
+        let limits = self.limits.on(peer.lane);
+        let mut writing = std::pin::pin!(write_loop(&mut writer, &mut queue, &limits));
         let ended = tokio::select! {
             (mut reader, ended) = &mut reading => {
                 if matches!(ended, Ended::Stopped) {
@@ -288,10 +289,11 @@ struct Requests {
 impl Requests {
     async fn read(&self, reader: &mut Reader) -> Ended {
         let stop = &self.shared.stop;
+        let silence = self.shared.limits.on(self.peer.lane).silence;
         loop {
             let frame = tokio::select! {
                 () = stop.cancelled() => return self.finish(reader).await,
-                frame = reader.next_frame(self.shared.limits.silence) => frame,
+                frame = reader.next_frame(silence) => frame,
             };
             match frame {
                 Ok(Some(frame)) if frame.kind() == FrameKind::Request => {

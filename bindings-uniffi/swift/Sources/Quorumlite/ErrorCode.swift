@@ -44,6 +44,8 @@ public enum ErrorCode {
     /// No leader was elected before the deadline; a majority of the voters must be running and
     /// connected.
     public static let `noLeader` = "NO_LEADER"
+    /// This dial-out replica cannot reach a member. Nothing was sent.
+    public static let `offline` = "OFFLINE"
     /// The leader changed during the call, and the call did not complete in time.
     public static let `leaderChanged` = "LEADER_CHANGED"
     /// The contacted node is not the leader, and no leader was found in time.

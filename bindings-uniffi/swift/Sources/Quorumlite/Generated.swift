@@ -99,7 +99,8 @@ public struct Config: Sendable, Hashable {
     /// Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port
     /// can then read and write.
     public var insecure: Bool
-    /// Whether the node is a voter, or a learner that keeps a replica without voting.
+    /// Whether the node is a voter, or a learner that keeps a replica without voting. A learner
+    /// with `join` and without `listen` is a dial-out replica, which accepts no connections.
     public var role: Role
     /// How long opening waits for the node to join and be ready, and the default timeout of
     /// every call. The default is 10 seconds and the maximum is one day. Given in seconds.
@@ -557,6 +558,11 @@ public struct Status: Sendable, Hashable {
     public let pageChecksums: Bool
     /// Whether the node is suspended. See `Node.suspend`.
     public let suspended: Bool
+    /// Whether this dial-out replica has a connection to a member, or this member has a leader.
+    public let connected: Bool
+    /// An upper bound on the age of this node's data, in microseconds. `nil` if the data has
+    /// not been current since the node opened or the machine woke from sleep.
+    public let stalenessUs: UInt64?
 }
 
 extension Status {
@@ -604,6 +610,8 @@ extension Status {
         damage = native.damage
         pageChecksums = native.pageChecksums
         suspended = native.suspended
+        connected = native.connected
+        stalenessUs = native.stalenessUs
     }
 }
 
@@ -753,7 +761,8 @@ public struct Event: Sendable, Hashable {
     /// The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
     /// `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
     /// `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
-    /// `backup_failed`, `alarm`, `alarm_cleared`, `outbox_changed`, `missed`.
+    /// `backup_failed`, `alarm`, `alarm_cleared`, `outbox_changed`, `connected`,
+    /// `disconnected`, `missed`.
     public let kind: String
     /// The ID of the node concerned, such as the new leader or an unreachable member.
     public let nodeId: String?

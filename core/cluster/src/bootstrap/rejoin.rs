@@ -27,6 +27,8 @@ use crate::random::random_id;
 
 /// The other members' addresses, one per line. It is only a hint, and so is not synced.
 const MEMBERS_FILE: &str = "quorumlite.members";
+/// Shows that damaged files are only a dial-out replica's, which the log can no longer tell.
+const DIAL_OUT_MARKER: &str = "quorumlite.dial-out";
 /// Holds [`PARTS`] until the node has joined.
 const DAMAGED_DIR: &str = "damaged";
 const PARTS: [&str; 4] = ["state", "log", "applying", "incoming"];
@@ -49,13 +51,16 @@ pub(crate) struct Rejoin {
     /// Where to look for the leader.
     addresses: Vec<String>,
     listens: bool,
+    /// The directory is a dial-out replica, and is opened as one.
+    is_dial_out: bool,
 }
 
 impl Rejoin {
     pub(crate) fn new(dir: &Path, identity: &Arc<Identity>, config: &Config) -> Rejoin {
         let addresses = [&config.join[..], &config.peers, &lines(&dir.join(MEMBERS_FILE))].concat();
         let listens = config.listen.is_some();
-        Rejoin { dir: dir.to_owned(), identity: identity.clone(), addresses, listens }
+        let is_dial_out = config.is_dial_out() && dir.join(DIAL_OUT_MARKER).exists();
+        Rejoin { dir: dir.to_owned(), identity: identity.clone(), addresses, listens, is_dial_out }
     }
 
     /// Calls `start`. If that finds damage, calls it again on an empty directory once that is safe.
@@ -104,6 +109,13 @@ impl Rejoin {
         {
             tracing::warn!(%error, "the damaged files stay until the next start");
         }
+        let mark = |this: &Rejoin| this.identity.save_file(DIAL_OUT_MARKER, "", false);
+        if consensus.leadership.is_dial_out()
+            && !self.is_dial_out
+            && let Err(error) = self.blocking(mark).await
+        {
+            tracing::debug!(%error, "cannot mark the directory as a dial-out replica");
+        }
         let mut saved = lines(&self.dir.join(MEMBERS_FILE));
         let mut changes = consensus.membership.watch_other_addresses();
         env::spawn(async move {
@@ -127,6 +139,10 @@ impl Rejoin {
         client: &Client,
         deadline: Instant,
     ) -> Result<(Role, Vec<String>), &'static str> {
+        if self.is_dial_out {
+            // It has acknowledged nothing.
+            return Ok((Role::Learner, self.addresses.clone()));
+        }
         if !self.listens || self.addresses.is_empty() || self.identity.cluster_id().is_none() {
             return Err("open it with listen and join if it has a cluster, or restore a backup");
         }

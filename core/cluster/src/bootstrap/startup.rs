@@ -33,6 +33,13 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Bootstrap {
     pub(crate) async fn enter_cluster(&self, config: &Config, deadline: Instant) -> Result<()> {
+        if self.consensus.has_dialled_out() {
+            return Err(Error::config(
+                "CONFIG_NEEDS_JOIN",
+                "this directory is a dial-out replica: open it with role=\"learner\" and join, and \
+                 without listen. A member needs an empty directory",
+            ));
+        }
         let me = self.consensus.node_id().to_owned();
         let wanted = self.wanted(config);
         let members = self.consensus.membership.members();

@@ -63,6 +63,8 @@ pub(super) struct CompactionTask {
     /// The index that is applied.
     pub(super) applied: watch::Receiver<u64>,
     pub(super) max_log_bytes: u64,
+    /// An idle dial-out replica runs no timer.
+    pub(super) is_dial_out: bool,
 }
 
 impl Compaction {
@@ -127,7 +129,7 @@ impl CompactionTask {
                     next_check = next_check.min(env::now() + CHECKPOINT_INTERVAL);
                 }
                 () = self.client.resumed(), if is_parked => {}
-                () = env::sleep_until(next_check), if !is_parked => {
+                () = env::sleep_until(next_check), if !(is_parked || idle && self.is_dial_out) => {
                     if let Err(e) = self.database.check_files() {
                         self.log.set_failed(&io::Error::other(e));
                     }

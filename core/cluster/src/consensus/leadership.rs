@@ -46,13 +46,34 @@ pub struct Leadership {
     pub(super) service: Arc<RaftService>,
     /// The members that were quarantined when they were last pinged.
     pub(super) quarantined: Mutex<Vec<NodeId>>,
+    /// Only on a dial-out replica: the leader and term that its member has reported.
+    pub(super) reported: Option<Mutex<Option<(String, u64)>>>,
 }
 
 impl Leadership {
     /// The ID of the current leader. Unlike Raft's own metrics, this excludes a leader that has
     /// been silent or without a quorum for too long.
     pub(crate) fn leader(&self) -> Option<String> {
-        self.leader_address().map(|(id, _)| id)
+        match &self.reported {
+            Some(reported) => reported.lock().clone().map(|(id, _)| id),
+            None => self.leader_address().map(|(id, _)| id),
+        }
+    }
+
+    /// Whether this node is a dial-out replica.
+    pub(crate) fn is_dial_out(&self) -> bool {
+        self.reported.is_some()
+    }
+
+    /// Sets a dial-out replica's leader and term. Returns whether they have changed.
+    pub(crate) fn report_leader(&self, leader: Option<(String, u64)>) -> bool {
+        let Some(reported) = &self.reported else { return false };
+        let has_changed = std::mem::replace(&mut *reported.lock(), leader.clone()) != leader;
+        if has_changed {
+            // This wakes each `LeaderWatch`.
+            self.service.forget_leader();
+        }
+        has_changed
     }
 
     /// Whether this node believes that it leads.
@@ -269,6 +290,9 @@ impl Leadership {
 
     /// The current leader and its term.
     pub(crate) fn leader_in_term(&self) -> Option<(String, u64)> {
+        if let Some(reported) = &self.reported {
+            return reported.lock().clone();
+        }
         let leader = self.leader()?;
         let server = self.raft.server_metrics();
         let term = server.borrow_watched().vote.leader_id.term;

@@ -7,6 +7,7 @@ mod clock;
 pub mod codec;
 mod compaction;
 mod failure;
+mod follow;
 #[cfg(test)]
 mod fuzz;
 mod handle;
@@ -29,6 +30,7 @@ pub mod types;
 
 pub use codec::Proposed;
 pub use failure::stopped_maybe_applied;
+pub(crate) use follow::other_history;
 pub use member::{DirectoryId, MemberEntry, MemberInfo};
 pub use membership::{CurrentMembership, MemberChange};
 pub use network::addresses::Addresses;
@@ -37,5 +39,7 @@ pub use raft::Consensus;
 pub(crate) use raft::Options;
 pub use read::barrier::ReadBarrier;
 pub use read::index::{FollowerAck, ReadIndexes};
+pub(crate) use snapshot::io::not_ready;
+pub(crate) use snapshot::pull::{IMAGE_RENEWAL, read_pages};
 pub use storage::state_machine::TRANSACTION_ENTRIES;
 pub use timing::{LEADER_TIMEOUT, transfer_time};

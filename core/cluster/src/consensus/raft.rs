@@ -53,6 +53,7 @@ pub(crate) struct Options {
     pub transaction_entries: Option<usize>,
     pub pretended_clock_us: Option<i64>,
     pub pretended_engine: Option<u64>,
+    pub is_dial_out: bool,
 }
 
 /// Starts, owns and stops the components of one Raft node.
@@ -189,6 +190,7 @@ impl Consensus {
             failure: failure.clone(),
             addresses: addresses.clone(),
             applied: apply.applied(),
+            is_dial_out: options.is_dial_out,
             max_log_bytes,
         };
         let compaction = span.in_scope(|| Compaction::start(task, apply.queued_index()));
@@ -218,7 +220,11 @@ impl Consensus {
             contact: service.contacts(),
             suspended: client.watch_suspended(),
         };
-        tasks.spawn(failure.clone().guard("the tick timer", timer.run()));
+        if options.is_dial_out {
+            raft.runtime_config().tick(false);
+        } else {
+            tasks.spawn(failure.clone().guard("the tick timer", timer.run()));
+        }
         if !fresh {
             service.admit();
         }
@@ -230,6 +236,7 @@ impl Consensus {
                 database: database.clone(),
                 service: service.clone(),
                 quarantined: Mutex::default(),
+                reported: options.is_dial_out.then(Mutex::default),
             },
             membership: RaftMembership {
                 raft: raft.clone(),

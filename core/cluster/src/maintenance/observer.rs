@@ -38,12 +38,24 @@ pub(crate) struct Observed {
     divergence: Option<String>,
     damage: Option<String>,
     space_warning: Option<String>,
+    /// The member to which a dial-out replica is connected, or the reason why there is none.
+    connection: Option<Result<String, String>>,
 }
 
 impl Observed {
     /// The events that lead from `self` to `now`.
     fn diff(&self, now: &Observed) -> Vec<Event> {
         let mut events = Vec::new();
+        match (&self.connection, &now.connection) {
+            (before, Some(Ok(id))) if *before != now.connection => {
+                let message = format!("this replica is connected to {id}");
+                events.push(Event::new(EventKind::Connected, message).about(id));
+            }
+            (None | Some(Ok(_)), Some(Err(reason))) => {
+                events.push(Event::new(EventKind::Disconnected, reason.as_str()));
+            }
+            _ => {}
+        }
         if self.leader != now.leader {
             events.push(match &now.leader {
                 Some((id, term)) => {
@@ -189,6 +201,10 @@ impl Observer {
             divergence: self.divergence(),
             damage: damage.map(|e| e.message().to_owned()),
             space_warning: self.consensus.database().space_warning(),
+            connection: self.replica.uplink.as_ref().map(|uplink| match uplink.connection() {
+                Some(connection) => Ok(connection.link.peer.node_id.clone()),
+                None => Err(self.replica.no_leader().message().to_owned()),
+            }),
         }
     }
 

@@ -7,6 +7,7 @@ use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 use quorumlite_base::env;
 use quorumlite_base::env::{InjectedBug, blocking};
+use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
 use super::void::ApplyRecovery;
@@ -88,7 +89,7 @@ impl ApplyRecovery {
 }
 
 /// Runs until the node stops. `quota` is `max_database_bytes`.
-pub(crate) fn start(recovery: &Arc<ApplyRecovery>, quota: Option<u64>) {
+pub(crate) fn start(recovery: &Arc<ApplyRecovery>, quota: Option<u64>, stop: CancellationToken) {
     recovery.consensus.database().set_quota(quota);
     let wake = recovery.consensus.database().space_task().clone();
     let weak = Arc::downgrade(recovery);
@@ -104,11 +105,15 @@ pub(crate) fn start(recovery: &Arc<ApplyRecovery>, quota: Option<u64>) {
             let is_leader = recovery.consensus.leadership.is_leader();
             let resumed =
                 OptionFuture::from((!is_leader).then(|| recovery.replica.client.resumed()));
+            // An idle dial-out replica measures only while it is short of space.
+            let polls = !recovery.replica.is_dial_out()
+                || recovery.consensus.database().space_warning().is_some();
             drop(recovery);
             tokio::select! {
                 biased;
                 () = wake.notified() => env::sleep(DEBOUNCE).await,
-                _ = env::sleep(env::coalesced_delay(INTERVAL)).then(|()| resumed) => {}
+                _ = env::sleep(env::coalesced_delay(INTERVAL)).then(|()| resumed), if polls => {}
+                () = stop.cancelled() => return,
             }
         }
     };

@@ -126,6 +126,8 @@ impl Reporter {
             // The file format.
             page_checksums: self.consensus.database().has_checksums(),
             suspended: self.replica.client.is_suspended(),
+            connected: self.replica.is_connected(),
+            staleness_us: self.consensus.reads.staleness().map(|age| age.as_micros() as u64),
         }
     }
 

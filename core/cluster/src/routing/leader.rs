@@ -49,10 +49,23 @@ impl Request {
     pub(crate) fn new(method: Method, body: Bytes) -> Request {
         Request { method, body, read: 0, timeout: MAX_ATTEMPT }
     }
+
+    /// The lane and the timeout of one attempt.
+    pub(super) fn limits(&self, deadline: Instant) -> (Lane, Duration) {
+        let left = deadline.saturating_duration_since(env::now());
+        match self.method {
+            // A retry would restart the read, so allow it the whole deadline.
+            Method::Query => (Lane::Data, left),
+            method if is_write(method) => (Lane::Data, left.min(self.timeout)),
+            // The last step of a load rewrites the whole database on every replica.
+            Method::Load => (Lane::Bulk, left),
+            _ => (Lane::Control, left.min(MAX_ATTEMPT)),
+        }
+    }
 }
 
 /// The outcome of one attempt.
-enum Attempt<T> {
+pub(super) enum Attempt<T> {
     Done(Result<T>),
     /// Nothing was sent, or it was certainly not executed.
     NotSent(Error),
@@ -64,7 +77,7 @@ enum Attempt<T> {
 pub(crate) struct Router {
     consensus: Arc<Consensus>,
     peers: Arc<Peers>,
-    replica: Arc<Replica>,
+    pub(super) replica: Arc<Replica>,
 }
 
 impl Router {
@@ -110,6 +123,7 @@ impl Router {
         let mut watch = self.consensus.leadership.watch_leader();
         let mut pause = MIN_BACKOFF;
         let mut asked = None;
+        let uplink = self.replica.uplink.as_deref().map(|uplink| (uplink, env::now()));
         loop {
             if let Some(e) = self.replica.stopped() {
                 return Err(if *unknown { stopped_maybe_applied(&e) } else { e });
@@ -125,8 +139,12 @@ impl Router {
                 pause = MIN_BACKOFF;
                 asked.clone_from(&leader);
             }
-            let attempt = match leader {
-                Some((id, address)) => {
+            let attempt = match (uplink, leader) {
+                (Some((uplink, began)), _) => {
+                    let began = (!*unknown).then_some(began);
+                    Box::pin(self.send_up(uplink, began, deadline, &request, &decode)).await
+                }
+                (None, Some((id, address))) => {
                     let asked = async {
                         if id != self.consensus.node_id() {
                             return self.send(&id, &address, deadline, &request, &decode).await;
@@ -146,7 +164,7 @@ impl Router {
                         _ => Attempt::Unknown(no_answer(&id)),
                     }
                 }
-                None => Attempt::NotSent(self.replica.no_leader()),
+                (None, None) => Attempt::NotSent(self.replica.no_leader()),
             };
             match attempt {
                 // A permanent error now does not mean that earlier attempts had no effect.
@@ -181,7 +199,7 @@ impl Router {
         }
     }
 
-    async fn send<T>(
+    pub(super) async fn send<T>(
         &self,
         leader: &str,
         address: &str,
@@ -189,30 +207,14 @@ impl Router {
         request: &Request,
         decode: &impl Fn(Bytes) -> Result<T>,
     ) -> Attempt<T> {
-        let left = deadline.saturating_duration_since(env::now());
-        let (lane, timeout) = match request.method {
-            // A retry would restart the read, so allow it the whole deadline.
-            Method::Query => (Lane::Data, left),
-            method if is_write(method) => (Lane::Data, left.min(request.timeout)),
-            // The last step of a load rewrites the whole database on every replica.
-            Method::Load => (Lane::Bulk, left),
-            _ => (Lane::Control, left.min(MAX_ATTEMPT)),
-        };
+        let (lane, timeout) = request.limits(deadline);
         let (method, body) = (request.method as u32, request.body.clone());
         let mut abandoned =
             AbandonedRead { replica: &self.replica, leader, address, read: request.read };
         let sent =
             self.replica.client.call(address, Some(leader), lane, method, body, timeout).await;
         abandoned.read = 0;
-        match sent {
-            Ok(body) => Attempt::Done(decode(body)),
-            Err(CallError::NotSent(e)) => Attempt::NotSent(e),
-            Err(CallError::Lost(e) | CallError::TimedOut(e)) => Attempt::Unknown(e),
-            // The leader has not stopped: it waits for a decision.
-            Err(CallError::Remote(e)) if e.code() == "APPLY_HALTED" => Attempt::Done(Err(e)),
-            // If the leader has closed or failed, retry with the next one.
-            Err(CallError::Remote(e)) => classify(Err(other_node_ended(leader, e))),
-        }
+        outcome(leader, sent, decode)
     }
 
     pub(super) async fn index_from_leader<Fut>(
@@ -316,7 +318,24 @@ impl Router {
     }
 }
 
-fn is_write(method: Method) -> bool {
+/// Interprets the answer of `node`.
+pub(super) fn outcome<T>(
+    node: &str,
+    sent: Result<Bytes, CallError>,
+    decode: &impl Fn(Bytes) -> Result<T>,
+) -> Attempt<T> {
+    match sent {
+        Ok(body) => Attempt::Done(decode(body)),
+        Err(CallError::NotSent(e)) => Attempt::NotSent(e),
+        Err(CallError::Lost(e) | CallError::TimedOut(e)) => Attempt::Unknown(e),
+        // The leader has not stopped: it waits for a decision.
+        Err(CallError::Remote(e)) if e.code() == "APPLY_HALTED" => Attempt::Done(Err(e)),
+        // If the leader has closed or failed, retry with the next one.
+        Err(CallError::Remote(e)) => classify(Err(other_node_ended(node, e))),
+    }
+}
+
+pub(super) fn is_write(method: Method) -> bool {
     matches!(method, Method::Execute | Method::ExecuteGroup)
 }
 
@@ -348,7 +367,7 @@ fn classify<T>(result: Result<T>) -> Attempt<T> {
     }
 }
 
-fn no_answer(node: &str) -> Error {
+pub(super) fn no_answer(node: &str) -> Error {
     Error::new(ErrorKind::Timeout, "TIMEOUT", format!("node {node} did not answer in time"))
 }
 
@@ -366,12 +385,12 @@ pub(super) fn maybe_applied(reason: &str) -> Error {
 }
 
 /// Cancels a forwarded read on the leader if it is dropped before the response.
-struct AbandonedRead<'a> {
-    replica: &'a Replica,
-    leader: &'a str,
-    address: &'a str,
+pub(super) struct AbandonedRead<'a> {
+    pub replica: &'a Replica,
+    pub leader: &'a str,
+    pub address: &'a str,
     /// 0 disarms the guard.
-    read: u64,
+    pub read: u64,
 }
 
 impl Drop for AbandonedRead<'_> {
@@ -380,6 +399,15 @@ impl Drop for AbandonedRead<'_> {
             return;
         }
         let body = codec::encode(&proto::CancelRequest { read: self.read });
+        if let Some(uplink) = &self.replica.uplink {
+            let connection = uplink.connection();
+            self.replica.runtime.spawn(async move {
+                if let Some(connection) = connection {
+                    _ = connection.call(Method::CancelQuery, body, CANCEL_TIMEOUT).await;
+                }
+            });
+            return;
+        }
         let client = self.replica.client.clone();
         let (leader, address) = (self.leader.to_owned(), self.address.to_owned());
         // Use the control lane, because reads may saturate the data lane. Older nodes ignore the

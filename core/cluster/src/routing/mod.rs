@@ -10,6 +10,7 @@ pub(super) mod lease_arbiter;
 pub(super) mod lease_keeper;
 pub(super) mod lock_queue;
 pub(super) mod reads;
+mod relay;
 pub(super) mod request_id;
 pub(super) mod write_lock;
 pub(super) mod writes;

@@ -259,7 +259,11 @@ impl Reads {
         loop {
             match env::timeout_at(deadline, self.barrier.index()).await {
                 Ok(Ok(index)) => return Ok(index),
-                Ok(Err(e)) if env::now() >= deadline => return Err(e),
+                Ok(Err(e))
+                    if env::now() >= deadline || matches!(e.code(), "OFFLINE" | "SUSPENDED") =>
+                {
+                    return Err(e);
+                }
                 Ok(Err(e)) => match e.kind() {
                     ErrorKind::Unavailable | ErrorKind::Timeout
                         if self.replica.stopped().is_none() && self.replica.removed().is_none() => {
@@ -278,6 +282,23 @@ impl Reads {
                     ));
                 }
             }
+        }
+    }
+
+    /// Whether [`Reads::refresh`] could satisfy `max_staleness`. An idle dial-out replica hears from
+    /// its member too rarely to know that it is current.
+    pub fn needs_refresh(&self, consistency: Consistency, max_staleness: Option<Duration>) -> bool {
+        self.replica.is_dial_out()
+            && self.check_staleness(consistency, max_staleness).is_err()
+            && self.replica.is_connected()
+    }
+
+    /// Makes the local data as fresh as the start of this call, if that is possible by `deadline`.
+    pub async fn refresh(&self, deadline: Instant) {
+        let asked = env::now();
+        if let Ok(ReadIndexes { committed, .. }) = self.shared_round(deadline).await {
+            self.consensus.reads.note_committed(committed, asked);
+            _ = self.replica.wait_applied(committed, deadline).await;
         }
     }
 
@@ -324,6 +345,14 @@ impl Reads {
             index: committed,
             acknowledged: Some(acknowledged),
         }))
+    }
+
+    /// Answers a dial-out replica from this member's own round. Its acknowledgement never counts.
+    pub(crate) async fn relay_read_index(&self, body: Bytes) -> Result<Bytes> {
+        let request: proto::BarrierRequest = codec::decode(body, "a read")?;
+        let indexes = self.shared_round(deadline(request.timeout_ms)).await?;
+        let (index, acknowledged) = (indexes.committed, Some(indexes.acknowledged));
+        Ok(codec::encode(&proto::ReadIndexResponse { index, acknowledged }))
     }
 
     pub(crate) async fn handle_query(&self, body: Bytes) -> Result<Bytes> {

@@ -45,6 +45,8 @@ pub struct Status {
     pub damage: Option<String>,
     pub page_checksums: bool,
     pub suspended: bool,
+    pub connected: bool,
+    pub staleness_us: Option<u64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -93,6 +95,8 @@ impl From<quorumlite::Status> for Status {
             damage: from.damage,
             page_checksums: from.page_checksums,
             suspended: from.suspended,
+            connected: from.connected,
+            staleness_us: from.staleness_us,
         }
     }
 }

@@ -31,6 +31,12 @@ impl Writer {
         self.expected.clear();
         let release = applied.engine.as_ref().map_or("the cluster", |e| e.release.as_str());
         let evidence = format!("the results of log entry {index} differ from those of {release}");
+        if self.shared.digests.reference.borrow().survives_mismatch {
+            tracing::warn!(
+                "{evidence}: this replica fetches pages instead, and should be upgraded"
+            );
+            return Err(Error::closed().context(evidence));
+        }
         self.shared.health.report_damage(evidence.clone());
         Err(Error::new(ErrorKind::Corruption, "CORRUPTION_DIGEST", evidence).with_index(index))
     }

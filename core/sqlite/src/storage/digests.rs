@@ -38,6 +38,9 @@ pub struct Reference {
     pub supplied: Vec<(u64, u64)>,
     /// Entries up to this index need no digest.
     pub unchecked_upto: u64,
+    /// After a mismatch the writer asks for digests again, and the replica is not quarantined. It
+    /// keeps serving the state before that entry.
+    pub survives_mismatch: bool,
 }
 
 pub(crate) struct Digests {

@@ -92,6 +92,10 @@ pub(crate) struct Status {
     pub page_checksums: bool,
     #[prost(bool, tag = "25078159")]
     pub suspended: bool,
+    #[prost(bool, tag = "48227029")]
+    pub connected: bool,
+    #[prost(uint64, optional, tag = "62139871")]
+    pub staleness_us: Option<u64>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -140,6 +144,8 @@ impl From<quorumlite_base::status::Status> for Status {
             damage: from.damage,
             page_checksums: from.page_checksums,
             suspended: from.suspended,
+            connected: from.connected,
+            staleness_us: from.staleness_us,
         }
     }
 }
@@ -314,6 +320,8 @@ impl From<Status> for quorumlite_base::status::Status {
             damage: from.damage,
             page_checksums: from.page_checksums,
             suspended: from.suspended,
+            connected: from.connected,
+            staleness_us: from.staleness_us,
         }
     }
 }

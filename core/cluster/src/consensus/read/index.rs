@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
@@ -134,6 +134,11 @@ impl ReadIndex {
         });
         let acknowledged = applied.map_or(read.index, |applied| applied.index.min(read.index));
         ReadIndexes { committed: read.index, acknowledged }
+    }
+
+    /// Records that nothing beyond `index` was committed at `at`.
+    pub(crate) fn note_committed(&self, index: u64, at: Instant) {
+        self.freshness.record(index, at);
     }
 
     /// The age of the local data. `None` if it has not been current since the node opened.

@@ -70,24 +70,14 @@ pub(crate) async fn send(
     // A shared image may already be too old, and retries must not keep it pinned.
     image.check_wal_limit().map_err(CallError::NotSent)?;
     let _retained_for_image = live.retain_log_for(&image);
-    let meta = codec::snapshot_meta(image.applied()).map_err(CallError::NotSent)?;
     let requested = live.request.as_ref().map(|request| request.transfer);
     let transfer = requested.map_or_else(random_u64, Ok).map_err(CallError::NotSent)?;
     let begin = proto::SnapshotBegin {
         vote: Some(codec::vote_to_proto(vote)),
-        last_log_id: meta.last_log_id.as_ref().map(codec::log_id_to_proto),
-        membership_log_id: meta.last_membership.log_id().as_ref().map(codec::log_id_to_proto),
-        membership: Some(codec::membership_to_proto(meta.last_membership.membership())),
-        length: image.len(),
         transfer,
-        page_size: image.page_size(),
-        feature_version: if image.applied().has_feature_version() {
-            image.applied().feature_version()
-        } else {
-            0
-        },
         directory: directory_to_proto(directory),
         requested: requested.is_some(),
+        ..describe(&image).map_err(CallError::NotSent)?
     };
     let progress = transfers.begin(target, image.len());
     let sender = SnapshotSender { client, address, target, transfer, live, image, progress };
@@ -100,6 +90,26 @@ pub(crate) async fn send(
     let response: proto::SnapshotResponse =
         codec::decode(reply, "the answer to a snapshot").map_err(CallError::Remote)?;
     codec::vote_from_proto(response.vote).map_err(CallError::Remote)
+}
+
+/// The fields of the first message that depend only on `image`.
+pub(super) fn describe(image: &Image) -> Result<proto::SnapshotBegin> {
+    let (applied, meta) = (image.applied(), codec::snapshot_meta(image.applied())?);
+    Ok(proto::SnapshotBegin {
+        last_log_id: meta.last_log_id.as_ref().map(codec::log_id_to_proto),
+        membership_log_id: meta.last_membership.log_id().as_ref().map(codec::log_id_to_proto),
+        membership: Some(codec::membership_to_proto(meta.last_membership.membership())),
+        length: image.len(),
+        page_size: image.page_size(),
+        feature_version: if applied.has_feature_version() { applied.feature_version() } else { 0 },
+        ..Default::default()
+    })
+}
+
+/// Compresses `bytes` into a `SnapshotChunk`.
+pub(super) fn encode_chunk(transfer: u64, runs: Vec<u64>, bytes: &[u8]) -> Bytes {
+    let data = lz4_flex::block::compress_prepend_size(bytes).into();
+    codec::encode(&proto::SnapshotChunk { transfer, runs, data, crc: crc32c::crc32c(bytes) })
 }
 
 /// Returns when `image` must be released. Reads detect that too, but none happen while the receiver
@@ -292,11 +302,7 @@ impl SnapshotSender<'_> {
         in_flight: &mut InFlight,
     ) -> Result<(), CallError> {
         let transfer = self.transfer;
-        let body = blocking(move || {
-            let crc = crc32c::crc32c(&bytes);
-            let data = lz4_flex::block::compress_prepend_size(&bytes).into();
-            Ok(codec::encode(&proto::SnapshotChunk { transfer, runs, data, crc }))
-        });
+        let body = blocking(move || Ok(encode_chunk(transfer, runs, &bytes)));
         let body = body.await.map_err(CallError::NotSent)?;
         in_flight.wait_for_capacity().await?;
         let length = body.len();

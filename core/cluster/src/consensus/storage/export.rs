@@ -49,6 +49,7 @@ impl ArchivedEntry {
 }
 
 /// Reads applied entries for backups, and delays their purging.
+#[derive(Clone)]
 pub(crate) struct LogExport {
     pub(in crate::consensus) log: Log,
     pub(in crate::consensus) database: Database,

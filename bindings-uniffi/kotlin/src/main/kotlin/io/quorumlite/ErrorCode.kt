@@ -57,6 +57,8 @@ public object ErrorCode {
      * connected.
      */
     public const val NO_LEADER: String = "NO_LEADER"
+    /** This dial-out replica cannot reach a member. Nothing was sent. */
+    public const val OFFLINE: String = "OFFLINE"
     /** The leader changed during the call, and the call did not complete in time. */
     public const val LEADER_CHANGED: String = "LEADER_CHANGED"
     /** The contacted node is not the leader, and no leader was found in time. */

@@ -87,7 +87,10 @@ public data class Config(
      * can then read and write.
      */
     val insecure: Boolean = false,
-    /** Whether the node is a voter, or a learner that keeps a replica without voting. */
+    /**
+     * Whether the node is a voter, or a learner that keeps a replica without voting. A learner
+     * with `join` and without `listen` is a dial-out replica, which accepts no connections.
+     */
     val role: Role = Role.VOTER,
     /**
      * How long opening waits for the node to join and be ready, and the default timeout of
@@ -511,6 +514,15 @@ public data class Status(
     val pageChecksums: Boolean,
     /** Whether the node is suspended. See `Node.suspend`. */
     val suspended: Boolean,
+    /**
+     * Whether this dial-out replica has a connection to a member, or this member has a leader.
+     */
+    val connected: Boolean,
+    /**
+     * An upper bound on the age of this node's data, in microseconds. `null` if the data has
+     * not been current since the node opened or the machine woke from sleep.
+     */
+    val stalenessUs: Long?,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -557,6 +569,8 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     damage = damage,
     pageChecksums = pageChecksums,
     suspended = suspended,
+    connected = connected,
+    stalenessUs = stalenessUs?.toLong(),
 )
 
 /** A member of the cluster. */
@@ -708,7 +722,8 @@ public data class Event(
      * The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
      * `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
      * `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
-     * `backup_failed`, `alarm`, `alarm_cleared`, `outbox_changed`, `missed`.
+     * `backup_failed`, `alarm`, `alarm_cleared`, `outbox_changed`, `connected`, `disconnected`,
+     * `missed`.
      */
     val kind: String,
     /** The ID of the node concerned, such as the new leader or an unreachable member. */

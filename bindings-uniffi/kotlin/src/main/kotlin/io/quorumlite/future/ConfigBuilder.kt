@@ -77,7 +77,10 @@ public class ConfigBuilder(dir: String) {
     public fun insecure(value: Boolean): ConfigBuilder =
         apply { config = config.copy(insecure = value) }
 
-    /** Whether the node is a voter, or a learner that keeps a replica without voting. */
+    /**
+     * Whether the node is a voter, or a learner that keeps a replica without voting. A learner
+     * with `join` and without `listen` is a dial-out replica, which accepts no connections.
+     */
     public fun role(value: Role): ConfigBuilder =
         apply { config = config.copy(role = value) }
 

@@ -1,0 +1,176 @@
+//! The log between a member and a dial-out replica.
+//!
+//! The replica runs Raft without being a member, and hands it the entries that the member has
+//! applied as if a leader had sent and committed them. Storage, recovery and apply are thus those
+//! of any follower.
+
+use bytes::Bytes;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::FIRST_FEATURE_VERSION;
+
+use super::propose::space::check_append;
+use super::snapshot::io::blocking;
+use super::types::{self, Entry, LeaderId, NodeId, Vote};
+use super::{Consensus, codec};
+use crate::proto::{self, FollowRequest, FollowResponse};
+
+/// The bytes of entries in one response, unless a single entry is larger. A replica that stops
+/// reading occupies this much of its member's memory.
+const BATCH_BYTES: usize = 96 << 10;
+/// A backlog below this many bytes is sent even if the database is smaller.
+const SMALL_BACKLOG: u64 = 1 << 20;
+
+/// The member's side.
+impl Consensus {
+    /// Whether the sender of `request` must or should fetch pages instead of entries. Its build
+    /// supports the feature versions from `oldest` on.
+    ///
+    /// # Errors
+    /// `CORRUPTION_HISTORY` if it has applied an entry that this node has not.
+    pub(crate) fn replica_needs_pages(&self, request: &FollowRequest, oldest: u32) -> Result<bool> {
+        let Some(theirs) = request.applied else { return Ok(true) };
+        let database = &self.database;
+        let Some(mine) = database.applied().position.filter(|at| at.index >= theirs.index) else {
+            return Ok(false);
+        };
+        // Just after a snapshot, the log may still hold uncommitted entries.
+        let is_committed = self.log.term_at(mine.index) == Some(mine.term);
+        match self.log.term_at(theirs.index).filter(|_| is_committed) {
+            Some(term) if term == theirs.term => {}
+            None if theirs.term <= mine.term => return Ok(true),
+            _ => return Err(other_history(theirs.index)),
+        }
+        let scrub = self.apply.hashes.response(database, request.hash_index);
+        let are_hashed = !scrub.foreign && !scrub.hash.is_empty() && !request.hash.is_empty();
+        let differs = (are_hashed && scrub.hash != request.hash)
+            || database.digest_at(theirs.index).is_some_and(|digest| digest != request.digest);
+        let is_unsupported = oldest > FIRST_FEATURE_VERSION
+            && theirs.index < mine.index.min(database.last_of_earlier_feature_versions());
+        // An estimate, because the exact size takes a scan under the log's lock.
+        let kept = mine.index.saturating_sub(self.log.state().purged.map_or(0, |at| at.index));
+        let backlog = self.log.size_bytes() / kept.max(1) * (mine.index - theirs.index);
+        Ok(differs
+            || is_unsupported
+            || (backlog > SMALL_BACKLOG && backlog > database.file_bytes()))
+    }
+
+    /// Adds a batch of the entries from `first` to `response.applied_index`.
+    pub(crate) async fn read_entries(&self, first: u64, response: &mut FollowResponse) {
+        let (export, last) = (self.export.clone(), response.applied_index);
+        let read = move || export.to_ship(first, last, BATCH_BYTES);
+        let read = if self.log.is_on_disk_only(first) { blocking(read).await } else { read() };
+        // Pages replace a part of the log that is damaged or has just been purged.
+        let entries = read.unwrap_or_default();
+        response.needs_pages = entries.is_empty();
+        let (known_from, mut digests) = self.database.digests_from(first, entries.len());
+        digests.truncate(entries.len().saturating_sub((known_from - first) as usize));
+        response.digests = digests;
+        response.entries.extend(entries.into_iter().map(|entry| proto::Entry {
+            term: entry.term,
+            index: entry.index,
+            body: entry.payload,
+            voided: entry.voided,
+        }));
+    }
+}
+
+/// The replica's side.
+impl Consensus {
+    /// Whether this directory has followed a cluster as a dial-out replica.
+    pub(crate) fn has_dialled_out(&self) -> bool {
+        let vote = self.log.vote().and_then(|vote| codec::decode(vote, "the stored vote").ok());
+        vote.is_some_and(|vote: proto::Vote| vote.node_id.is_empty())
+    }
+
+    /// A vote under which Raft accepts entries up to `term`. It names no node, since the leaders
+    /// of past terms are unknown.
+    pub(super) async fn anonymous_vote(&self, term: u64) -> Result<Vote> {
+        let known = self.raft.with_raft_state(|state| state.vote_ref().leader_id.term).await;
+        let term = term.max(known.map_err(|e| self.raft.stopped(&e))?);
+        Ok(Vote { leader_id: LeaderId { term, voted_for: NodeId::from("") }, committed: true })
+    }
+
+    /// Describes the applied state. After a crash the log may be longer, but its entries are
+    /// requested again, because their digests and void decisions are not stored.
+    pub(crate) fn follow_request(&self) -> FollowRequest {
+        let (applied, hash_index) = (self.database.applied(), *self.apply.hashes.latest().borrow());
+        let position = applied.position.filter(|_| !self.is_stuck());
+        FollowRequest {
+            applied: position.map(|at| proto::LogId { term: at.term, index: at.index }),
+            digest: applied.digest,
+            hash: self.apply.hashes.get(hash_index).unwrap_or_default(),
+            hash_index,
+            ..Default::default()
+        }
+    }
+
+    fn is_stuck(&self) -> bool {
+        let condition = self.database.health().get();
+        condition.damage.is_some() || condition.skips_backlog || self.database.halted().is_some()
+    }
+
+    /// Returns when only pages can make this replica apply entries again.
+    pub(crate) async fn stuck(&self) {
+        let mut condition = self.database.health().watch();
+        while !self.is_stuck() && condition.changed().await.is_ok() {}
+    }
+
+    /// Stores and applies the entries after `prev`. Returns false if pages are needed instead: an
+    /// entry has other results with this node's engine, or no digest by which to check them.
+    pub(crate) async fn apply_followed(
+        &self,
+        prev: proto::LogId,
+        FollowResponse { entries: sent, digests, .. }: FollowResponse,
+    ) -> Result<bool> {
+        check_append(&self.database, sent.iter().map(|entry| entry.body.len()).sum()).await?;
+        let (mut last, mut entries) = (prev, Vec::new());
+        for entry in &sent {
+            if entry.index != last.index + 1 || entry.term < last.term {
+                return Err(codec::malformed("a batch of entries"));
+            }
+            if self.log.term_at(entry.index).is_some_and(|term| term != entry.term) {
+                return Err(other_history(entry.index));
+            }
+            last = proto::LogId { term: entry.term, index: entry.index };
+            // A copy, because the body is a slice of the connection's buffer.
+            let payload = codec::payload_from_bytes(Bytes::copy_from_slice(&entry.body))?;
+            entries.push(Entry { log_id: types::log_id(entry.term, entry.index), payload });
+        }
+        if entries.is_empty() {
+            return Ok(true);
+        }
+        self.database.hint_voided(sent.iter().filter(|e| e.voided).map(|e| e.index));
+        self.database.reference().send_modify(|reference| {
+            reference.supplied = (0..=last.index).rev().zip(digests.into_iter().rev()).collect();
+            reference.wanted = 0;
+        });
+        let append = AppendEntriesRequest {
+            vote: self.anonymous_vote(last.term).await?,
+            prev_log_id: Some(codec::log_id_from_proto(&prev)),
+            leader_commit: Some(codec::log_id_from_proto(&last)),
+            entries,
+        };
+        let stored = self.raft.append_entries(append).await.map_err(|e| self.raft.stopped(&e))?;
+        if !matches!(stored, AppendEntriesResponse::Success) {
+            return Ok(false);
+        }
+        let (mut applied, mut reference) =
+            (self.apply.applied(), self.database.reference().subscribe());
+        Ok(tokio::select! {
+            biased;
+            _ = applied.wait_for(|index| *index >= last.index) => true,
+            _ = reference.wait_for(|now| (1..=last.index).contains(&now.wanted)) => false,
+        })
+    }
+}
+
+/// The error for a replica that has the entry `index` from another history of its cluster.
+pub(crate) fn other_history(index: u64) -> Error {
+    let message = format!(
+        "this replica has log entry {index}, which its cluster does not have: were the members \
+         restored from older copies? Local reads still work. To follow the cluster again, remove \
+         this replica's directory"
+    );
+    Error::new(ErrorKind::Corruption, "CORRUPTION_HISTORY", message)
+}

@@ -1,0 +1,156 @@
+//! Snapshot transfers that the receiver drives, because a dial-out replica cannot be called. They
+//! use the messages and the receiver of other transfers, and need no state for each replica.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use quorumlite_base::env;
+use quorumlite_base::env::simulation::{Observed, observe};
+use quorumlite_base::error::Result;
+use quorumlite_sqlite::Image;
+
+use super::io::{PAGES_PER_REQUEST, blocking, not_ready};
+use super::old_copy::page_hash;
+use super::send::{describe, encode_chunk};
+use crate::consensus::follow::other_history;
+use crate::consensus::{Consensus, codec};
+use crate::proto::{self, FetchPagesRequest, PinImageResponse};
+
+/// The uncompressed bytes in one response; at least the largest page.
+const CHUNK_BYTES: usize = 64 << 10;
+/// The requests in flight.
+const WINDOW: usize = 8;
+/// A replica runs one transfer at a time, so all have the same ID.
+const TRANSFER: u64 = 0;
+/// How often a replica that is busy with its own files shows that it still needs the image.
+pub(crate) const IMAGE_RENEWAL: Duration = Duration::from_secs(3);
+
+/// Answers `request` from `image`.
+pub(crate) async fn read_pages(image: Image, request: FetchPagesRequest) -> Result<Bytes> {
+    let size = image.page_size() as usize;
+    if request.pages.len() > CHUNK_BYTES / size {
+        return Err(codec::malformed("a request for pages"));
+    }
+    let offset = move |page: u32| u64::from(page) * size as u64;
+    blocking(move || {
+        if let Some(offset) = request.hashes_from.map(offset) {
+            let bytes = image.read(offset, PAGES_PER_REQUEST * size)?;
+            let hashes = bytes.chunks(size).flat_map(page_hash).collect();
+            return Ok(codec::encode(&proto::SnapshotPages { transfer: TRANSFER, offset, hashes }));
+        }
+        let (mut runs, mut bytes) = (Vec::new(), Vec::new());
+        for offset in request.pages.into_iter().map(offset) {
+            runs.extend([offset, size as u64]);
+            bytes.extend(image.read(offset, size)?);
+        }
+        Ok(encode_chunk(TRANSFER, runs, &bytes))
+    })
+    .await
+}
+
+impl Consensus {
+    /// Takes an image for replicas. Unlike one for a member, it never ends a protected read.
+    pub(crate) async fn take_image(&self) -> Result<(Image, proto::SnapshotBegin)> {
+        self.apply.queue.applied().await?;
+        let database = self.database.clone();
+        let image = blocking(move || database.image()).await?;
+        let description = describe(&image)?;
+        Ok((image, description))
+    }
+
+    /// The log index that an image must include to replace this database.
+    pub(crate) fn min_image_index(&self) -> u64 {
+        self.log.state().last.map_or(0, |last| last.index).max(self.database.applied_index())
+    }
+
+    /// Replaces the database with the `pinned` image, whose pages `fetch` requests.
+    pub(crate) async fn pull_image<F: Future<Output = Result<Bytes>>>(
+        &self,
+        pinned: PinImageResponse,
+        fetch: impl Fn(FetchPagesRequest) -> F,
+    ) -> Result<()> {
+        let mut begin = codec::present(pinned.description, "an image")?;
+        let last = codec::present(begin.last_log_id, "an image")?;
+        if last.index < self.min_image_index() {
+            return Err(not_ready("the member's image is older than this replica"));
+        }
+        if let Some(mine) = self.log.state().last
+            && (last.term < mine.term || (last.index == mine.index && last.term != mine.term))
+        {
+            return Err(other_history(mine.index));
+        }
+        begin.vote = Some(codec::vote_to_proto(&self.anonymous_vote(last.term).await?));
+        let image = pinned.image;
+        let fetch = |pages, hashes_from| fetch(FetchPagesRequest { image, pages, hashes_from });
+        let renew = async {
+            loop {
+                env::sleep(IMAGE_RENEWAL).await;
+                _ = env::timeout(IMAGE_RENEWAL, fetch(Vec::new(), None)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            received = self.receive_pages(begin, &fetch) => received?,
+            () = renew => {}
+        }
+        self.install_pulled(last.index).await
+    }
+
+    async fn receive_pages<F: Future<Output = Result<Bytes>>>(
+        &self,
+        begin: proto::SnapshotBegin,
+        fetch: impl Fn(Vec<u32>, Option<u32>) -> F,
+    ) -> Result<()> {
+        let (incoming, length, size) = (&self.service.incoming, begin.length, begin.page_size);
+        let compares = incoming.begin(begin).await?;
+        self.transfers().receive(&self.raft.node_id, length);
+        let (all, mut missing) = (0..(length / u64::from(size)) as u32, Vec::new());
+        if compares {
+            let starts = stream::iter(all.step_by(PAGES_PER_REQUEST));
+            let mut hashes = starts.map(|page| fetch(Vec::new(), Some(page))).buffered(WINDOW);
+            let mut first = 0;
+            while let Some(hashes) = hashes.next().await {
+                let lacks = incoming.pages(hashes?).await?;
+                let bits = (0..lacks.len() * 8).filter(|i| lacks[i / 8] >> (i % 8) & 1 == 1);
+                missing.extend(bits.map(|i| (first + i) as u32));
+                first += PAGES_PER_REQUEST;
+            }
+        } else {
+            missing.extend(all);
+        }
+        let parts: Vec<_> = missing.chunks(CHUNK_BYTES / size as usize).map(Vec::from).collect();
+        let mut chunks = stream::iter(parts).map(|pages| fetch(pages, None)).buffered(WINDOW);
+        while let Some(chunk) = chunks.next().await {
+            incoming.chunk(chunk?).await?;
+        }
+        Ok(())
+    }
+
+    async fn install_pulled(&self, index: u64) -> Result<()> {
+        let incoming = &self.service.incoming;
+        let end = codec::encode(&proto::SnapshotEnd { transfer: TRANSFER });
+        let received = incoming.end(end).await?;
+        let committed = self.raft.with_raft_state(|state| state.local_committed().copied()).await;
+        let committed = committed.map_err(|e| self.raft.stopped(&e))?;
+        // This releases a writer that waits for a digest. The installation clears it.
+        self.database.health().update(|condition| condition.skips_backlog = true);
+        if committed.is_none_or(|committed| committed.index < index) {
+            let installed = self.raft.install_full_snapshot(received.vote, received.snapshot).await;
+            installed.map_err(|e| self.raft.stopped(&e))?;
+        } else {
+            // Raft ignores an image that has no new entries.
+            observe(|| Observed::Installing { index });
+            self.apply.hashes.clear();
+            self.apply.install(received.snapshot.snapshot.into_file(incoming.dir()).await?).await?;
+        }
+        incoming.remove_seed();
+        self.transfers().install(&self.raft.node_id);
+        Ok(())
+    }
+
+    /// Closes the files of an interrupted transfer, and keeps its pages for the next one.
+    pub(crate) async fn abort_pull(&self) {
+        self.service.incoming.abort(TRANSFER).await;
+    }
+}

@@ -1,0 +1,111 @@
+//! [`Images`]: the page image that a member shares among its dial-out replicas.
+//!
+//! An image blocks checkpoints and log purging, so no replica may keep one for long. A replica
+//! whose image is released continues with a new one, and keeps the pages that it has.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::Image;
+use tokio::sync::{Notify, Semaphore};
+
+use crate::consensus::{Consensus, IMAGE_RENEWAL, not_ready, read_pages};
+use crate::proto::{FetchPagesRequest, PinImageResponse};
+use crate::random::random_u64;
+
+/// An image that is unused for this long is released.
+const IDLE_TIMEOUT: Duration = IMAGE_RENEWAL.saturating_mul(3);
+/// So is one whose WAL exceeds both this many bytes and a quarter of the image.
+const MAX_WAL_BYTES: u64 = 32 << 20;
+/// The interval of these checks, and the shortest between two images, which briefly block writes.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// The threads that read pages at once.
+const READERS: usize = 2;
+
+pub(super) struct Images {
+    consensus: Arc<Consensus>,
+    current: Mutex<Option<Pinned>>,
+    /// When the next image may be taken. Locked while one is.
+    next: tokio::sync::Mutex<Instant>,
+    taken: Notify,
+    readers: Semaphore,
+}
+
+struct Pinned {
+    image: Image,
+    response: PinImageResponse,
+    used: Instant,
+}
+
+impl Images {
+    pub(super) fn new(consensus: Arc<Consensus>) -> Images {
+        Images {
+            consensus,
+            current: Mutex::default(),
+            next: env::now().into(),
+            taken: Notify::new(),
+            readers: Semaphore::new(READERS),
+        }
+    }
+
+    /// Describes an image that includes `min_index`, which this node has applied.
+    pub(super) async fn pin(&self, min_index: u64) -> Result<PinImageResponse> {
+        let mut next = self.next.lock().await;
+        let suits = |image: &Image| image.applied().index() >= min_index && self.may_keep(image);
+        if let Some(pinned) = self.current.lock().as_mut().filter(|pinned| suits(&pinned.image)) {
+            pinned.used = env::now();
+            return Ok(pinned.response.clone());
+        }
+        self.release();
+        env::sleep_until(*next).await;
+        // Running reads would keep the old image, and the database shares it.
+        drop(self.readers.acquire_many(READERS as u32).await);
+        let taken = self.consensus.take_image().await;
+        *next = env::now() + INTERVAL;
+        let (image, description) = taken?;
+        if !suits(&image) {
+            return Err(not_ready("a backup or another transfer still uses an older image"));
+        }
+        let response = PinImageResponse { image: random_u64()?, description: Some(description) };
+        *self.current.lock() = Some(Pinned { image, response: response.clone(), used: env::now() });
+        self.taken.notify_one();
+        Ok(response)
+    }
+
+    pub(super) async fn fetch(&self, request: FetchPagesRequest) -> Result<Bytes> {
+        let _turn = self.readers.acquire().await;
+        let image = match &mut *self.current.lock() {
+            Some(pinned) if pinned.response.image == request.image => {
+                pinned.used = env::now();
+                pinned.image.clone()
+            }
+            _ => return Err(not_ready("the member has released this image")),
+        };
+        read_pages(image, request).await
+    }
+
+    fn may_keep(&self, image: &Image) -> bool {
+        image.check().is_ok()
+            && self.consensus.database().wal_bytes() <= MAX_WAL_BYTES.max(image.len() / 4)
+    }
+
+    pub(super) fn release(&self) {
+        self.current.lock().take();
+    }
+
+    /// Releases each image when it is due. Never returns.
+    pub(super) async fn expire(&self) {
+        let is_due = |p: &mut Pinned| env::since(p.used) > IDLE_TIMEOUT || !self.may_keep(&p.image);
+        loop {
+            self.taken.notified().await;
+            while self.current.lock().is_some() {
+                env::sleep(INTERVAL).await;
+                self.current.lock().take_if(is_due);
+            }
+        }
+    }
+}

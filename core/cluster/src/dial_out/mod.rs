@@ -1,0 +1,7 @@
+//! Dial-out replicas: nodes outside the membership that follow a member over one outgoing
+//! connection. `dial` and `follower` run on the replica; `images` and `source` on the member.
+
+mod dial;
+pub(crate) mod follower;
+mod images;
+pub(crate) mod source;

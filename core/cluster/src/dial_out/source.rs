@@ -1,0 +1,153 @@
+//! [`Source`]: serves a member's log and pages to dial-out replicas.
+//!
+//! Each request carries the replica's position. The member remembers no replica and waits for none.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_transport::{Peer, recheck_compatible};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::images::Images;
+use crate::consensus::{LEADER_TIMEOUT, codec, not_ready, other_history};
+use crate::proto::{FollowRequest, FollowResponse, Method, PinImageRequest};
+use crate::replica::Replica;
+use crate::routing::deadline::deadline;
+use crate::routing::reads::Reads;
+
+/// How long this member may take to catch up with a replica that comes from another.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) struct Source {
+    replica: Arc<Replica>,
+    reads: Arc<Reads>,
+    images: Images,
+    stopped: CancellationToken,
+}
+
+impl Source {
+    pub(crate) fn new(replica: &Arc<Replica>, reads: &Arc<Reads>) -> Arc<Self> {
+        Arc::new(Self {
+            replica: replica.clone(),
+            reads: reads.clone(),
+            images: Images::new(replica.consensus.clone()),
+            stopped: CancellationToken::new(),
+        })
+    }
+
+    /// Serves until `stop`, which ends the waiting polls so that they do not delay the shutdown.
+    pub(crate) fn start(self: Arc<Self>, tasks: &TaskTracker, stop: &CancellationToken) {
+        let stop = stop.clone();
+        env::spawn_tracked(tasks, async move {
+            stop.run_until_cancelled(self.images.expire()).await;
+            self.stopped.cancel();
+            self.images.release();
+        });
+    }
+
+    /// Answers `Follow`, `PinImage` or `FetchPages`.
+    pub(crate) async fn handle(&self, peer: &Peer, method: Method, body: Bytes) -> Result<Bytes> {
+        let answer = async {
+            self.check_serving()?;
+            match method {
+                Method::Follow => self.follow(peer, codec::decode(body, "a poll")?).await,
+                Method::PinImage => {
+                    let PinImageRequest { min_index } = codec::decode(body, "an image request")?;
+                    self.catch_up_with(min_index).await?;
+                    Ok(codec::encode(&self.images.pin(min_index).await?))
+                }
+                _ => self.images.fetch(codec::decode(body, "a request for pages")?).await,
+            }
+        };
+        let answer = self.stopped.run_until_cancelled(answer).await;
+        let answer =
+            answer.unwrap_or_else(|| Err(Error::closed())).map_err(|e| match e.code() {
+                "CORRUPTION_HISTORY" | "NO_LEADER" => e,
+                _ => self.unavailable(e.message()),
+            })?;
+        // The answer may contain a feature version that was raised meanwhile.
+        recheck_compatible(&*self.replica.identity, peer)?;
+        Ok(answer)
+    }
+
+    /// The replica must not mistake this member's failure for its own.
+    fn unavailable(&self, reason: &str) -> Error {
+        not_ready(&format!("member {:?} reports: {reason}", self.replica.node_id()))
+    }
+
+    /// Sends replicas to another member if this one does not apply entries.
+    fn check_serving(&self) -> Result<()> {
+        self.replica.check_running()?;
+        self.replica.check_not_claimed()?;
+        self.replica.check_halted_before(u64::MAX)?;
+        let database = self.replica.consensus.database();
+        match database.health().get().is_paused() || database.applied_index() == 0 {
+            true => Err(not_ready("it does not apply entries now")),
+            false => Ok(()),
+        }
+    }
+
+    /// Waits until this member has applied `index`, which a replica has.
+    async fn catch_up_with(&self, index: u64) -> Result<()> {
+        if self.replica.consensus.database().applied_index() >= index {
+            return Ok(());
+        }
+        let deadline = env::now() + CATCH_UP_TIMEOUT;
+        if self.reads.shared_read_index(Consistency::Linearizable, deadline).await? < index {
+            return Err(other_history(index));
+        }
+        self.replica.wait_applied(index, deadline).await
+    }
+
+    async fn follow(&self, peer: &Peer, request: FollowRequest) -> Result<Bytes> {
+        let (consensus, received) = (&self.replica.consensus, env::now());
+        let after = request.applied.map_or(0, |at| at.index);
+        self.catch_up_with(after).await?;
+        let check = || consensus.replica_needs_pages(&request, peer.build.oldest_feature_version);
+        let needs_pages = check()? || {
+            self.wait_for_news(after, request.term, deadline(request.wait_ms)).await?;
+            check()?
+        };
+        let (leader, term) = consensus.leadership.leader_in_term().unwrap_or_default();
+        // In this order, so that the replica never understates its staleness.
+        let mut response = FollowResponse {
+            held_us: env::since(received).as_micros() as u64,
+            staleness_us: consensus.reads.staleness().map(|age| age.as_micros() as u64),
+            applied_index: consensus.database().applied_index(),
+            needs_pages,
+            leader,
+            term,
+            ..Default::default()
+        };
+        if !needs_pages && request.wait_ms > 0 && after < response.applied_index {
+            consensus.read_entries(after + 1, &mut response).await;
+        }
+        Ok(codec::encode(&response))
+    }
+
+    /// Waits for an entry after `index`, or until the leader is not that of `term`.
+    async fn wait_for_news(&self, index: u64, term: u64, deadline: Instant) -> Result<()> {
+        let consensus = &self.replica.consensus;
+        let (mut applied, mut leader) =
+            (consensus.apply.applied(), consensus.leadership.watch_leader());
+        while *applied.borrow_and_update() <= index
+            && consensus.leadership.leader_in_term().map_or(0, |(_, term)| term) == term
+            && env::now() < deadline
+        {
+            // Nothing reports that a leader has fallen silent.
+            let next_check = deadline.min(env::now() + env::coalesced_delay(LEADER_TIMEOUT));
+            tokio::select! {
+                biased;
+                Ok(()) = applied.changed() => {}
+                _ = leader.changed(next_check) => {}
+            }
+            self.check_serving()?;
+        }
+        Ok(())
+    }
+}

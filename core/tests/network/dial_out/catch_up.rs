@@ -1,0 +1,104 @@
+//! Page transfers: the first copy, long absences and damage.
+
+use std::fs;
+
+use super::*;
+
+/// Adds `megabytes` of incompressible rows.
+async fn fill(node: &Node, megabytes: u32) {
+    for _ in 0..megabytes {
+        run(node, "INSERT INTO t VALUES (randomblob(1000000))").await;
+    }
+}
+
+/// Writes until the log after `index` is purged, without enlarging the database.
+async fn purge_past(node: &Node, index: u64) {
+    while node.status().unwrap().purged_index <= index {
+        node.execute("INSERT INTO t VALUES (length(?))", ("x".repeat(200_000),)).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transfer_resumes_and_sends_only_missing_pages() {
+    let site = Site::start(|config| config.max_log_bytes(1 << 20)).await;
+    fill(&site.server, 3).await;
+    let phone = site.open_replica().await;
+    assert_eq!(local_count(&phone).await, 3);
+    let index = phone.status().unwrap().applied_index;
+    phone.close().await.unwrap();
+    fill(&site.server, 3).await;
+    purge_past(&site.server, index).await;
+
+    let phone = site.open_replica().await;
+    let received = |status: &Status| status.snapshot.as_ref().map_or(0, |s| s.received_bytes);
+    until(&phone, "a part of the pages", |s| received(s) > 1_000_000).await;
+    assert_eq!(local_count(&phone).await, 3);
+    phone.close().await.unwrap();
+
+    let phone = site.open_replica().await;
+    insert(&phone).await;
+    let rest = received(&phone.status().unwrap());
+    assert!((1..2_200_000).contains(&rest), "{rest}");
+    site.finish(phone).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_files_are_replaced() {
+    let site = Site::start(|config| config).await;
+    fill(&site.server, 1).await;
+    // In a row, which a read finds, and in the header, which prevents opening.
+    for offset in [500_000, 0] {
+        site.open_replica().await.close().await.unwrap();
+        let path = site.replica().dir().join("state/quorumlite.replica");
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[offset] ^= 1;
+        fs::write(path, bytes).unwrap();
+        let phone = site.open_replica().await;
+        let read = || query(&phone, "SELECT length(hex(v)) FROM t", Consistency::None);
+        eventually("a repair", || async { read().await.ok().filter(|_| images(&phone) == 1) })
+            .await;
+        equal_content(&[&site.server, &phone]).await;
+        phone.close().await.unwrap();
+    }
+    site.server.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_follows_entries_that_replace_the_file() {
+    let site = Site::start(|config| config).await;
+    let (phone, backup) = (site.open_replica().await, site.dir.path().join("backup.db"));
+    insert(&phone).await;
+    phone.backup(&backup, Default::default()).await.unwrap();
+    insert(&phone).await;
+    site.server.load(&backup, Default::default()).await.unwrap();
+    run(&site.server, "VACUUM").await;
+    insert(&phone).await;
+    assert_eq!((local_count(&phone).await, images(&phone)), (2, 1));
+    site.finish(phone).await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_stalled_transfer_keeps_neither_the_log_nor_other_replicas_waiting() {
+        let site = Site::start(|config| config.max_log_bytes(1 << 20)).await;
+        let phone = site.open_replica().await;
+        phone.suspend().await.unwrap();
+        fill(&site.server, 4).await;
+        purge_past(&site.server, phone.status().unwrap().applied_index).await;
+        phone.resume().await.unwrap();
+        let has_begun = |s: &Status| s.snapshot.as_ref().unwrap().received_bytes > 500_000;
+        until(&phone, "a transfer", has_begun).await;
+        site.proxy.silence();
+        phone.suspend().await.unwrap();
+
+        let other = replica(&site.dir.path().join("other"), site.proxy.address());
+        Node::open(other).await.unwrap().close().await.unwrap();
+        let purged = purge_past(&site.server, site.server.status().unwrap().applied_index);
+        tokio::time::timeout(Duration::from_secs(30), purged).await.unwrap();
+        phone.resume().await.unwrap();
+        site.finish(phone).await;
+    }
+}
