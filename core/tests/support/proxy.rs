@@ -64,7 +64,7 @@ impl Proxy {
                     let mut pass_on = std::pin::pin!(pass_on);
                     tokio::select! {
                         () = &mut pass_on => {}
-                        Ok(()) = silence.changed() => _ = cut.changed().await,
+                        Ok(()) = silence.changed() => drop(cut.changed().await),
                         _ = cut.changed() => {}
                     }
                 });
