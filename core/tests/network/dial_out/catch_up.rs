@@ -14,7 +14,7 @@ async fn fill(node: &Node, megabytes: u32) {
 /// Writes until the log after `index` is purged, without enlarging the database.
 async fn purge_past(node: &Node, index: u64) {
     while node.status().unwrap().purged_index <= index {
-        node.execute("INSERT INTO t VALUES (length(?))", ("x".repeat(200_000),)).await.unwrap();
+        run(node, &format!("INSERT INTO t VALUES (length('{}'))", "x".repeat(200_000))).await;
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
