@@ -33,7 +33,9 @@ fn fault(call: &RawCall<'_>, (): ()) -> Option<()> {
                 let end = env::now() + Duration::from_millis(1);
                 while env::now() < end {}
             }
-            b"stack" => return call.return_integer(stacker::remaining_stack().unwrap_or(0) as i64),
+            b"stack" => {
+                return call.return_integer(crate::runtime::stack::remaining().unwrap_or(0) as i64);
+            }
             b"nomem" => {
                 memory::mark_exhausted();
                 return call.fail(ffi::SQLITE_NOMEM);

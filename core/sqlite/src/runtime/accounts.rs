@@ -166,7 +166,7 @@ impl Accounts {
     pub(crate) fn take(&mut self, bytes: c_int, charge: impl FnOnce(c_int) -> bool) -> Option<u32> {
         let granted = self.granted;
         let Some(account) = self.current() else { return Some(UNTRACKED) };
-        if !granted && stacker::remaining_stack().is_some_and(|left| left < account.stack_left) {
+        if !granted && super::stack::remaining().is_some_and(|left| left < account.stack_left) {
             account.refused = true;
             return None;
         }

@@ -136,7 +136,7 @@ impl MemoryLimit {
         context::with(|c| c.out_of_memory.set(false));
         context::with(|c| {
             let accounts = &mut *c.accounts.borrow_mut();
-            let stack_left = stacker::remaining_stack().map_or(0, |left| left / 2).max(STACK_LEFT);
+            let stack_left = super::stack::remaining().map_or(0, |left| left / 2).max(STACK_LEFT);
             let previous = MemoryLimit {
                 open: std::mem::replace(&mut accounts.open, open),
                 statement: accounts.statement,

@@ -18,4 +18,6 @@ pub(crate) mod hidden_failures;
 pub(crate) mod internal;
 pub(crate) mod limits;
 pub(crate) mod memory;
+#[cfg(unix)]
+mod spare_stack;
 pub(crate) mod stack;

@@ -10,7 +10,7 @@ pub const DEEP_STACK: usize = 128 << 20;
 /// # Errors
 /// The process lacks the address space.
 pub(crate) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> rusqlite::Result<T> {
-    if stacker::remaining_stack().is_some_and(|left| left >= DEEP_STACK * 3 / 4) {
+    if remaining().is_some_and(|left| left >= DEEP_STACK * 3 / 4) {
         return Ok(work());
     }
     // Probe first, since stacker cannot report failure. The memory is never touched.
@@ -28,12 +28,26 @@ pub(crate) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> rusqlite::Result<T
     Ok(stacker::grow(DEEP_STACK, work))
 }
 
-/// A read with fewer bytes of stack left gets a new stack. Unoptimized SQLite needs more.
+/// A read with fewer bytes of stack left gets another stack. Unoptimized SQLite needs more.
 const STACK: usize = if cfg!(debug_assertions) { 3 << 20 } else { 1 << 20 };
-
-const NEW_STACK: usize = 4 << 20;
 
 /// Runs `work` with enough stack for stepping a compiled statement.
 pub(crate) fn with_stack<T>(work: impl FnOnce() -> T) -> T {
-    stacker::maybe_grow(STACK, NEW_STACK, work)
+    if remaining().is_some_and(|left| left >= STACK) {
+        return work();
+    }
+    #[cfg(unix)]
+    return super::spare_stack::run(work);
+    #[cfg(not(unix))]
+    stacker::grow(4 << 20, work)
+}
+
+/// The bytes left on the current stack, if that is known.
+#[inline]
+pub(crate) fn remaining() -> Option<usize> {
+    #[cfg(unix)]
+    if let Some(left) = super::spare_stack::remaining() {
+        return Some(left);
+    }
+    stacker::remaining_stack()
 }
