@@ -208,12 +208,23 @@ def protocol():
 
 
 def url():
+    # To SQLite drivers, `timeout` means the busy timeout.
+    options = [f for f in OPTIONS if f.kind not in ("struct", "map") and f.name != "timeout"]
+    yield "use super::url::{UrlValue, count, seconds};\nuse crate::{Config, Result};\n"
     yield "/// The name and kind of each option that a URL may set."
     yield "pub(super) const URL_OPTIONS: &[(&str, &str)] = &["
-    # To SQLite drivers, `timeout` means the busy timeout.
-    for f in (f for f in OPTIONS if f.kind not in ("struct", "map") and f.name != "timeout"):
+    for f in options:
         yield f'("{f.name}", "{"list" if f.repeated else f.kind}"),'
     yield "];"
+    variants = {"bool": "Bool", "u32": "Integer", "u64": "Integer", "duration": "Seconds"}
+    values = {"enum": "v.parse()?", "u32": "count(name, v)?", "duration": "seconds(name, v)?"}
+    yield "\n/// Sets one of [`URL_OPTIONS`] to a value of its kind."
+    yield "pub(super) fn set(config: Config, name: &str, value: UrlValue) -> Result<Config> {"
+    yield "Ok(match (name, value) {"
+    for f in options:
+        variant, value = "List" if f.repeated else variants.get(f.kind, "Text"), values.get(f.kind)
+        yield f'("{f.name}", UrlValue::{variant}(v)) => config.{f.name}({value or "v"}),'
+    yield "_ => config })}"
 
 
 FILES = {

@@ -19,7 +19,7 @@ pub use quorumlite_sqlite::{
 pub use relay::{Call, CallbackRelay};
 pub use text::{is_blank, is_complete, split_at_parameters, split_script};
 pub(crate) use text::{is_parameter, numbered};
-pub use url::{UrlValue, parse_url};
+pub use url::{UrlValue, connection_defaults, connection_options, parse_url};
 
 pub use crate::remote::blocking;
 pub use crate::watch::WrittenTables;

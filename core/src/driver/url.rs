@@ -1,13 +1,23 @@
 //! Connection URLs: `quorumlite:///data/n1?listen=127.0.0.1:7001&join=127.0.0.1:7002`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 use quorumlite_base::error::{Error, Result};
 
-use super::generated::URL_OPTIONS;
+use super::generated::{URL_OPTIONS, set};
+use crate::{Config, Consistency, SessionOptions};
 
-/// The value of an option in a URL, typed like the [`Config`](crate::Config) option of that name.
+/// The further options that [`connection_options`] accepts.
+const CONNECTION_OPTIONS: &[(&str, &str)] = &[
+    ("timeout", "duration"),
+    ("transaction_mode", "enum"),
+    ("idle_timeout", "duration"),
+    ("total_timeout", "duration"),
+];
+
+/// The value of an option in a URL, typed like the [`Config`] option of that name.
 // No `Debug`: it may be a secret.
 #[derive(Clone, PartialEq)]
 pub enum UrlValue {
@@ -29,7 +39,56 @@ pub enum UrlValue {
 /// `Config` (`CONFIG_URL`) for a host, a fragment, or an unknown, repeated or malformed option.
 /// Messages never contain option values, which may be secret.
 pub fn parse_url(url: &str) -> Result<(String, BTreeMap<String, UrlValue>)> {
-    let invalid = |message: &str| Error::config("CONFIG_URL", message);
+    parse(url, &[])
+}
+
+/// The session options of a driver that replaces a SQLite driver.
+pub fn connection_defaults() -> SessionOptions {
+    let consistency = Some(Consistency::Acknowledged);
+    SessionOptions { consistency, lossy_text: true, ..SessionOptions::default() }
+}
+
+/// The options of the node and of the session for a directory or a `quorumlite:` URL. The URL may
+/// also set the node's `timeout`. Its `consistency`, `transaction_mode`, `idle_timeout` and
+/// `total_timeout` override [`connection_defaults`].
+///
+/// # Errors
+/// As [`parse_url`] and [`Config::validate`].
+pub fn connection_options(url: &str) -> Result<(Config, SessionOptions)> {
+    let (dir, options) = match url.starts_with("quorumlite:") {
+        true => parse(url, CONNECTION_OPTIONS)?,
+        false => (url.to_owned(), BTreeMap::new()),
+    };
+    let (mut config, mut session) = (Config::new(dir), connection_defaults());
+    for (name, value) in options {
+        match (name.as_str(), value) {
+            ("consistency", UrlValue::Text(v)) => session.consistency = Some(v.parse()?),
+            ("transaction_mode", UrlValue::Text(v)) => session.transaction_mode = v.parse()?,
+            ("idle_timeout", UrlValue::Seconds(v)) => session.idle_timeout = seconds(&name, v)?,
+            ("total_timeout", UrlValue::Seconds(v)) => session.total_timeout = seconds(&name, v)?,
+            ("timeout", UrlValue::Seconds(v)) => config = config.timeout(seconds(&name, v)?),
+            (name, value) => config = set(config, name, value)?,
+        }
+    }
+    config.validate()?;
+    Ok((config, session))
+}
+
+pub(super) fn seconds(name: &str, value: f64) -> Result<Duration> {
+    Duration::try_from_secs_f64(value)
+        .map_err(|_| invalid(&format!("{name} in the URL must be a number of seconds")))
+}
+
+pub(super) fn count(name: &str, value: u64) -> Result<u32> {
+    value.try_into().map_err(|_| invalid(&format!("{name} in the URL is too large")))
+}
+
+fn invalid(message: &str) -> Error {
+    Error::config("CONFIG_URL", message)
+}
+
+fn parse(url: &str, further: &[(&str, &str)]) -> Result<(String, BTreeMap<String, UrlValue>)> {
+    let all = || further.iter().chain(URL_OPTIONS);
     let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
     let rest = url.strip_prefix("quorumlite:").ok_or_else(|| invalid("not a quorumlite: URL"))?;
     if rest.contains('#') {
@@ -47,8 +106,8 @@ pub fn parse_url(url: &str) -> Result<(String, BTreeMap<String, UrlValue>)> {
     for pair in query.replace('+', " ").split('&').filter(|pair| !pair.is_empty()) {
         let (name, text) = pair.split_once('=').unwrap_or((pair, ""));
         let name = decode(name);
-        let Some((_, kind)) = URL_OPTIONS.iter().find(|(known, _)| *known == name) else {
-            let known: Vec<_> = URL_OPTIONS.iter().map(|(name, _)| *name).collect();
+        let Some((_, kind)) = all().find(|(known, _)| *known == name) else {
+            let known: Vec<_> = all().map(|(name, _)| *name).collect();
             return Err(invalid(&format!("a URL has no option {name}: {}", known.join(", "))));
         };
         let value = parse_value(kind, decode(text))

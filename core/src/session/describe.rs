@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::Result;
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_sqlite::{StatementInfo, first_statement, is_independent_of_transaction};
 
@@ -71,38 +72,46 @@ impl LocalSession {
     }
 
     pub(crate) async fn describe_cached(&self, sql: &str) -> Result<Arc<StatementInfo>> {
-        let private = self.in_transaction() || self.has_temporary() || self.callbacks().has_hooks();
-        let mut version = None;
-        if !private && DescriptionCache::accepts(sql) {
-            let mut options = self.read_options(self.inner.closing.clone());
-            // Other settings would make the pooled connection discard its compiled statements.
-            let settings = self
-                .inner
-                .state
-                .try_lock()
-                .map(|state| state.settings.connection)
-                .unwrap_or_default();
-            let (node, statement) =
-                (&self.inner.node, Statement::from(SCHEMA_VERSION).with_settings(settings));
-            if options.consistency.unwrap_or(node.consistency()) == Consistency::Acknowledged {
-                options.consistency = Some(Consistency::Session);
-            }
-            // This read takes microseconds. A thread switch would cost most of what the cache
-            // saves.
-            let rows = match node.try_query(&statement, settings, &options, true).transpose() {
-                Some(rows) => rows,
-                None => node.query_with(statement, options).await,
-            };
-            version = rows.ok().and_then(|rows| rows.into_values().pop()?.pop());
+        let Some(settings) = self.settings_if_cacheable(sql) else {
+            return self.describe(sql).await.map(Arc::new);
+        };
+        let (node, cache) = (&self.inner.node, &self.inner.descriptions);
+        let mut options = self.read_options(self.inner.closing.clone());
+        let level = options.consistency.unwrap_or(node.consistency());
+        if level == Consistency::Acknowledged || self.in_transaction() {
+            options.consistency = Some(Consistency::Session);
         }
-        let cache = &self.inner.descriptions;
+        // Other settings would make the pooled connection discard its compiled statements.
+        let statement = Statement::from(SCHEMA_VERSION).with_settings(settings);
+        // This read takes microseconds. A thread switch would cost most of what the cache saves.
+        let rows = match node.try_query(&statement, settings, &options, true).transpose() {
+            Some(rows) => rows,
+            None => node.query_with(statement, options.clone()).await,
+        };
+        let mut version = rows.ok().and_then(|rows| rows.into_values().pop()?.pop());
         if let Some(info) = version.as_ref().and_then(|version| cache.lock().get(version, sql)) {
             return Ok(info);
         }
         let info = Arc::new(self.describe(sql).await?);
+        if self.in_transaction() {
+            // The transaction's snapshot may have another schema than that version.
+            let statement = Statement::from(sql).with_settings(settings);
+            let current = node.describe(statement, self.callbacks(), options).await;
+            version = version.filter(|_| current.is_ok_and(|current| current == *info));
+        }
         if let Some(version) = version {
             cache.lock().insert(version, sql, info.clone());
         }
         Ok(info)
+    }
+
+    /// The session's settings, unless the description of `sql` depends on more of its state.
+    fn settings_if_cacheable(&self, sql: &str) -> Option<ConnectionSettings> {
+        let state = self.inner.state.try_lock().ok()?;
+        let is_cacheable = DescriptionCache::accepts(sql)
+            && state.open.as_ref().is_none_or(|open| !open.changed_schema)
+            && state.temporary.is_unused_by(sql)
+            && !self.callbacks().has_hooks();
+        is_cacheable.then_some(state.settings.connection)
     }
 }

@@ -216,7 +216,8 @@ impl Session {
     /// 30 small reads.
     ///
     /// At [`Consistency::Acknowledged`], only a cache miss contacts the leader. A cached result may
-    /// predate another node's schema change until this session next reads.
+    /// predate another node's schema change until this session next reads. In a transaction that
+    /// has not changed the schema, it describes the replica's schema rather than the snapshot's.
     ///
     /// # Errors
     /// As [`Session::describe`].

@@ -80,7 +80,8 @@ impl TransactionResult {
     }
 
     /// Whether the counters are final.
-    pub(crate) fn is_settled(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_settled(&self) -> bool {
         self.counts.committed.get().is_some()
     }
 
