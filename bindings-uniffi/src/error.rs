@@ -96,6 +96,12 @@ impl NativeError {
         )
     }
 
+    /// A direct call that this library does not understand.
+    pub(crate) fn invalid_request() -> Self {
+        let message = "the native library does not match this jar: use both from one version";
+        NativeError::internal("INTERNAL_PANIC", message.to_owned())
+    }
+
     fn internal(code: &str, message: String) -> Self {
         NativeError::Internal {
             info: ErrorInfo {

@@ -1,12 +1,15 @@
 //! The UniFFI interface of the core: it converts values, calls the core and maps errors. The public
 //! packages in `kotlin/` and `swift/` wrap the code that UniFFI generates from it.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod backup;
+mod bytes;
 mod cancellation;
 mod commit;
 mod config;
+mod connection;
+mod direct;
 mod directory;
 mod error;
 mod events;
@@ -20,6 +23,7 @@ mod operation;
 mod outbox;
 mod queue;
 mod read_options;
+mod rows;
 mod runtime;
 mod session;
 mod stream;
@@ -33,8 +37,11 @@ mod tests;
 pub use backup::{
     BackupFormat, BackupOptions, BackupStep, BackupSummary, NativeBackup, NativeUpload,
 };
+pub use bytes::Bytes;
 pub use cancellation::Cancellation;
 pub use commit::{Change, ChangeOp, Commit};
+pub use connection::{NativeConnection, open_connection};
+pub use direct::{AsyncCall, BlockingCall, DirectReply, DirectRequest, SessionCounter};
 pub use directory::{check_directory, recover_lost_quorum};
 pub use error::{ErrorInfo, NativeError};
 pub use events::NativeEvents;
@@ -47,13 +54,14 @@ pub use node::{NativeNode, open_node};
 pub use outbox::{NativeOutboxWrite, StoredStatement};
 pub use queue::NativeQueuedWrite;
 pub use read_options::ReadOptions;
+pub use rows::Rows;
 pub use runtime::{close_all, open_nodes};
 pub use session::{ColumnInfo, NativeSession, ScriptSummary, SessionOptions, StatementInfo};
 pub use stream::NativeStream;
 pub use transaction::{
     NativeAttempts, NativeTransaction, NativeTransactionResult, TransactionMode, TransactionOptions,
 };
-pub use value::{ExecuteResult, Params, Rows, Statement, Value};
+pub use value::{ExecuteResult, Params, Statement, Value};
 pub use written_tables::WrittenTables;
 
 uniffi::setup_scaffolding!();

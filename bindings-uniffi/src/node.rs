@@ -8,19 +8,23 @@ use tokio::sync::watch;
 
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
+use crate::direct::{Registration, Target};
 use crate::events::NativeEvents;
 use crate::generated::{Config, ContentHash, Member, Status};
-use crate::operation::{Result, cancellable, detachable};
+use crate::operation::{Result, cancellable, detachable, inline};
 use crate::queue::NativeQueuedWrite;
 use crate::read_options::ReadOptions;
+use crate::rows::Rows;
 use crate::runtime::{register, runtime, unregister};
-use crate::value::{ExecuteResult, Rows, Statement};
+use crate::value::{ExecuteResult, Statement};
 
 /// The native handle of a node. When it is dropped without `shutdown`, it closes in the background.
 #[derive(uniffi::Object)]
 pub struct NativeNode {
     pub(crate) node: Node,
+    /// The key among the open nodes, or 0 if the node is borrowed.
     key: u64,
+    registration: Registration,
     /// Set by the first `shutdown`. Its sender is dropped once the node has closed.
     closing: OnceLock<watch::Receiver<()>>,
     /// The result of closing. An error is reported only once.
@@ -39,15 +43,15 @@ pub async fn open_node(
     config: Config,
     cancellation: Arc<Cancellation>,
 ) -> Result<Option<Arc<NativeNode>>> {
-    #[cfg(all(feature = "http", not(any(target_os = "android", target_os = "ios"))))]
-    quorumlite_http::install();
+    install_http();
     let config = quorumlite::Config::try_from(config)?;
     let node = cancellation.run(cancellable(Node::open(config))).await?;
-    Ok(node.map(|node| {
-        let key = register(node.clone());
-        let close_result = Arc::new(Mutex::new(Ok(())));
-        Arc::new(NativeNode { node, key, closing: OnceLock::new(), close_result })
-    }))
+    Ok(node.map(|node| NativeNode::new(register(node.clone()), node, OnceLock::new())))
+}
+
+pub(crate) fn install_http() {
+    #[cfg(all(feature = "http", not(any(target_os = "android", target_os = "ios"))))]
+    quorumlite_http::install();
 }
 
 impl Drop for NativeNode {
@@ -124,6 +128,17 @@ impl NativeNode {
         let (node, options) = (self.node.clone(), options.try_into()?);
         let work = async move { node.query_with(statement.into(), options).await };
         Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
+    }
+
+    /// Runs a brief local read on this thread. On `None`, call `query`, which also reports errors.
+    pub fn try_query(&self, statement: Statement, options: ReadOptions) -> Option<Rows> {
+        inline(|| self.node.try_query_inline(&statement.into(), &options.try_into()?))
+            .map(Into::into)
+    }
+
+    /// The key for direct calls.
+    pub fn direct_key(&self) -> u64 {
+        self.registration.key(Target::Node(self.node.clone()))
     }
 
     /// Whether this process runs the node.
@@ -275,6 +290,16 @@ impl NativeNode {
 }
 
 impl NativeNode {
+    fn new(key: u64, node: Node, closing: OnceLock<watch::Receiver<()>>) -> Arc<Self> {
+        let (registration, close_result) = (Registration::default(), Arc::new(Mutex::new(Ok(()))));
+        Arc::new(NativeNode { node, key, registration, closing, close_result })
+    }
+
+    /// A handle whose closing and dropping leave `node` open.
+    pub(crate) fn borrowed(node: Node) -> Arc<Self> {
+        NativeNode::new(0, node, watch::channel(()).1.into())
+    }
+
     /// Returns any error from closing, once.
     fn take_close_error(&self) -> Result<()> {
         let mut result = self.close_result.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,7 +1,7 @@
 //! Process-wide state: the runtime, and the list of open nodes to close at exit.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{LazyLock, OnceLock, mpsc};
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ const MAX_CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 static RUNTIME: OnceLock<Runtime> = OnceLock::new();
 static STARTING: Mutex<()> = Mutex::new(());
 static OPEN: LazyLock<Mutex<HashMap<u64, Node>>> = LazyLock::new(Mutex::default);
+static IS_EXITING: AtomicBool = AtomicBool::new(false);
 static NEXT_KEY: AtomicU64 = AtomicU64::new(1);
 
 /// The runtime, started on first use.
@@ -25,7 +26,7 @@ static NEXT_KEY: AtomicU64 = AtomicU64::new(1);
 /// # Errors
 /// `Unavailable` if the system is out of threads or file descriptors.
 pub(crate) fn runtime() -> Result<&'static Runtime, NativeError> {
-    let _guard = STARTING.lock();
+    let _guard = RUNTIME.get().is_none().then(|| STARTING.lock());
     if let Some(runtime) = RUNTIME.get() {
         return Ok(runtime);
     }
@@ -51,8 +52,13 @@ pub fn open_nodes() -> u64 {
     OPEN.lock().len() as u64
 }
 
+/// Whether [`close_all`] was called. A node then closes with its last connection.
+pub(crate) fn is_exiting() -> bool {
+    IS_EXITING.load(Ordering::SeqCst)
+}
+
 /// Closes every open node, for process exit. Blocks for up to `seconds` (at most 60) and returns
-/// whether all closed in time.
+/// whether all closed in time. Blocking connections stay usable, for other shutdown hooks.
 #[uniffi::export]
 pub fn close_all(seconds: f64) -> bool {
     let timeout = Duration::try_from_secs_f64(seconds).unwrap_or_default().min(MAX_CLOSE_TIMEOUT);
@@ -67,7 +73,11 @@ pub fn close_all(seconds: f64) -> bool {
             drop(running);
         });
     }
-    drop(running);
+    IS_EXITING.store(true, Ordering::SeqCst);
+    runtime.spawn(async move {
+        quorumlite::driver::close_lingering().await;
+        drop(running);
+    });
     // Nothing is ever sent: it ends when the last node has dropped its sender.
     all_done.recv_timeout(timeout) == Err(mpsc::RecvTimeoutError::Disconnected)
 }

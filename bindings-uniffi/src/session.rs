@@ -6,9 +6,10 @@ use quorumlite::Session;
 
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
+use crate::direct::{Registration, Target};
 use crate::generated::Consistency;
 use crate::node::{NativeNode, write_options};
-use crate::operation::{Result, cancellable, detachable};
+use crate::operation::{Result, cancellable, detachable, inline};
 use crate::transaction::{NativeTransactionResult, TransactionMode};
 use crate::value::Statement;
 
@@ -58,18 +59,30 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
 #[derive(uniffi::Object)]
 pub struct NativeSession {
     session: Session,
+    registration: Registration,
     /// Keeps the node open: this may be its last reference.
     _node: Arc<NativeNode>,
 }
 
 impl NativeSession {
     pub(crate) fn new(session: Session, node: Arc<NativeNode>) -> Arc<Self> {
-        Arc::new(NativeSession { session, _node: node })
+        Arc::new(NativeSession { session, registration: Registration::default(), _node: node })
     }
 }
 
 #[uniffi::export]
 impl NativeSession {
+    /// The key for direct calls.
+    pub fn direct_key(&self) -> u64 {
+        self.registration.key(Target::Session(self.session.clone()))
+    }
+
+    /// Runs a brief local read on this thread. On `None`, call `execute`, which also reports errors.
+    pub fn try_query(&self, statement: Statement) -> Option<Arc<NativeTransactionResult>> {
+        inline(|| self.session.try_query_inline(&statement.into()))
+            .map(NativeTransactionResult::new)
+    }
+
     /// Runs any statement.
     pub async fn execute(
         &self,

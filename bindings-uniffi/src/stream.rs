@@ -8,7 +8,8 @@ use crate::cancellation::Cancellation;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable};
 use crate::read_options::ReadOptions;
-use crate::value::{Rows, Statement};
+use crate::rows::Rows;
+use crate::value::Statement;
 
 /// Rows per batch: enough to amortize the cost of an FFI call.
 const BATCH_ROWS: usize = 256;

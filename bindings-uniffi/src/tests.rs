@@ -61,9 +61,14 @@ fn read(node: &NativeNode, statement: Statement, options: ReadOptions) -> Rows {
     rows.expect("rows").expect("not cancelled")
 }
 
-fn count(node: &NativeNode) -> Value {
+/// A result with one value.
+fn single(column: &str, value: Value) -> Rows {
+    quorumlite::Rows::new(vec![column.to_owned()], vec![vec![value.into()]]).into()
+}
+
+fn count(node: &NativeNode) -> Rows {
     let options = ReadOptions { consistency: Some(Consistency::Strong), ..ReadOptions::default() };
-    read(node, sql("SELECT count(*) FROM t", Vec::new()), options).rows.remove(0).remove(0)
+    read(node, sql("SELECT count(*) FROM t", Vec::new()), options)
 }
 
 #[test]
@@ -76,11 +81,11 @@ fn values_round_trip_and_a_dropped_write_completes() {
         Value::Integer { value: i64::MIN },
         Value::Real { value: -0.0 },
         Value::Text { value: "a\0b".to_owned() },
-        Value::Blob { value: vec![0, 255] },
+        Value::Blob { value: crate::Bytes(vec![0, 255]) },
     ];
     for v in &values {
         let rows = read(&node, sql("SELECT ?", vec![v.clone()]), ReadOptions::default());
-        assert_eq!(rows.rows, [[v.clone()]]);
+        assert_eq!(rows, single("?", v.clone()));
     }
 
     // Polled once, so that it is under way, then dropped.
@@ -89,7 +94,7 @@ fn values_round_trip_and_a_dropped_write_completes() {
             Box::pin(node.execute(sql("INSERT INTO t VALUES (1)", Vec::new()), None, None));
         let _ = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     }
-    wait_until(|| count(&node) == Value::Integer { value: 1 });
+    wait_until(|| count(&node) == single("count(*)", Value::Integer { value: 1 }));
 
     let status = node.status().expect("it is open");
     assert_eq!((status.not_serving, status.waiting_entries), (None, 0));
@@ -103,7 +108,7 @@ fn values_round_trip_and_a_dropped_write_completes() {
     let watch = wait(node.clone().watch(sql("SELECT a FROM t", Vec::new()), Cancellation::new()));
     let watch = watch.expect("a live query").expect("not cancelled");
     let result = wait(watch.next_rows()).expect("a result").expect("it is open");
-    assert_eq!(result.rows, [[Value::Integer { value: 1 }]]);
+    assert_eq!(result, single("a", Value::Integer { value: 1 }));
     let mut pending = pin!(watch.next_rows());
     assert!(pending.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
     watch.end();
@@ -141,6 +146,13 @@ fn invalid_options_are_config_errors() {
         }
     }
     assert!(!dir.path().join("n").exists(), "nothing is opened");
+}
+
+#[test]
+fn a_malformed_direct_call_is_an_error() {
+    for request in [&[][..], &[0, 0, 0, 99], &[0, 0, 0, 1, 127, 255, 255, 255]] {
+        assert_eq!(crate::direct::exchange(0, request)[0], 1);
+    }
 }
 
 #[test]

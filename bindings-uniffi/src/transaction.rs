@@ -7,11 +7,13 @@ use quorumlite::{Attempts, Transaction, TransactionResult};
 
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
+use crate::direct::{Registration, Target};
 use crate::generated::Consistency;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
+use crate::rows::Rows;
 use crate::stream::NativeStream;
-use crate::value::{Rows, Statement};
+use crate::value::Statement;
 
 /// How a transaction handles concurrent writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
@@ -101,7 +103,10 @@ impl NativeAttempts {
 impl NativeAttempts {
     /// Begins the next attempt.
     pub fn begin(&self) -> Result<Arc<NativeTransaction>> {
-        Ok(Arc::new(NativeTransaction { tx: self.attempts.begin()? }))
+        Ok(Arc::new(NativeTransaction {
+            registration: Registration::default(),
+            tx: self.attempts.begin()?,
+        }))
     }
 
     /// Whether to retry after the attempt `last`. Backs off briefly.
@@ -116,6 +121,7 @@ impl NativeAttempts {
 #[derive(uniffi::Object)]
 pub struct NativeTransaction {
     pub(crate) tx: Transaction,
+    registration: Registration,
 }
 
 #[uniffi::export]
@@ -177,6 +183,11 @@ impl NativeTransaction {
         detachable(async move { tx.end_savepoint(number, keep).await }).await
     }
 
+    /// The key for direct calls.
+    pub fn direct_key(&self) -> u64 {
+        self.registration.key(Target::Transaction(self.tx.clone()))
+    }
+
     /// Commits, and returns the log index of the commit.
     pub async fn commit(&self) -> Result<u64> {
         let tx = self.tx.clone();
@@ -225,7 +236,7 @@ impl NativeTransactionResult {
 
     /// The rows of a RETURNING clause.
     pub fn rows(&self) -> Rows {
-        self.result.rows().clone().into()
+        self.result.rows().into()
     }
 }
 

@@ -1,6 +1,9 @@
-//! Values, parameters and statements going in; rows and results coming out.
+//! Values, parameters and statements going in; results coming out.
 
 use std::collections::HashMap;
+
+use crate::bytes::Bytes;
+use crate::rows::Rows;
 
 /// A value as SQLite stores it.
 #[derive(Debug, Clone, PartialEq, uniffi::Enum)]
@@ -25,7 +28,7 @@ pub enum Value {
     /// Bytes.
     Blob {
         /// The bytes.
-        value: Vec<u8>,
+        value: Bytes,
     },
 }
 
@@ -36,7 +39,7 @@ impl From<Value> for quorumlite::Value {
             Value::Integer { value } => quorumlite::Value::Integer(value),
             Value::Real { value } => quorumlite::Value::Real(value),
             Value::Text { value } => quorumlite::Value::Text(value),
-            Value::Blob { value } => quorumlite::Value::Blob(value),
+            Value::Blob { value } => quorumlite::Value::Blob(value.0),
         }
     }
 }
@@ -48,7 +51,7 @@ impl From<quorumlite::Value> for Value {
             quorumlite::Value::Integer(value) => Value::Integer { value },
             quorumlite::Value::Real(value) => Value::Real { value },
             quorumlite::Value::Text(value) => Value::Text { value },
-            quorumlite::Value::Blob(value) => Value::Blob { value },
+            quorumlite::Value::Blob(value) => Value::Blob { value: Bytes(value) },
         }
     }
 }
@@ -79,39 +82,19 @@ pub struct Statement {
 
 impl From<Statement> for quorumlite::Statement {
     fn from(s: Statement) -> Self {
-        let params = match s.params {
+        quorumlite::Statement::new(s.sql, s.params)
+    }
+}
+
+impl From<Params> for quorumlite::Params {
+    fn from(params: Params) -> Self {
+        match params {
             Params::Positional { values } => {
                 quorumlite::Params::Positional(values.into_iter().map(Into::into).collect())
             }
             Params::Named { values } => quorumlite::Params::Named(
                 values.into_iter().map(|(name, v)| (name, v.into())).collect(),
             ),
-        };
-        quorumlite::Statement::new(s.sql, params)
-    }
-}
-
-/// The rows of a query or RETURNING clause.
-#[derive(Debug, Clone, PartialEq, uniffi::Record)]
-pub struct Rows {
-    /// The names of the columns, in order; a name may occur twice.
-    pub columns: Vec<String>,
-    /// Each column's type from CREATE TABLE; `None` for expressions or if unknown.
-    pub declared_types: Vec<Option<String>>,
-    /// The rows, each with a value for each column.
-    pub rows: Vec<Vec<Value>>,
-}
-
-impl From<quorumlite::Rows> for Rows {
-    fn from(rows: quorumlite::Rows) -> Self {
-        Rows {
-            columns: rows.columns().to_vec(),
-            declared_types: rows.declared_types().map(|t| t.map(String::from)).collect(),
-            rows: rows
-                .into_values()
-                .into_iter()
-                .map(|row| row.into_iter().map(Into::into).collect())
-                .collect(),
         }
     }
 }

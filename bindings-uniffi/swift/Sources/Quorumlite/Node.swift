@@ -143,7 +143,11 @@ public final class Node: Sendable {
     }
 
     private func read(_ statement: Statement, _ options: ReadOptions) async throws -> Rows {
-        Rows(
+        try Task.checkCancellation()
+        if let rows = native.tryQuery(statement: statement.native, options: options) {
+            return Rows(rows)
+        }
+        return Rows(
             try await cancellable { [native] in
                 try await native.query(
                     statement: statement.native, options: options, cancellation: $0)

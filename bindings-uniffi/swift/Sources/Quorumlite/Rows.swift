@@ -65,7 +65,7 @@ public struct Row: Sendable, Hashable {
     }
 
     // Compares bytes, because `==` treats canonically equivalent names as equal.
-    private func position(of column: String) -> Int? {
+    func position(of column: String) -> Int? {
         columns.firstIndex { $0.utf8.elementsEqual(column.utf8) }
             ?? columns.firstIndex {
                 $0.utf8.elementsEqual(column.utf8) { lowercased($0) == lowercased($1) }
@@ -117,13 +117,6 @@ public struct ExecuteResult: Sendable, Hashable {
     public let index: UInt64
     /// The rows of a RETURNING clause.
     public let rows: Rows
-}
-
-extension Rows {
-    init(_ rows: QuorumliteFFI.Rows) {
-        self.init(columns: rows.columns, values: rows.rows.map { $0.map { Value($0) } })
-        declaredTypes = rows.declaredTypes
-    }
 }
 
 extension ExecuteResult {

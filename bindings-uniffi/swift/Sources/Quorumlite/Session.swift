@@ -24,6 +24,10 @@ public final class Session: Sendable {
     @discardableResult
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {
         let statement = Statement(sql, params)
+        try Task.checkCancellation()
+        if let result = native.tryQuery(statement: statement.native) {
+            return TransactionResult(native: result)
+        }
         return TransactionResult(
             native: try await cancellable { [native] in
                 try await native.execute(statement: statement.native, cancellation: $0)

@@ -49,12 +49,12 @@ internal fun count(v: Int?, name: String): UInt? {
     return v.toUInt()
 }
 
-private fun value(v: Any?, location: String): Value =
+internal fun value(v: Any?, location: () -> String): Value =
     when (v) {
         null -> Value.Null
         is Long -> Value.Integer(v)
         is Int -> Value.Integer(v.toLong())
-        is String -> Value.Text(text(v, location))
+        is String -> Value.Text(if (v.any(Char::isSurrogate)) text(v, location()) else v)
         is Double -> Value.Real(v)
         // Copied: a cancelled caller may reuse the array before the call reads it.
         is ByteArray -> Value.Blob(v.copyOf())
@@ -67,13 +67,13 @@ private fun value(v: Any?, location: String): Value =
         is UByte -> Value.Integer(v.toLong())
         is ULong -> {
             require(v <= Long.MAX_VALUE.toULong()) {
-                "$location: $v does not fit in a signed 64-bit integer; pass toString() to store it as text"
+                "${location()}: $v does not fit in a signed 64-bit integer; pass toString() to store it as text"
             }
             Value.Integer(v.toLong())
         }
         else ->
             throw IllegalArgumentException(
-                "$location: a value of this class cannot be stored: ${v.javaClass.name}; convert it to " +
+                "${location()}: a value of this class cannot be stored: ${v.javaClass.name}; convert it to " +
                     "null, a Boolean, integer, Double, String or ByteArray first (for example " +
                     "instant.toString())"
             )
@@ -86,14 +86,15 @@ private fun params(s: Statement, location: String): Params =
             // Type erasure allows keys of any type.
             require(name is String) { "${location}the name of a parameter must be a String, not $name" }
             text(name, "${location}the name of a parameter")
-            values[name] = value(v, "${location}parameter '$name'")
+            values[name] = value(v) { "${location}parameter '$name'" }
         }
         Params.Named(values)
     } else {
-        Params.Positional(
-            s.positional.orEmpty().mapIndexed { i, v -> value(v, "${location}parameter ${i + 1}") }
-        )
+        positional(s.positional.orEmpty(), location)
     }
+
+internal fun positional(values: List<*>, location: String = ""): Params =
+    Params.Positional(values.mapIndexed { i, v -> value(v) { "${location}parameter ${i + 1}" } })
 
 internal fun statement(s: Statement): io.quorumlite.ffi.Statement =
     io.quorumlite.ffi.Statement(text(s.sql, "sql"), params(s, ""))

@@ -48,7 +48,10 @@ internal fun loadLibrary() {
     when {
         customPath != null -> load(File(customPath), "-D$LIBRARY_PROPERTY must name a library of this version, built for this machine")
         // On Android the library is in the application's jniLibs.
-        Platform.isAndroid() -> uniffiEnsureInitialized()
+        Platform.isAndroid() -> {
+            uniffiEnsureInitialized()
+            System.loadLibrary("quorumlite_uniffi")
+        }
         else -> loadFromJar(libraryResource(platform(Platform.RESOURCE_PREFIX, memoryMaps())))
     }
 }
@@ -78,7 +81,11 @@ private fun loadFromJar(resource: String) {
 private fun load(file: File, hint: String) {
     System.setProperty(UNIFFI_LIBRARY_PROPERTY, file.absolutePath)
     try {
-        withHint("Quorumlite's native library $file", hint) { uniffiEnsureInitialized() }
+        withHint("Quorumlite's native library $file", hint) {
+            uniffiEnsureInitialized()
+            // The same file is mapped only once, so JNA and JNI share the library's state.
+            System.load(file.absolutePath)
+        }
     } finally {
         System.clearProperty(UNIFFI_LIBRARY_PROPERTY)
     }

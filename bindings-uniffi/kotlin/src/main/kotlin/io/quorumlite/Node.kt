@@ -1,5 +1,7 @@
 package io.quorumlite
 
+import io.quorumlite.ffi.AsyncCall
+import io.quorumlite.ffi.DirectReply
 import io.quorumlite.ffi.NativeNode
 import io.quorumlite.ffi.SessionOptions
 import io.quorumlite.ffi.TransactionOptions
@@ -24,6 +26,7 @@ import kotlinx.coroutines.flow.Flow
  */
 public class Node internal constructor(private val native: NativeNode) : AutoCloseable {
     private val closing = AtomicBoolean()
+    private val direct = Direct(native.directKey(), native)
 
     internal fun open(): NativeNode {
         if (closing.get()) throw closedError()
@@ -68,8 +71,8 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     internal suspend fun execute(s: Statement, timeout: Duration?, key: String?): ExecuteResult {
         val (statement, seconds) = statement(s) to seconds(timeout, "timeout")
         val checked = key?.let { text(it, "key") }
-        val native = open()
-        return detachable { result(native.execute(statement, seconds, checked)) }
+        open()
+        return direct.await(AsyncCall.Write(statement, seconds, checked)) { result((it as DirectReply.Written).result) }
     }
 
     /** Runs several statements as one write, all or nothing, with a result for each. [key] as for [execute]. */
@@ -179,8 +182,9 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     ): Rows {
         val statement = statement(s)
         val options = readOptions(consistency, maxStaleness, timeout)
-        val native = open()
-        return cancellable { native.query(statement, options, it)?.let(::rows) }
+        open()
+        direct.cooperate()
+        return direct.tryQuery(statement, options) ?: direct.await(AsyncCall.Query(statement, options), ::queried)
     }
 
     /**

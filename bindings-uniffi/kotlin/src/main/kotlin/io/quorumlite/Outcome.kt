@@ -11,6 +11,7 @@ import io.quorumlite.ffi.InternalException
 import io.quorumlite.ffi.NativeException
 import io.quorumlite.ffi.Value
 import io.quorumlite.ffi.closeAll
+import io.quorumlite.ffi.openNodes
 import io.quorumlite.ffi.uniffiRustFutureContinuationCallbackImpl
 import kotlin.coroutines.resumeWithException
 import kotlinx.coroutines.CancellationException
@@ -28,7 +29,7 @@ internal val initialized: Unit by lazy {
     loadLibrary()
     // Make the first call, a no-op, on one thread: JNA's classes deadlock if two threads initialize
     // them concurrently.
-    closeAll(0.0)
+    openNodes()
     // The runtime's threads stay attached to the JVM, as daemons: attaching for each call is slow.
     // They get no name: JNA would copy it by a function that musl lacks, and the JVM would crash.
     Native.setCallbackThreadInitializer(uniffiRustFutureContinuationCallbackImpl, CallbackThreadInitializer(true, false))
@@ -114,7 +115,7 @@ private fun Cancellation.cancelUnlessDestroyed() {
  * In debug mode, kotlinx.coroutines adds the caller's frames only if the caller suspended. If the
  * call completed before that, those frames are on this thread's stack.
  */
-private fun withCallerStack(e: QuorumliteException): QuorumliteException {
+internal fun withCallerStack(e: QuorumliteException): QuorumliteException {
     if (e.cause == null) {
         e.stackTrace += Throwable().stackTrace
     }
@@ -138,7 +139,7 @@ internal fun closedError(): QuorumliteException =
         null,
     )
 
-private fun mapError(e: Throwable): Throwable =
+internal fun mapError(e: Throwable): Throwable =
     when (e) {
         is NativeException -> mapError(e)
         is InternalException ->
@@ -173,11 +174,6 @@ private fun make(
     i: ErrorInfo,
     kind: (String, String, Boolean, String?, Int?) -> QuorumliteException,
 ): QuorumliteException = kind(i.message, i.code, i.retryable, i.leader, i.sqliteCode)
-
-internal fun rows(from: io.quorumlite.ffi.Rows): Rows {
-    val columns = from.columns
-    return Rows(columns, from.rows.map { row -> Row(columns, row.map(::toKotlinValue)) }, from.declaredTypes)
-}
 
 internal fun toKotlinValue(v: Value): Any? =
     when (v) {

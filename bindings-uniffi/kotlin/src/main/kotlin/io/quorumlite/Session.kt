@@ -1,6 +1,8 @@
 package io.quorumlite
 
+import io.quorumlite.ffi.AsyncCall
 import io.quorumlite.ffi.NativeSession
+import io.quorumlite.ffi.SessionCounter
 import java.util.concurrent.atomic.AtomicBoolean
 
 /**
@@ -16,6 +18,7 @@ import java.util.concurrent.atomic.AtomicBoolean
  */
 public class Session internal constructor(private val native: NativeSession) : AutoCloseable {
     private val closed = AtomicBoolean()
+    private val direct = Direct(native.directKey(), native)
 
     private fun open(): NativeSession {
         if (closed.get()) {
@@ -42,8 +45,10 @@ public class Session internal constructor(private val native: NativeSession) : A
 
     internal suspend fun execute(s: Statement): TransactionResult {
         val statement = statement(s)
-        val native = open()
-        return cancellable { native.execute(statement, it)?.let(::TransactionResult) }
+        open()
+        direct.cooperate()
+        val rows = direct.tryQuery(statement, DEFAULT_READ) ?: return direct.await(AsyncCall.Execute(statement), ::executed)
+        return TransactionResult(rows, 0, 0)
     }
 
     /** Runs several statements atomically and returns a result for each. */
@@ -61,19 +66,19 @@ public class Session internal constructor(private val native: NativeSession) : A
     }
 
     /** Whether a transaction is open: after a BEGIN, until it ends. */
-    public val inTransaction: Boolean get() = native.inTransaction()
+    public val inTransaction: Boolean get() = direct.count(SessionCounter.IN_TRANSACTION) != 0L
 
     /**
      * The rowid that this session last inserted, or 0. In an optimistic transaction, reading it
      * causes a conflict if the rowid differs at commit.
      */
-    public val lastInsertRowid: Long get() = native.lastInsertRowid()
+    public val lastInsertRowid: Long get() = direct.count(SessionCounter.LAST_INSERT_ROWID)
 
     /** The rows that the last INSERT, UPDATE or DELETE of this session changed. */
-    public val changes: Long get() = native.changes().toLong()
+    public val changes: Long get() = direct.count(SessionCounter.CHANGES)
 
     /** The total number of rows that this session changed. */
-    public val totalChanges: Long get() = native.totalChanges().toLong()
+    public val totalChanges: Long get() = direct.count(SessionCounter.TOTAL_CHANGES)
 
     /**
      * A log index that covers every write and read through this node. Pass it as `after` to a
@@ -131,7 +136,7 @@ public data class ScriptSummary(
     val commands: Long,
 )
 
-private fun info(s: io.quorumlite.ffi.StatementInfo): StatementInfo {
+internal fun info(s: io.quorumlite.ffi.StatementInfo): StatementInfo {
     val columns = s.columns.map { ColumnInfo(it.name, it.declaredType, it.origin, it.table, it.database) }
     return StatementInfo(s.parameters, columns, s.readOnly, s.tail)
 }

@@ -1,5 +1,6 @@
 package io.quorumlite
 
+import io.quorumlite.ffi.AsyncCall
 import io.quorumlite.ffi.NativeAttempts
 import io.quorumlite.ffi.NativeTransaction
 import io.quorumlite.ffi.NativeTransactionResult
@@ -34,6 +35,8 @@ internal fun TransactionMode.toNative(): io.quorumlite.ffi.TransactionMode =
  * aborts the transaction.
  */
 public class Transaction internal constructor(private val native: NativeTransaction) {
+    internal val direct = Direct(native.directKey(), native)
+
     /** The log index of the commit; null before it. Keep the transaction to read it afterwards. */
     public val index: Long? get() = native.index()?.toLong()
 
@@ -50,7 +53,8 @@ public class Transaction internal constructor(private val native: NativeTransact
 
     internal suspend fun query(s: Statement): Rows {
         val statement = statement(s)
-        return cancellable { native.query(statement, it)?.let(::rows) }
+        direct.cooperate()
+        return direct.await(AsyncCall.Query(statement, DEFAULT_READ), ::queried)
     }
 
     /** Streams a result of any size. Read it before the transaction ends. */
@@ -83,7 +87,8 @@ public class Transaction internal constructor(private val native: NativeTransact
 
     internal suspend fun execute(s: Statement): TransactionResult {
         val statement = statement(s)
-        return cancellable { native.execute(statement, it)?.let(::TransactionResult) }
+        direct.cooperate()
+        return direct.await(AsyncCall.Execute(statement), ::executed)
     }
 
     /** Runs several statements atomically and returns a result for each. */
@@ -122,18 +127,27 @@ public class Transaction internal constructor(private val native: NativeTransact
  * must be the same at commit, or the transaction conflicts. Concurrent inserts into one table
  * therefore do not conflict unless they read their rowids.
  */
-public class TransactionResult internal constructor(private val native: NativeTransactionResult) {
+public class TransactionResult private constructor(
+    private val lazyRows: Lazy<Rows>,
+    private val readRowsAffected: () -> Long,
+    private val readRowid: () -> Long,
+) {
+    internal constructor(native: NativeTransactionResult) :
+        this(lazy { rows(native.rows()) }, { native.rowsAffected().toLong() }, native::lastInsertRowid)
+
+    internal constructor(rows: Rows, rowsAffected: Long, rowid: Long) : this(lazyOf(rows), { rowsAffected }, { rowid })
+
     /** Rows that the statement itself inserted, updated or deleted. */
-    public val rowsAffected: Long get() = native.rowsAffected().toLong()
+    public val rowsAffected: Long get() = readRowsAffected()
 
     /**
      * The rowid that the statement last inserted, or 0. Using `last_insert_rowid()` in SQL instead
      * causes no conflict.
      */
-    public val lastInsertRowid: Long get() = native.lastInsertRowid()
+    public val lastInsertRowid: Long get() = readRowid()
 
     /** The rows of a RETURNING clause. */
-    public val rows: Rows by lazy { rows(native.rows()) }
+    public val rows: Rows get() = lazyRows.value
 }
 
 /** Runs [work] in a transaction and commits, retrying conflicts as [attempts] allows. */
@@ -144,8 +158,9 @@ internal suspend fun <T> runTransaction(
     while (true) {
         val attempt = mapErrors { attempts.begin() }
         try {
-            val result = work(Transaction(attempt))
-            detachable { attempt.commit() }
+            val transaction = Transaction(attempt)
+            val result = work(transaction)
+            transaction.direct.await(AsyncCall.CommitTransaction) {}
             return result
         } catch (e: Throwable) {
             // A no-op if the commit has ended the transaction.

@@ -1,0 +1,38 @@
+package io.quorumlite
+
+import java.nio.file.Path
+import kotlinx.coroutines.CoroutineStart
+import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.async
+import kotlinx.coroutines.cancelAndJoin
+import kotlinx.coroutines.launch
+import kotlinx.coroutines.runBlocking
+import kotlinx.coroutines.withContext
+import org.junit.jupiter.api.Assertions.assertEquals
+import org.junit.jupiter.api.Assertions.assertTrue
+import org.junit.jupiter.api.Test
+import org.junit.jupiter.api.io.TempDir
+
+internal class DirectTest {
+    @Test
+    fun `brief reads do not suspend, yet a loop of them shares its thread`(@TempDir dir: Path) = test {
+        standalone(dir) { node ->
+            val immediate = (1..1000).count {
+                val read = async(start = CoroutineStart.UNDISPATCHED) { node.query("SELECT 1") }
+                read.isCompleted.also { read.await() }
+            }
+            assertTrue(immediate in 500..995, "$immediate")
+            launch(start = CoroutineStart.UNDISPATCHED) { while (true) node.query("SELECT 1") }.cancelAndJoin()
+        }
+    }
+
+    @Test
+    fun `an unconfined caller may block on another call`(@TempDir dir: Path) = test {
+        standalone(dir) { node ->
+            withContext(Dispatchers.Unconfined) {
+                node.execute("CREATE TABLE t(v)")
+                assertEquals(1, runBlocking { node.execute("INSERT INTO t VALUES (1)") }.rowsAffected)
+            }
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! [`NativeConnection`]: a session whose calls block the calling thread, for drivers on the JVM.
+
+mod calls;
+mod limits;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+pub(crate) use calls::Connection;
+use parking_lot::Mutex;
+use quorumlite::driver::{self, SharedNode};
+use quorumlite::{ConnectionSetting, Error, Node, SessionOptions};
+
+use crate::direct::{Registration, Target};
+use crate::node::{NativeNode, install_http};
+use crate::operation::{Result, detachable};
+use crate::runtime::{is_exiting, runtime};
+
+/// The native handle of a blocking connection, whose statements are direct calls. Dropping it
+/// rolls back any open transaction and releases the node.
+#[derive(uniffi::Object)]
+pub struct NativeConnection {
+    connection: Arc<Connection>,
+    registration: Registration,
+    /// `None` on the application's own node, and after closing.
+    share: Mutex<Option<SharedNode>>,
+}
+
+/// Connects to the node of a directory or `quorumlite:` URL, and opens it if necessary. Blocks.
+///
+/// # Errors
+/// `Config` for an invalid URL or setting, and those of the core's `Node::open`.
+#[uniffi::export]
+pub fn open_connection(
+    url: String,
+    settings: HashMap<String, bool>,
+) -> Result<Arc<NativeConnection>> {
+    install_http();
+    let (config, options) = driver::connection_options(&url)?;
+    let options = with_settings(options, settings)?;
+    let share = match SharedNode::try_get(&config) {
+        Some(share) => share,
+        None => runtime()?.block_on(detachable(Box::pin(SharedNode::open(config))))?,
+    };
+    NativeConnection::new(share.node().clone(), options, Some(share))
+}
+
+#[uniffi::export]
+impl NativeNode {
+    /// Opens a blocking connection to this node.
+    pub fn connection(&self, settings: HashMap<String, bool>) -> Result<Arc<NativeConnection>> {
+        let options = with_settings(driver::connection_defaults(), settings)?;
+        NativeConnection::new(self.node.clone(), options, None)
+    }
+}
+
+impl NativeConnection {
+    fn new(node: Node, options: SessionOptions, share: Option<SharedNode>) -> Result<Arc<Self>> {
+        Ok(Arc::new(NativeConnection {
+            connection: Arc::new(Connection::new(runtime()?, node, options)?),
+            registration: Registration::default(),
+            share: Mutex::new(share),
+        }))
+    }
+}
+
+#[uniffi::export]
+impl NativeConnection {
+    /// The key for direct calls.
+    pub fn direct_key(&self) -> u64 {
+        self.registration.key(Target::Connection(self.connection.clone()))
+    }
+
+    /// A handle that cannot close the node.
+    pub fn node(&self) -> Arc<NativeNode> {
+        NativeNode::borrowed(self.connection.node.clone())
+    }
+
+    /// Cancels the running call, unless it may commit.
+    pub fn interrupt(&self) {
+        self.connection.interrupt();
+    }
+
+    /// Rolls back and releases the node. Blocks. (UniFFI reserves the name `close`.)
+    pub fn end(&self) -> Result<()> {
+        let (connection, share) = (self.connection.clone(), self.share.lock().take());
+        runtime()?.block_on(async move {
+            connection.close().await;
+            if let Some(closing) = share.and_then(SharedNode::release) {
+                closing.await?;
+            }
+            if is_exiting() {
+                driver::close_lingering().await;
+            }
+            Ok(())
+        })
+    }
+}
+
+fn with_settings(
+    mut options: SessionOptions,
+    settings: HashMap<String, bool>,
+) -> Result<SessionOptions> {
+    for (name, value) in settings {
+        let setting = ConnectionSetting::named(&name).ok_or_else(|| {
+            Error::config("CONFIG_URL", format!("{name} is not an initial setting: run its PRAGMA"))
+        })?;
+        options.settings = options.settings.with(setting, value);
+    }
+    Ok(options)
+}
