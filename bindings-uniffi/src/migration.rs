@@ -93,7 +93,7 @@ impl NativeMigrator {
         let step = cancellation.run(cancellable(async move { migrator.next().await })).await?;
         Ok(step.map(|step| match step {
             quorumlite::MigrationStep::Call { version, transaction: tx } => {
-                MigrationStep::Call { version, transaction: Arc::new(NativeTransaction { tx }) }
+                MigrationStep::Call { version, transaction: NativeTransaction::new(tx) }
             }
             quorumlite::MigrationStep::Done(report) => {
                 let quorumlite::MigrationReport { applied, pending, present, newer } = report;

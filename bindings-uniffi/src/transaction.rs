@@ -103,10 +103,7 @@ impl NativeAttempts {
 impl NativeAttempts {
     /// Begins the next attempt.
     pub fn begin(&self) -> Result<Arc<NativeTransaction>> {
-        Ok(Arc::new(NativeTransaction {
-            registration: Registration::default(),
-            tx: self.attempts.begin()?,
-        }))
+        Ok(NativeTransaction::new(self.attempts.begin()?))
     }
 
     /// Whether to retry after the attempt `last`. Backs off briefly.
@@ -122,6 +119,12 @@ impl NativeAttempts {
 pub struct NativeTransaction {
     pub(crate) tx: Transaction,
     registration: Registration,
+}
+
+impl NativeTransaction {
+    pub(crate) fn new(tx: Transaction) -> Arc<Self> {
+        Arc::new(NativeTransaction { tx, registration: Registration::default() })
+    }
 }
 
 #[uniffi::export]
