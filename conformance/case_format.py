@@ -34,8 +34,10 @@ VERBS = (
     "watch_next",
     "lifecycle",
     "feed",
+    "token",
 )
 FEED_ACTIONS = {"create", "drop", "list", "open", "next", "idle", "ack", "ack_statement"}
+TOKEN_ACTIONS = {"issue_read", "issue_write", "revoke", "list", "write"}
 RUNNERS = {"sqlite3", "python", "rust", "node", "kotlin", "swift"}
 
 
@@ -262,6 +264,12 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
     elif verb == "watch_next":
         _only(raw, results | {verb, "error"} if raw[verb] else {verb}, "step")
         calls = [Call(str(raw[verb]))]
+        outcomes = [_outcome(raw, prefix)]
+    elif verb == "token":
+        if raw[verb] not in TOKEN_ACTIONS:
+            raise FormatError(f"unknown token action {raw[verb]!r}")
+        _only(raw, {verb, "rows", "error"}, "step")
+        calls = [Call(raw[verb])]
         outcomes = [_outcome(raw, prefix)]
     elif verb == "feed":
         if raw[verb] not in FEED_ACTIONS:

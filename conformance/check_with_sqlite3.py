@@ -199,6 +199,8 @@ def reason_to_skip(case: Case, options: set[str]) -> str | None:
         return "SQLite cannot be suspended"
     if any(step.verb == "feed" for step in case.steps("s_")):
         return "SQLite has no feeds"
+    if any(step.verb == "token" for step in case.steps("s_")):
+        return "SQLite has no tokens"
     if case.since and sqlite3.sqlite_version_info < tuple(map(int, case.since.split("."))):
         return f"needs SQLite {case.since}, here is {sqlite3.sqlite_version}"
     if sys.version_info >= (3, 14) and any(

@@ -48,6 +48,7 @@ pub struct Config {
     pub accepted_secrets: Option<Vec<String>>,
     pub max_database_bytes: Option<f64>,
     pub import_file: Option<String>,
+    pub token: Option<String>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -177,6 +178,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.import_file {
             out = out.import_file(v);
+        }
+        if let Some(v) = from.token {
+            out = out.token(v);
         }
         out.validate()?;
         Ok(out)
@@ -460,6 +464,25 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             webhook_url: from.webhook_url,
             paused: from.paused,
             error: from.error,
+        }
+    }
+}
+
+#[napi(object, object_from_js = false, use_nullable = true)]
+pub struct TokenInfo {
+    pub name: String,
+    pub rights: String,
+    pub issued_at_ms: f64,
+    pub expires_at_ms: Option<f64>,
+}
+
+impl From<quorumlite::TokenInfo> for TokenInfo {
+    fn from(from: quorumlite::TokenInfo) -> Self {
+        Self {
+            name: from.name,
+            rights: from.rights.as_str().to_owned(),
+            issued_at_ms: from.issued_at_ms as f64,
+            expires_at_ms: from.expires_at_ms.map(|v| v as f64),
         }
     }
 }

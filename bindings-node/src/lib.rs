@@ -25,6 +25,7 @@ mod rows;
 mod runtime;
 mod session;
 mod stream;
+mod tokens;
 mod tool;
 mod transaction;
 mod value;

@@ -1,10 +1,11 @@
 // The format of the conformance cases, as conformance/README.md describes it.
 
 import assert from "node:assert/strict";
-import { readFileSync, readdirSync } from "node:fs";
+import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { parse } from "smol-toml";
-import { real } from "quorumlite";
+import { open, real } from "quorumlite";
 import { PACKAGE } from "./support.mjs";
 
 const CASES = join(dirname(PACKAGE), "conformance", "cases");
@@ -22,6 +23,7 @@ const VERBS = [
   "watch_next",
   "lifecycle",
   "feed",
+  "token",
 ];
 // How long a step waits for a value that it expects, and for one that it does not.
 const EXPECTED = { timeoutMs: 30_000 };
@@ -92,6 +94,7 @@ function step(raw, prefix) {
       lifecycle: [],
       feed: raw.feed === "create" ? ["tables", "snapshot"] : ["rows"],
       session: [...results, "params", "in_transaction"],
+      token: ["rows"],
       script: ["rows_affected"],
     };
     only(raw, [...allowed[verb], verb, "error"], "step");
@@ -111,7 +114,7 @@ function step(raw, prefix) {
   const block = blockOf(raw.transaction ?? [], prefix);
   const { error, in_transaction: inTransaction } = raw;
   const feed = verb === "feed" ? feedOf(raw, prefix) : undefined;
-  return { verb, action: raw[verb], feed, calls, outcomes, error, inTransaction, text, block };
+  return { verb, action: raw[verb], prefix, feed, calls, outcomes, error, inTransaction, text, block };
 }
 
 function feedOf({ feed, tables, snapshot }, prefix) {
@@ -210,6 +213,7 @@ function difference(expected, columns, rows, affected, rowid) {
 export class CaseState {
   watch;
   feed;
+  token;
   position;
 
   constructor(node) {
@@ -262,6 +266,30 @@ const FEED_ACTIONS = {
   },
 };
 
+/** The actions of the verb `token`, like those of `feed`. */
+const TOKEN_ACTIONS = {
+  async issue_read({ node, state, name }) {
+    state.token = await node.issueToken(name);
+  },
+  async issue_write({ node, state, name }) {
+    state.token = await node.issueToken(name, { rights: "write", expires: 30 * 86_400_000 });
+  },
+  revoke: ({ node, name }) => node.revokeToken(name),
+  async list({ node, name }) {
+    const listed = (await node.tokens()).filter((t) => t.name === name);
+    return listed.map((t) => [t.rights, t.expiresAtMs && BigInt(t.expiresAtMs - t.issuedAtMs)]);
+  },
+  async write({ node, state: { token }, name }) {
+    const dir = mkdtempSync(join(tmpdir(), "quorumlite-"));
+    try {
+      const device = await open(dir, { role: "learner", join: [node.status().address], token });
+      await device.execute(`DELETE FROM ${name}`).finally(() => device.close());
+    } finally {
+      rmSync(dir, { recursive: true });
+    }
+  },
+};
+
 /** Runs one step on a node or on a handle of the case. Returns the mismatch, or undefined. */
 export async function runStep(node, state, step, consistency) {
   const difference = await runCall(node, state, step, consistency);
@@ -307,6 +335,10 @@ async function runCall(node, state, step, consistency) {
       results = [{ rows: await receive(state.watch, true) }];
     } else if (verb === "watch_next") {
       results = [{ rows: (await receive(state.watch, action)) ?? { arrays: [] } }];
+    } else if (verb === "token") {
+      if (node.status().address === null) return undefined;
+      const name = `${step.prefix}device`;
+      results = [{ rows: { arrays: (await TOKEN_ACTIONS[action]({ node, state, name })) ?? [] } }];
     } else if (verb === "feed") {
       const arrays = (await FEED_ACTIONS[action]({ node, state, ...step.feed })) ?? [];
       results = [{ rows: { arrays } }];

@@ -16,6 +16,7 @@ import type {
   ContentHash,
   Event,
   FeedInfo,
+  TokenInfo,
   LogRecord,
   Member,
   Recovery,
@@ -404,6 +405,15 @@ interface Native {
     cancel: Cancel,
   ): Pending<NativeWatch>;
   createFeed(node: NativeNode, name: string, options: object, cancel: Cancel): Pending<null>;
+  issueToken(
+    node: NativeNode,
+    name: string,
+    rights: string,
+    expires: number | undefined,
+    cancel: Cancel,
+  ): Pending<string>;
+  revokeToken(node: NativeNode, name: string, cancel: Cancel): Pending<null>;
+  tokens(node: NativeNode, cancel: Cancel): Pending<TokenInfo[]>;
   dropFeed(node: NativeNode, name: string, cancel: Cancel): Pending<null>;
   resumeFeed(node: NativeNode, name: string, cancel: Cancel): Pending<null>;
   feeds(node: NativeNode, cancel: Cancel): Pending<FeedInfo[]>;

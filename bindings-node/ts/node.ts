@@ -44,6 +44,8 @@ import type {
   Statement,
   Status,
   StreamOptions,
+  TokenInfo,
+  TokenOptions,
   TransactionOptions,
   VoidOptions,
   VoterOptions,
@@ -426,6 +428,44 @@ export class Node {
    */
   events(): EventStream {
     return toEvents(unwrap(this.#native.events()));
+  }
+
+  /**
+   * Returns a `token` for `open`, with which one device replicates the whole database. The cluster
+   * keeps only its hash, so it cannot be shown again. See docs/devices.md.
+   *
+   * @param name The device's name: 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its
+   * token is replaced and the device keeps its outbox.
+   * @throws {QuorumliteError} `CONFIG_TOKEN` if an argument is invalid, or the node has no secret or
+   * certificates.
+   */
+  async issueToken(name: string, options?: TokenOptions): Promise<string> {
+    const o = check.options(options, "issueToken", ["rights", "expires", "signal"]);
+    const rights = check.optional(o.rights, "rights", check.text) ?? "read";
+    const expires = o.expires ?? undefined;
+    if (expires !== undefined && typeof expires !== "number") {
+      throw new TypeError("expires must be a number of milliseconds");
+    }
+    return call(check.signal(o.signal), (cancel) =>
+      native.issueToken(this.#native, check.text(name, "name"), rights, expires, cancel),
+    );
+  }
+
+  /**
+   * Revokes a token and disconnects its device, which keeps the data that it has.
+   *
+   * @throws {QuorumliteError} `CONFIG_TOKEN_UNKNOWN`.
+   */
+  async revokeToken(name: string, options?: SignalOptions): Promise<void> {
+    const signal = signalOption(options, "revokeToken");
+    await call(signal, (cancel) =>
+      native.revokeToken(this.#native, check.text(name, "name"), cancel),
+    );
+  }
+
+  /** Lists the device tokens by name, including expired ones. */
+  async tokens(options?: SignalOptions): Promise<TokenInfo[]> {
+    return call(signalOption(options, "tokens"), (cancel) => native.tokens(this.#native, cancel));
   }
 
   /**

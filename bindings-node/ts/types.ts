@@ -2,7 +2,7 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import type { Backups, Consistency, NodeOptions } from "./generated/types.js";
+import type { Backups, Consistency, NodeOptions, Rights } from "./generated/types.js";
 
 export type * from "./generated/types.js";
 
@@ -315,4 +315,12 @@ export interface QueryOptions extends CallOptions {
   consistency?: Consistency | undefined;
   /** The maximum age of this node's data in milliseconds. Older data fails with `Unavailable`. */
   maxStalenessMs?: number | undefined;
+}
+
+/** The options of `issueToken`. */
+export interface TokenOptions extends SignalOptions {
+  /** `"write"` also lets the device change rows in any table. Default: `"read"`. */
+  rights?: Rights;
+  /** The token's lifetime from now, in milliseconds. By default there is no limit. */
+  expires?: number;
 }

@@ -130,6 +130,9 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::optional(from, "import_file", convert::path)? {
         out = out.import_file(v);
     }
+    if let Some(v) = options::optional(from, "token", convert::required_text)? {
+        out = out.token(v);
+    }
     Ok(out)
 }
 
@@ -377,6 +380,24 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
     }
 }
 
+pub(crate) struct TokenInfo {
+    pub name: String,
+    pub rights: String,
+    pub issued_at_ms: u64,
+    pub expires_at_ms: Option<u64>,
+}
+
+impl From<quorumlite::TokenInfo> for TokenInfo {
+    fn from(from: quorumlite::TokenInfo) -> Self {
+        Self {
+            name: from.name,
+            rights: from.rights.as_str().to_owned(),
+            issued_at_ms: from.issued_at_ms,
+            expires_at_ms: from.expires_at_ms,
+        }
+    }
+}
+
 pub(crate) struct ContentHash {
     pub hash: String,
     pub index: u64,
@@ -594,6 +615,21 @@ impl<'py> IntoPyObject<'py> for FeedInfo {
         dict.set_item("webhook_url", self.webhook_url)?;
         dict.set_item("paused", self.paused)?;
         dict.set_item("error", self.error)?;
+        Ok(dict)
+    }
+}
+
+impl<'py> IntoPyObject<'py> for TokenInfo {
+    type Target = PyDict;
+    type Output = Bound<'py, PyDict>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        let dict = PyDict::new(py);
+        dict.set_item("name", self.name)?;
+        dict.set_item("rights", self.rights)?;
+        dict.set_item("issued_at_ms", self.issued_at_ms)?;
+        dict.set_item("expires_at_ms", self.expires_at_ms)?;
         Ok(dict)
     }
 }

@@ -34,6 +34,7 @@ mod rows;
 mod session;
 mod signals;
 mod stream;
+mod tokens;
 mod tool;
 mod transaction;
 mod tuples;
@@ -88,6 +89,8 @@ mod _quorumlite {
     use crate::session::NativeSession;
     #[pymodule_export]
     use crate::stream::NativeStream;
+    #[pymodule_export]
+    use crate::tokens::{issue_token, list_tokens, revoke_token};
     #[pymodule_export]
     use crate::tool::run_tool;
     #[pymodule_export]

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 import quorumlite
@@ -72,6 +73,7 @@ class Handles(ExitStack):
         self.feed: quorumlite.Feed | None = None
         self.feed_name = f"{prefix}feed"
         self.position = 0
+        self.device, self.token = f"{prefix}device", ""
 
     def run_watch(self, step: case_format.Step) -> str | None:
         """Runs a step of the live query. Returns the mismatch, or None."""
@@ -84,6 +86,27 @@ class Handles(ExitStack):
         if (rows is None) != step.idle:
             return f"received {rows}"
         return None if rows is None else check_rows(step.outcomes[0], rows)
+
+    def run_token(self, step: case_format.Step) -> str | None:
+        """Runs a step of the token. Returns the mismatch, or None."""
+        rows: list[tuple[object, ...]] = []
+        match step.calls[0].sql:
+            case "issue_read":
+                self.token = self.node.issue_token(self.device)
+            case "issue_write":
+                self.token = self.node.issue_token(self.device, "write", 30 * 86_400)
+            case "revoke":
+                self.node.revoke_token(self.device)
+            case "list":
+                listed = [info for info in self.node.tokens() if info.name == self.device]
+                rows = [
+                    (t.rights, t.expires_at_ms and t.expires_at_ms - t.issued_at_ms) for t in listed
+                ]
+            case "write":
+                place, join = self.enter_context(TemporaryDirectory()), [self.node.status().address]
+                with quorumlite.open(place, role="learner", join=join, token=self.token) as device:
+                    device.execute(f"DELETE FROM {self.device}")
+        return case_format.difference(step.outcomes[0], [], rows, 0, 0)
 
     def run_feed(self, step: case_format.Step) -> str | None:
         """Runs a step of the feed. Returns the mismatch, or None."""
@@ -160,6 +183,10 @@ def run_call(
             differences = [check_rows(step.outcomes[0], rows)]
         elif step.verb in ("watch", "watch_next"):
             differences = [handles.run_watch(step)]
+        elif step.verb == "token":
+            if node.status().address is None:
+                return None
+            differences = [handles.run_token(step)]
         elif step.verb == "feed":
             differences = [handles.run_feed(step)]
         elif step.verb == "lifecycle":

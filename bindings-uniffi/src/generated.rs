@@ -64,6 +64,30 @@ impl From<quorumlite::Consistency> for Consistency {
     }
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
+pub enum Rights {
+    Read,
+    Write,
+}
+
+impl From<Rights> for quorumlite::Rights {
+    fn from(from: Rights) -> Self {
+        match from {
+            Rights::Read => Self::Read,
+            Rights::Write => Self::Write,
+        }
+    }
+}
+
+impl From<quorumlite::Rights> for Rights {
+    fn from(from: quorumlite::Rights) -> Self {
+        match from {
+            quorumlite::Rights::Read => Self::Read,
+            quorumlite::Rights::Write => Self::Write,
+        }
+    }
+}
+
 #[derive(Clone, Default, uniffi::Record)]
 pub struct Config {
     pub dir: String,
@@ -108,6 +132,7 @@ pub struct Config {
     pub accepted_secrets: Option<Vec<String>>,
     pub max_database_bytes: Option<u64>,
     pub import_file: Option<String>,
+    pub token: Option<String>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -237,6 +262,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.import_file {
             out = out.import_file(v);
+        }
+        if let Some(v) = from.token {
+            out = out.token(v);
         }
         out.validate()?;
         Ok(out)
@@ -520,6 +548,25 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             webhook_url: from.webhook_url,
             paused: from.paused,
             error: from.error,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, uniffi::Record)]
+pub struct TokenInfo {
+    pub name: String,
+    pub rights: Rights,
+    pub issued_at_ms: u64,
+    pub expires_at_ms: Option<u64>,
+}
+
+impl From<quorumlite::TokenInfo> for TokenInfo {
+    fn from(from: quorumlite::TokenInfo) -> Self {
+        Self {
+            name: from.name,
+            rights: Into::into(from.rights),
+            issued_at_ms: from.issued_at_ms,
+            expires_at_ms: from.expires_at_ms,
         }
     }
 }

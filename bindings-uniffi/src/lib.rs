@@ -27,6 +27,7 @@ mod rows;
 mod runtime;
 mod session;
 mod stream;
+mod tokens;
 mod transaction;
 mod value;
 mod written_tables;

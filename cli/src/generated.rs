@@ -433,6 +433,25 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
 }
 
 #[derive(serde::Serialize)]
+pub struct TokenInfo {
+    pub name: String,
+    pub rights: String,
+    pub issued_at_ms: u64,
+    pub expires_at_ms: Option<u64>,
+}
+
+impl From<quorumlite::TokenInfo> for TokenInfo {
+    fn from(from: quorumlite::TokenInfo) -> Self {
+        Self {
+            name: from.name,
+            rights: from.rights.as_str().to_owned(),
+            issued_at_ms: from.issued_at_ms,
+            expires_at_ms: from.expires_at_ms,
+        }
+    }
+}
+
+#[derive(serde::Serialize)]
 pub struct CheckReport {
     pub ok: bool,
     pub node_id: String,

@@ -34,6 +34,7 @@ mod shell;
 mod stores;
 #[cfg_attr(windows, path = "system_windows.rs")]
 mod system;
+mod tokens;
 
 use std::ffi::OsString;
 
@@ -93,6 +94,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Verify(verify) => restore::verify(verify, json),
         Command::Changes(changes) => changes::changes(changes),
         Command::Feeds(feeds) => feeds::feeds(feeds, json),
+        Command::Tokens(tokens) => tokens::tokens(tokens, json),
         Command::Status(status) => overview::status(status, json),
         Command::Members(members) => overview::members(members, json),
         Command::Check { dir } => check::check(&dir, json),

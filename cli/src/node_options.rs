@@ -11,6 +11,8 @@ use crate::generated::Flags;
 
 /// The environment variable used if `--secret-file` is absent.
 const SECRET: &str = "QUORUMLITE_SECRET";
+/// The same for `--token-file`.
+const TOKEN: &str = "QUORUMLITE_TOKEN";
 
 /// The options of [`Config`], under the names that they have in every language.
 #[derive(Debug, Args)]
@@ -25,6 +27,9 @@ pub struct NodeOptions {
     /// A file with another secret that peers may present, during a rotation. May be repeated.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     accepted_secret_file: Vec<PathBuf>,
+    /// A file with this device's token. Otherwise it is taken from the environment: QUORUMLITE_TOKEN.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    token_file: Option<PathBuf>,
     /// A file with the secret of the webhook credential NAME. May be repeated.
     #[arg(long, value_name = "NAME=FILE", hide_short_help = true)]
     credential_file: Vec<String>,
@@ -61,6 +66,9 @@ impl NodeOptions {
         if let Some(secret) = self.secret()? {
             config = config.secret(secret);
         }
+        if let Some(token) = self.token()? {
+            config = config.token(token);
+        }
         let files = self.accepted_secret_file.iter();
         let accepted = files.map(|file| read_secret("--accepted-secret-file", file));
         config = config.accepted_secrets(accepted.collect::<Result<Vec<_>>>()?);
@@ -90,6 +98,7 @@ impl NodeOptions {
     pub fn are_for_opening(&self) -> bool {
         self.flags != Flags::default()
             || self.secret_file.is_some()
+            || self.token_file.is_some()
             || !self.accepted_secret_file.is_empty()
             || !self.credential_file.is_empty()
             || self.ca.is_some()
@@ -97,10 +106,19 @@ impl NodeOptions {
             || self.stores.are_given()
     }
 
+    fn token(&self) -> Result<Option<String>> {
+        let Some(file) = &self.token_file else {
+            let dials_out = self.flags.listen.is_none() && self.flags.join.is_some();
+            return Ok(std::env::var(TOKEN).ok().filter(|token| dials_out && !token.is_empty()));
+        };
+        read_secret("--token-file", file).map(Some)
+    }
+
     fn secret(&self) -> Result<Option<String>> {
         let Some(file) = &self.secret_file else {
             // The variable may be set globally, even for commands that need no secret.
-            let wanted = self.flags.listen.is_some() && self.ca.is_none();
+            let is_networked = self.flags.listen.is_some() || self.flags.join.is_some();
+            let wanted = is_networked && self.ca.is_none() && self.token()?.is_none();
             return Ok(std::env::var(SECRET).ok().filter(|_| wanted));
         };
         read_secret("--secret-file", file).map(Some)

@@ -11,7 +11,11 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 
 # Enums that are enums in Kotlin and Swift too.
-ENUM_FILES = {"Role": "base/src/role.rs", "Consistency": "base/src/consistency.rs"}
+ENUM_FILES = {
+    "Role": "base/src/role.rs",
+    "Consistency": "base/src/consistency.rs",
+    "Rights": "base/src/token.rs",
+}
 # Enums that may gain variants, and are therefore strings outside Rust.
 LABEL_FILES = {"EventKind": "base/src/events.rs", "Severity": "cluster/src/check.rs"}
 # Structs that an application passes to `open`. The first field is required.
@@ -27,6 +31,7 @@ OUTPUT_FILES = {
     "Halted": "base/src/status.rs",
     "SnapshotProgress": "base/src/status.rs",
     "FeedInfo": "base/src/status.rs",
+    "TokenInfo": "base/src/token.rs",
     "ContentHash": "base/src/status.rs",
     "Event": "base/src/events.rs",
     "CheckReport": "cluster/src/check.rs",

@@ -53,6 +53,7 @@ def option_class(struct: Type):
         yield "    public constructor(dir: java.nio.file.Path) : this(dir.toString())\n"
         shown = ", ".join(f"{camel(f.name)}=${camel(f.name)}" for f in struct.fields)
         shown = shown.replace("$secret", '${secret?.let { "..." }}')
+        shown = shown.replace("$token", '${token?.let { "..." }}')
         shown = shown.replace("$acceptedSecrets", '${acceptedSecrets.map { "..." }}')
         shown = shown.replace("$credentials", "${credentials.keys}")
     yield "    /** Omits secrets, so that they cannot reach a log. */"

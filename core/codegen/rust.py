@@ -9,7 +9,7 @@ import zlib
 from definitions import CONFIG, ENUMS, INPUTS, LABELS, OPTIONS, OUTPUTS, ROOT, Field, Type, snake
 from style import Style, wrap
 
-STATUS = ["Status", "Member", "Halted", "SnapshotProgress", "FeedInfo"]
+STATUS = ["Status", "Member", "Halted", "SnapshotProgress", "FeedInfo", "TokenInfo"]
 # Rust types by kind. A kind that is missing keeps the name that it has in the core.
 UNIFFI = {"text": "String", "path": "String", "duration": "f64", "time": "f64"}
 UNIFFI |= {"map": "std::collections::HashMap<String, String>"}
@@ -151,7 +151,7 @@ def python():
 def cli():
     # cli/src/node_options.rs declares these, because the tool treats them specially.
     special = {"secret", "ca", "cert", "key", "role", "consistency", "timeout", "credentials"}
-    special.add("accepted_secrets")
+    special |= {"accepted_secrets", "token"}
     flags = [f for f in OPTIONS if f.name not in special and f.kind != "struct"]
     style = Style(lambda name: name, "null", config="")
     names = {"path": "FILE", "u32": "COUNT", "duration": "SECONDS", "bytes": "BYTES"}
@@ -197,10 +197,12 @@ def protocol():
 
     def conversion(f: Field) -> str:
         special = {"&'static str": "intern", "Role": "{}.parse().unwrap_or(Role::Learner)"}
+        special["Rights"] = "{}.parse().unwrap_or(Rights::Write)"
         return "Into::into" if f.kind == "struct" else special.get(f.type, "")
 
     core = "quorumlite_base::status"
-    yield "use quorumlite_base::role::Role;\n\nuse super::intern;"
+    yield "use quorumlite_base::role::Role;\nuse quorumlite_base::token::Rights;"
+    yield "\nuse super::intern;"
     derive = "#[derive(Clone, PartialEq, prost::Message)] pub(crate)"
     yield from outputs(STATUS, derive, PLAIN, core, attribute)
     for name in STATUS:

@@ -832,7 +832,10 @@ pub struct Column {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdminCall {
-    #[prost(oneof = "admin_call::Call", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(
+        oneof = "admin_call::Call",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 17, 18, 19"
+    )]
     pub call: ::core::option::Option<admin_call::Call>,
 }
 /// Nested message and enum types in `AdminCall`.
@@ -870,6 +873,14 @@ pub mod admin_call {
         /// Creates an object whose end drops the feed of this name.
         #[prost(string, tag = "12")]
         TemporaryFeed(::prost::alloc::string::String),
+        /// Answered with the token as `text`.
+        #[prost(message, tag = "17")]
+        IssueToken(super::IssueToken),
+        #[prost(string, tag = "18")]
+        RevokeToken(::prost::alloc::string::String),
+        /// Answered with `records` of type `TokenInfo`.
+        #[prost(message, tag = "19")]
+        Tokens(super::Empty),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -882,6 +893,15 @@ pub struct AdminCommand {
     pub index: u64,
     #[prost(bool, tag = "4")]
     pub force: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IssueToken {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub rights: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "3")]
+    pub expires_us: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeepVoters {

@@ -102,6 +102,7 @@ pub use quorumlite_base::statement::{ExecuteResult, Params, Row, Rows, Statement
 pub use quorumlite_base::status::{
     ContentHash, FeedInfo, Halted, Member, SnapshotProgress, Status,
 };
+pub use quorumlite_base::token::{Rights, TokenInfo};
 pub use quorumlite_base::value::Value;
 pub use quorumlite_base::voter_policy::VoterPolicy;
 pub use quorumlite_base::{named_params, params};

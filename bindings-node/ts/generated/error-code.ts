@@ -111,7 +111,7 @@ export const ErrorCode = {
   STALE: "STALE",
   /** The target of a leadership transfer did not take over in time. */
   TRANSFER_FAILED: "TRANSFER_FAILED",
-  /** The contacted node is starting or stopping. */
+  /** The contacted node is starting or stopping, or too far behind to check a token. */
   STARTING: "STARTING",
   /** The node cannot start. */
   START_FAILED: "START_FAILED",
@@ -281,7 +281,7 @@ export const ErrorCode = {
   BUSY_IMAGE: "BUSY_IMAGE",
   /** A write or a forwarded result exceeds the maximum message size. */
   MESSAGE_TOO_LARGE: "MESSAGE_TOO_LARGE",
-  /** A node has reached its connection limit. */
+  /** A node has reached its connection limit, or too many processes write with one token. */
   TOO_MANY_CONNECTIONS: "TOO_MANY_CONNECTIONS",
   /**
    * The data directory or one of its parents is a file, its path is too long for SQLite, or it
@@ -388,6 +388,13 @@ export const ErrorCode = {
    * server is, but has no users.
    */
   CONFIG_INSECURE: "CONFIG_INSECURE",
+  /**
+   * A device token is malformed or does not fit the other options; or it cannot be issued with
+   * these arguments, or without TLS.
+   */
+  CONFIG_TOKEN: "CONFIG_TOKEN",
+  /** There is no token with this name. */
+  CONFIG_TOKEN_UNKNOWN: "CONFIG_TOKEN_UNKNOWN",
   /** The secret is empty, or a webhook credential is malformed. */
   CONFIG_SECRET: "CONFIG_SECRET",
   /** A certificate or key cannot be read or used. */
@@ -598,6 +605,13 @@ export const ErrorCode = {
   FORBIDDEN_INTERNAL_TABLE: "FORBIDDEN_INTERNAL_TABLE",
   /** The contacted node runs an older version, which does not know the request. */
   UNKNOWN_METHOD: "UNKNOWN_METHOD",
+  /**
+   * The device's token was revoked or replaced, has expired, or does not match the contacted
+   * cluster. Local reads still work.
+   */
+  FORBIDDEN_TOKEN: "FORBIDDEN_TOKEN",
+  /** The device's token does not allow this call or statement. */
+  FORBIDDEN_RIGHTS: "FORBIDDEN_RIGHTS",
   /** The peer has a different secret. */
   FORBIDDEN_SECRET: "FORBIDDEN_SECRET",
   /** The backup store rejected the credentials or denied access. */

@@ -44,6 +44,7 @@ export const OPTIONS = {
     ["acceptedSecrets", "accepted_secrets", "addresses"],
     ["maxDatabaseBytes", "max_database_bytes", "bytes"],
     ["importFile", "import_file", "path"],
+    ["token", "token", "text"],
   ],
   Backups: [
     ["url", "url", "url"],

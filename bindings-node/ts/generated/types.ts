@@ -6,6 +6,9 @@ export type Role = "voter" | "learner";
 /** How fresh the result of a read must be. */
 export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong" | "acknowledged";
 
+/** What a device may do with its token. */
+export type Rights = "read" | "write";
+
 /** The type of an event. Later releases may add types. */
 export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "halted" | "resumed" | "command_voided" | "diverged" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "alarm" | "alarm_cleared" | "outbox_changed" | "connected" | "disconnected" | "missed";
 
@@ -209,6 +212,11 @@ export interface NodeOptions {
    * with `CONFIG_IMPORT_DIFFERS`.
    */
   importFile?: string | URL | undefined;
+  /**
+   * A device's token from `Node.issueToken`, in place of `secret` or certificates. It needs
+   * `join` and the learner role, and excludes `listen`.
+   */
+  token?: string | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */
@@ -500,6 +508,18 @@ export interface FeedInfo {
   paused: boolean;
   /** Why this node's last attempt to send the webhook failed, if it did. */
   error: string | null;
+}
+
+/** A device token that was issued and not revoked. The token itself is not stored. */
+export interface TokenInfo {
+  /** The name of the device. */
+  name: string;
+  /** What the device may do. */
+  rights: Rights;
+  /** When the token was issued, in milliseconds since 1970 by the leader's clock. */
+  issuedAtMs: number;
+  /** When the token expires or has expired, in milliseconds since 1970, if ever. */
+  expiresAtMs: number | null;
 }
 
 /** A hash of a database's schema and rows. It is equal on all nodes at the same log index. */

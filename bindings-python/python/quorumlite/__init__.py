@@ -56,9 +56,11 @@ from ._generated import (
     Member,
     Recovery,
     Restore,
+    Rights,
     Role,
     SnapshotProgress,
     Status,
+    TokenInfo,
 )
 from ._logging import start_logging
 from ._migrations import Migration, MigrationReport
@@ -132,6 +134,7 @@ __all__ = [
     "Recovery",
     "Restore",
     "Result",
+    "Rights",
     "Role",
     "Row",
     "RowStream",
@@ -143,6 +146,7 @@ __all__ = [
     "StatementInfo",
     "Status",
     "TimeoutError",
+    "TokenInfo",
     "Transaction",
     "TransactionMode",
     "TransactionResult",

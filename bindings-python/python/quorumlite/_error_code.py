@@ -95,7 +95,7 @@ class ErrorCode:
     TRANSFER_FAILED: Final = "TRANSFER_FAILED"
     """The target of a leadership transfer did not take over in time."""
     STARTING: Final = "STARTING"
-    """The contacted node is starting or stopping."""
+    """The contacted node is starting or stopping, or too far behind to check a token."""
     START_FAILED: Final = "START_FAILED"
     """The node cannot start."""
     SHUTTING_DOWN: Final = "SHUTTING_DOWN"
@@ -224,7 +224,7 @@ class ErrorCode:
     MESSAGE_TOO_LARGE: Final = "MESSAGE_TOO_LARGE"
     """A write or a forwarded result exceeds the maximum message size."""
     TOO_MANY_CONNECTIONS: Final = "TOO_MANY_CONNECTIONS"
-    """A node has reached its connection limit."""
+    """A node has reached its connection limit, or too many processes write with one token."""
     CONFIG_DIRECTORY: Final = "CONFIG_DIRECTORY"
     """The data directory or one of its parents is a file, its path is too long for SQLite, or
     it is otherwise unusable."""
@@ -311,6 +311,11 @@ class ErrorCode:
     CONFIG_INSECURE: Final = "CONFIG_INSECURE"
     """The node is reachable from other machines, but has no secret or certificates; or its HTTP
     server is, but has no users."""
+    CONFIG_TOKEN: Final = "CONFIG_TOKEN"
+    """A device token is malformed or does not fit the other options; or it cannot be issued
+    with these arguments, or without TLS."""
+    CONFIG_TOKEN_UNKNOWN: Final = "CONFIG_TOKEN_UNKNOWN"
+    """There is no token with this name."""
     CONFIG_SECRET: Final = "CONFIG_SECRET"
     """The secret is empty, or a webhook credential is malformed."""
     CONFIG_CERTIFICATE: Final = "CONFIG_CERTIFICATE"
@@ -478,6 +483,11 @@ class ErrorCode:
     table whose shadow tables would have reserved names."""
     UNKNOWN_METHOD: Final = "UNKNOWN_METHOD"
     """The contacted node runs an older version, which does not know the request."""
+    FORBIDDEN_TOKEN: Final = "FORBIDDEN_TOKEN"
+    """The device's token was revoked or replaced, has expired, or does not match the contacted
+    cluster. Local reads still work."""
+    FORBIDDEN_RIGHTS: Final = "FORBIDDEN_RIGHTS"
+    """The device's token does not allow this call or statement."""
     FORBIDDEN_SECRET: Final = "FORBIDDEN_SECRET"
     """The peer has a different secret."""
     FORBIDDEN_STORE: Final = "FORBIDDEN_STORE"

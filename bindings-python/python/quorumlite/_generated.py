@@ -24,6 +24,9 @@ Role: TypeAlias = Literal["voter"] | Literal["learner"]
 Consistency: TypeAlias = Literal["none"] | Literal["session"] | Literal["weak"] | Literal["linearizable"] | Literal["strong"] | Literal["acknowledged"]
 """How fresh the result of a read must be."""
 
+Rights: TypeAlias = Literal["read"] | Literal["write"]
+"""What a device may do with its token."""
+
 
 class Options(TypedDict, total=False):
     """The options of ``open``."""
@@ -162,6 +165,9 @@ class Options(TypedDict, total=False):
     imports it once and leaves it unchanged. Unlike ``boot``, it may be set on every node, and
     the file may be missing or empty. If it holds other data than was imported, opening fails
     with ``CONFIG_IMPORT_DIFFERS``."""
+    token: str | None
+    """A device's token from ``Node.issue_token``, in place of ``secret`` or certificates. It
+    needs ``join`` and the learner role, and excludes ``listen``."""
 
 
 _ARGUMENTS = """
@@ -266,7 +272,9 @@ _ARGUMENTS = """
         import_file: The SQLite file that an application has used so far. The node that creates
             the cluster imports it once and leaves it unchanged. Unlike ``boot``, it may be set
             on every node, and the file may be missing or empty. If it holds other data than was
-            imported, opening fails with ``CONFIG_IMPORT_DIFFERS``."""
+            imported, opening fails with ``CONFIG_IMPORT_DIFFERS``.
+        token: A device's token from ``Node.issue_token``, in place of ``secret`` or
+            certificates. It needs ``join`` and the learner role, and excludes ``listen``."""
 
 
 def expand_options(function: _F) -> _F:
@@ -316,6 +324,7 @@ def expand_options(function: _F) -> _F:
         accepted_secrets: Sequence[str] | None = None,
         max_database_bytes: int | None = None,
         import_file: Path | None = None,
+        token: str | None = None,
     ) -> Any:
         return function(
             dir,
@@ -360,6 +369,7 @@ def expand_options(function: _F) -> _F:
             accepted_secrets=accepted_secrets,
             max_database_bytes=max_database_bytes,
             import_file=import_file,
+            token=token,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__
@@ -750,6 +760,28 @@ def make_feed_info(fields: dict[str, Any]) -> FeedInfo:
         fields["webhook_url"],
         fields["paused"],
         fields["error"],
+    )
+
+
+class TokenInfo(Record):
+    """A device token that was issued and not revoked. The token itself is not stored."""
+
+    name: str
+    """The name of the device."""
+    rights: Rights
+    """What the device may do."""
+    issued_at_ms: int
+    """When the token was issued, in milliseconds since 1970 by the leader's clock."""
+    expires_at_ms: int | None
+    """When the token expires or has expired, in milliseconds since 1970, if ever."""
+
+
+def make_token_info(fields: dict[str, Any]) -> TokenInfo:
+    return TokenInfo(
+        fields["name"],
+        fields["rights"],
+        fields["issued_at_ms"],
+        fields["expires_at_ms"],
     )
 
 

@@ -40,8 +40,10 @@ __all__ = [
     "create_feed",
     "drop_feed",
     "first_keyword",
+    "issue_token",
     "limit",
     "list_feeds",
+    "list_tokens",
     "lock_holder",
     "migrator",
     "next_lock_holder",
@@ -61,6 +63,7 @@ __all__ = [
     "redirect_open",
     "redirect_resolve",
     "resume_feed",
+    "revoke_token",
     "run_tool",
     "split_at_parameters",
     "split_script",
@@ -212,6 +215,11 @@ class NativeFeed:
     def ack_statement(self, position: int) -> str: ...
     def close(self) -> Operation[None]: ...
 
+def issue_token(
+    node: NativeNode, name: object, rights: object, expires: float | None
+) -> Operation[str]: ...
+def revoke_token(node: NativeNode, name: object) -> Operation[None]: ...
+def list_tokens(node: NativeNode) -> Operation[list[dict[str, Any]]]: ...
 def create_feed(
     node: NativeNode,
     name: object,

@@ -58,11 +58,11 @@ class Dialect(SQLiteDialect_pysqlite):
                 "SQLAlchemy shows the options of a URL in logs: write the secret as its password, "
                 "sqlite+quorumlite://:secret@/directory"
             )
-        if "accepted_secrets" in url.query:
-            raise ConfigError(
-                "SQLAlchemy shows the options of a URL in logs: pass accepted_secrets in "
-                "connect_args"
-            )
+        for name in ("accepted_secrets", "token"):
+            if name in url.query:
+                raise ConfigError(
+                    f"SQLAlchemy shows the options of a URL in logs: pass {name} in connect_args"
+                )
         ours = {
             name: value for name, value in url.query.items() if name in OPTIONS | SESSION_OPTIONS
         }

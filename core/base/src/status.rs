@@ -4,6 +4,7 @@
 
 use crate::error::{Error, ErrorKind};
 use crate::role::Role;
+pub use crate::token::TokenInfo;
 
 /// The version of this library.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

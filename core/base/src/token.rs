@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::SystemTime;
 
 use crate::error::Error;
 
@@ -53,15 +52,17 @@ pub struct TokenInfo {
     pub name: String,
     /// What the device may do.
     pub rights: Rights,
-    /// When the token was issued, by the leader's clock.
-    pub issued_at: SystemTime,
-    /// When the token expires or has expired, if ever.
-    pub expires_at: Option<SystemTime>,
+    /// When the token was issued, in milliseconds since 1970 by the leader's clock.
+    pub issued_at_ms: u64,
+    /// When the token expires or has expired, in milliseconds since 1970, if ever.
+    pub expires_at_ms: Option<u64>,
 }
 
 /// A caller that has presented a token instead of the cluster's credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Device {
+    /// The log index at which the name was first issued. Renewing keeps it; revoking does not.
+    pub id: u64,
     /// The token's name.
     pub name: String,
     /// The SHA-256 hash of the token's key. It is public: every replica has it.

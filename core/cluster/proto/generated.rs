@@ -92,6 +92,19 @@ pub struct Command {
     /// From feature version 10.
     #[prost(message, optional, tag = "17")]
     pub outbox: ::core::option::Option<OutboxPosition>,
+    /// Set by the member that a device has dialled. From feature version 10, like tokens.
+    #[prost(message, optional, tag = "13")]
+    pub device: ::core::option::Option<Device>,
+}
+/// The holder of a device token; see `quorumlite_base::token::Device`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Device {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "3")]
+    pub key_hash: ::prost::alloc::vec::Vec<u8>,
 }
 /// What a command from the holder of the write lock has in addition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -16,9 +16,9 @@ use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_sqlite::FeatureVersions;
-use quorumlite_transport::Security;
 use quorumlite_transport::local_network::is_local_network;
 use quorumlite_transport::srv::is_service;
+use quorumlite_transport::{Security, Token};
 use sha2::{Digest, Sha256};
 
 use crate::archive::{Backups, Restore};
@@ -51,6 +51,8 @@ pub struct Config {
     pub peers: Vec<String>,
     security: Security,
     accepted_secrets: Secrets,
+    /// A [`Security::Token`].
+    token: Option<Security>,
     ca: Option<PathBuf>,
     cert: Option<PathBuf>,
     key: Option<PathBuf>,
@@ -414,6 +416,13 @@ impl Config {
         self.import_file = Some(host::absolute(file.into()));
         self
     }
+
+    /// A device's token from `Node::issue_token`, in place of `secret`
+    /// or certificates. It needs `join` and the learner role, and excludes `listen`.
+    pub fn token(mut self, token: impl Into<String>) -> Self {
+        self.token = Some(Security::Token(token.into()));
+        self
+    }
 }
 
 impl Config {
@@ -435,6 +444,7 @@ impl Config {
             peers: Vec::new(),
             security: Security::Plain,
             accepted_secrets: Secrets(Vec::new()),
+            token: None,
             ca: None,
             cert: None,
             key: None,
@@ -579,7 +589,7 @@ impl Config {
     pub fn digests(&self) -> Vec<(&'static str, Vec<u8>)> {
         let (http, webhooks) = (&self.http, &self.webhooks);
         let (secret, certificates) = match self.security().unwrap_or_default() {
-            Security::Plain => (None, None),
+            Security::Plain | Security::Token(_) => (None, None),
             Security::Secret(secret, _) => (Some(secret), None),
             Security::Certificates { ca, cert, key } => (None, Some([ca, cert, key])),
         };
@@ -592,6 +602,7 @@ impl Config {
         vec![
             ("secret", digest(&secret)),
             ("accepted_secrets", digest(&self.accepted_secrets.0)),
+            ("token", digest(&self.parsed_token().ok().flatten().map(|t| t.credential.key_hash()))),
             ("certificates", digest(&certificates)),
             ("backups", digest(&backups)),
             ("listen", digest(&self.listen)),
@@ -682,7 +693,9 @@ impl Config {
             (Security::Secret(secret, _), None, None, None) => {
                 return Ok(Security::Secret(secret.clone(), self.accepted_secrets.0.clone()));
             }
-            (security, None, None, None) => return Ok(security.clone()),
+            (security, None, None, None) => {
+                return Ok(self.token.as_ref().unwrap_or(security).clone());
+            }
             (Security::Secret(..), ..) => {
                 "secret and ca, cert, key exclude each other; give one or the other"
             }
@@ -694,11 +707,26 @@ impl Config {
         Err(Error::config("CONFIG_CERTIFICATES", message))
     }
 
+    /// # Errors
+    /// `CONFIG_TOKEN` if the token is malformed or does not fit the other options.
+    pub(crate) fn parsed_token(&self) -> Result<Option<Token>> {
+        let Some(Security::Token(token)) = &self.token else { return Ok(None) };
+        let message = if self.security != Security::Plain || self.ca.is_some() {
+            "token replaces secret and certificates, which a device must not have: leave them out"
+        } else if self.listen.is_some() || self.join.is_empty() || self.role != Role::Learner {
+            "token is for a device that dials out: give it role=\"learner\" and join, and no listen"
+        } else {
+            return token.parse().map(Some);
+        };
+        Err(Error::config("CONFIG_TOKEN", message))
+    }
+
     /// Checks every option by itself and against the others.
     ///
     /// # Errors
     /// [`ErrorKind::Config`](quorumlite_base::error::ErrorKind::Config) with a message that says how to fix it.
     pub fn validate(&self) -> Result<()> {
+        self.parsed_token()?;
         let security = self.security()?;
         if self.dir.as_os_str().is_empty() {
             return Err(Error::config(
@@ -739,7 +767,7 @@ impl Config {
                     "the secret is empty; use a long random text, the same on every node",
                 ));
             }
-            Security::Plain | Security::Certificates { .. }
+            Security::Plain | Security::Certificates { .. } | Security::Token(_)
                 if !self.accepted_secrets.0.is_empty() =>
             {
                 return Err(Error::config("CONFIG_SECRET", "accepted_secrets needs a secret too"));

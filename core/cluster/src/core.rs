@@ -25,6 +25,7 @@ use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::{begin_timeline, clear_first_peer, clear_interrupted, restore};
 use crate::config::Config;
 use crate::consensus::{Consensus, Options};
+use crate::devices::{DeviceAccess, Tokens};
 use crate::dial_out::follower;
 use crate::dial_out::source::Source;
 use crate::directory::DataDirectory;
@@ -72,6 +73,7 @@ pub struct ClusterCore {
     pub reporter: Arc<Reporter>,
     pub counters: Arc<Counters>,
     pub backups: Arc<BackupService>,
+    pub tokens: Tokens,
     bootstrap: Arc<Bootstrap>,
     /// The dispatcher holds only a weak reference.
     _services: Arc<Services>,
@@ -166,7 +168,7 @@ impl ClusterCore {
         let (server, address) = match &config.cluster_bind_address() {
             None => (None, None),
             Some(listen) => {
-                let server = Server::bind(listen, tls, local, dispatcher.clone()).await?;
+                let server = Server::bind(listen, tls.clone(), local, dispatcher.clone()).await?;
                 let address = advertised(config, listen, server.local_addr().port());
                 (Some(server), Some(address))
             }
@@ -261,6 +263,7 @@ impl ClusterCore {
         let services = Arc::new(Services {
             router,
             source: source.clone(),
+            devices: DeviceAccess::new(&replica),
             failover: Failover::new(&replica),
             consensus: consensus.clone(),
             peers: peers.clone(),
@@ -274,6 +277,7 @@ impl ClusterCore {
         });
         dispatcher.connect(Arc::downgrade(&services));
         let core = Arc::new(ClusterCore {
+            tokens: Tokens { replica: replica.clone(), writes: writes.clone(), tls },
             consensus,
             peers,
             writes,

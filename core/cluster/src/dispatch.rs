@@ -5,10 +5,12 @@ use std::sync::{Arc, OnceLock, Weak};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::token::Device;
 use quorumlite_sqlite::Hold;
-use quorumlite_transport::{Handler, Lane, Local, Peer, recheck_compatible};
+use quorumlite_transport::{Credential, Handler, Lane, Local, Peer, recheck_compatible};
 
 use crate::consensus::{Consensus, codec};
+use crate::devices::DeviceAccess;
 use crate::dial_out::source::Source;
 use crate::maintenance::load::Loader;
 use crate::maintenance::void::ApplyRecovery;
@@ -40,6 +42,15 @@ impl Dispatcher {
 impl Handler for Dispatcher {
     fn handle(&self, peer: &Peer, method: u32, body: Bytes) -> BoxFuture<'static, Result<Bytes>> {
         let services = self.services.get().and_then(Weak::upgrade);
+        let body = match (&peer.device, &services) {
+            (Some(device), Some(services)) => {
+                match services.devices.authorize(device, method, body) {
+                    Ok(body) => body,
+                    Err(error) => return Box::pin(std::future::ready(Err(error))),
+                }
+            }
+            _ => body,
+        };
         let same_cluster = peer.cluster_id.is_some();
         // Check again: this node may have joined a cluster since the handshake.
         let admitted = services.as_ref().map_or(Ok(()), |services| {
@@ -50,6 +61,18 @@ impl Handler for Dispatcher {
             return Box::pin(answer_replica(services, admitted, peer.clone(), method, body));
         }
         Box::pin(answer(services, admitted, same_cluster, method, body))
+    }
+
+    fn authenticate(&self, credential: &Credential) -> Result<Device> {
+        let services = self.services.get().and_then(Weak::upgrade).ok_or_else(starting)?;
+        services.devices.authenticate(credential)
+    }
+
+    fn access_ended(&self, device: &Device) -> BoxFuture<'static, ()> {
+        match self.services.get().and_then(Weak::upgrade) {
+            Some(services) => Box::pin(services.devices.ended(device.clone())),
+            None => Box::pin(async {}),
+        }
     }
 
     fn connected(&self, peer: &Peer) {
@@ -112,9 +135,7 @@ fn accept(
     admitted: Result<()>,
     method: u32,
 ) -> Result<(Arc<Services>, Method)> {
-    let services = services.ok_or_else(|| {
-        Error::new(ErrorKind::Unavailable, "STARTING", "the node is starting or stopping")
-    })?;
+    let services = services.ok_or_else(starting)?;
     admitted?;
     let method = Method::try_from(method.cast_signed()).map_err(|_| {
         Error::new(
@@ -137,7 +158,10 @@ async fn answer_replica(
     let (services, method) = accept(services, admitted, method)?;
     match method {
         Method::Follow | Method::PinImage | Method::FetchPages => {
-            services.source.handle(&peer, method, body).await
+            let answer = services.source.handle(&peer, method, body).await?;
+            // A long poll must not return what was written after a revocation.
+            peer.device.iter().try_for_each(|device| services.devices.rights(device).map(drop))?;
+            Ok(answer)
         }
         Method::ReadIndex => Box::pin(services.reads.relay_read_index(body)).await,
         _ if !is_relayed(method) => Err(Error::new(
@@ -167,6 +191,7 @@ pub(crate) struct Services {
     pub writes: Arc<Writes>,
     pub reads: Arc<Reads>,
     pub arbiter: Arc<LeaseArbiter>,
+    pub devices: Arc<DeviceAccess>,
     pub failover: Arc<Failover>,
     pub router: Arc<Router>,
     pub source: Arc<Source>,
@@ -273,6 +298,10 @@ impl Services {
             raft => self.consensus.service.handle(raft, body).await,
         }
     }
+}
+
+fn starting() -> Error {
+    Error::new(ErrorKind::Unavailable, "STARTING", "the node is starting or stopping")
 }
 
 fn join_request(body: Bytes) -> Result<proto::JoinRequest> {

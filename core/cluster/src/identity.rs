@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::disk;
+use quorumlite_base::host::{disk, files};
 use quorumlite_base::sync::RwLock;
 use quorumlite_log::Log;
 use quorumlite_sqlite::{Database, FeatureVersions, engine, platform_fingerprint};
-use quorumlite_transport::{Build, ClusterId, Local, Peer, Traffic};
+use quorumlite_transport::{Build, ClusterId, Local, Peer, Token, Traffic};
 
 use crate::config::Config;
 use crate::consensus::{Addresses, DirectoryId};
@@ -20,6 +20,9 @@ use crate::random::{random_id, random_node_id};
 
 /// Peers retry constantly, so a refusal that has not recurred for this long is obsolete.
 const REFUSAL_TTL: Duration = Duration::from_secs(15);
+
+/// The file with the certificate authorities that a device trusts, once they differ from its token's.
+const AUTHORITIES: &str = "quorumlite.authorities";
 
 /// This node's identity; it changes once, when a joining node learns its cluster.
 pub struct Identity {
@@ -44,6 +47,7 @@ pub struct Identity {
     /// The last time that another cluster claimed this node as its member, and the error to report.
     claimed: RwLock<Option<(Error, Instant)>>,
     traffic: Arc<Traffic>,
+    token: Option<Token>,
 }
 
 impl Identity {
@@ -67,12 +71,18 @@ impl Identity {
             other_build: RwLock::new(None),
             claimed: RwLock::new(None),
             traffic: Arc::default(),
+            token: None,
         }
     }
 
     /// The addresses that other members have announced.
     pub(crate) fn addresses(&self) -> Addresses {
         self.addresses.clone()
+    }
+
+    /// The token with which this device was opened.
+    pub fn token(&self) -> Option<&Token> {
+        self.token.as_ref()
     }
 
     /// Reports this feature version in later handshakes.
@@ -293,6 +303,16 @@ impl Local for Identity {
         self.traffic.clone()
     }
 
+    fn stored_authorities(&self) -> Option<String> {
+        String::from_utf8(files::read(&self.path().ok()?.join(AUTHORITIES)).ok()?).ok()
+    }
+
+    fn store_authorities(&self, text: &str) {
+        if let Err(error) = self.save_file(AUTHORITIES, text, true) {
+            tracing::warn!(%error, "cannot store the cluster's new certificate authorities");
+        }
+    }
+
     fn on_hello(&self, peer: &Peer) {
         if let Some(address) = &peer.address
             && peer.cluster_id.is_some()
@@ -386,5 +406,6 @@ pub(crate) fn load_identity(
     let build = (config.feature_versions(), config.pretended_fingerprint.clone());
     let mut identity = Identity::new(stored, Some(directory.clone()), build, instance);
     identity.engine = config.pretended_engine.unwrap_or(identity.engine);
+    identity.token = config.parsed_token()?;
     Ok(identity)
 }

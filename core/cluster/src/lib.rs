@@ -19,6 +19,7 @@ pub mod check;
 pub mod config;
 pub mod consensus;
 mod core;
+mod devices;
 mod dial_out;
 mod directory;
 mod discovery;
@@ -43,6 +44,7 @@ mod uplink;
 pub mod webhook;
 
 pub use bootstrap::probe::check_same_cluster;
+pub use devices::{Tokens, scoped_id};
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
 pub use import_file::{check_import_file, file_stamp};
 pub use lock_file::LockFile;

@@ -58,6 +58,7 @@ pub use exec::maintenance::Maintenance;
 pub use exec::packed::Repeats;
 pub use exec::precheck::precheck_statements;
 pub use exec::recorded_calls::RecordedCalls;
+pub use exec::tokens;
 pub use exec::with_callbacks::CallbackEffect;
 pub use feature_versions::{
     COMPATIBILITY_FEATURE_VERSION, DEVICES_FEATURE_VERSION, FEEDS_FEATURE_VERSION,

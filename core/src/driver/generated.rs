@@ -42,6 +42,7 @@ pub(super) const URL_OPTIONS: &[(&str, &str)] = &[
     ("accepted_secrets", "list"),
     ("max_database_bytes", "u64"),
     ("import_file", "path"),
+    ("token", "text"),
 ];
 
 /// Sets one of [`URL_OPTIONS`] to a value of its kind.
@@ -84,6 +85,7 @@ pub(super) fn set(config: Config, name: &str, value: UrlValue) -> Result<Config>
         ("accepted_secrets", UrlValue::List(v)) => config.accepted_secrets(v),
         ("max_database_bytes", UrlValue::Integer(v)) => config.max_database_bytes(v),
         ("import_file", UrlValue::Text(v)) => config.import_file(v),
+        ("token", UrlValue::Text(v)) => config.token(v),
         _ => config,
     })
 }

@@ -150,8 +150,17 @@ impl LocalNode {
     pub(crate) fn begin_read(&self, options: &ReadOptions) -> ReadContext {
         let timeout = self.timeout(options.timeout);
         let parents = std::iter::once(&self.handle.closing).chain(&options.cancel);
+        let consistency = match options.consistency.unwrap_or(self.handle.consistency) {
+            // A token allows neither queries on the leader nor log entries for reads.
+            Consistency::Weak | Consistency::Strong
+                if self.handle.core.replica.identity.token().is_some() =>
+            {
+                Consistency::Linearizable
+            }
+            level => level,
+        };
         ReadContext {
-            consistency: options.consistency.unwrap_or(self.handle.consistency),
+            consistency,
             timeout,
             deadline: env::now() + timeout,
             cancel: Cancel::child(parents),

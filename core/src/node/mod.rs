@@ -11,6 +11,7 @@ mod outbox;
 mod reads;
 mod repair;
 mod status;
+mod tokens;
 mod tool;
 mod transactions;
 mod writes;

@@ -36,6 +36,16 @@ pub(super) async fn handle(
             node.keep_voters(call.policy.as_ref().map(policy_from_proto), timeout).await?;
             None
         }
+        Call::IssueToken(protocol::IssueToken { name, rights, expires_us }) => {
+            let _delay = client.delay_shutdown();
+            let expires = expires_us.map(Duration::from_micros);
+            Some(Body::Text(node.issue_token(&name, rights.parse()?, expires).await?))
+        }
+        Call::RevokeToken(name) => {
+            let _delay = client.delay_shutdown();
+            node.revoke_token(&name).await.map(|()| None)?
+        }
+        Call::Tokens(_) => Some(Body::Records(Records::of(node.tokens().await?))),
         Call::ContentHash(_) => {
             let content = node.content_hash().await?;
             Some(Body::ContentHash(ContentHash { hash: content.hash, index: content.index }))

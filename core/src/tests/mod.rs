@@ -14,6 +14,7 @@ mod serializable;
 mod sessions;
 mod status;
 mod streams;
+mod tokens;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

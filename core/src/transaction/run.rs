@@ -12,8 +12,9 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::check_size;
+use quorumlite_cluster::scoped_id;
 use quorumlite_sqlite::{
-    ReadKind, RunOptions, Snapshot, StepKind, Verb, is_query, precheck_statements,
+    Key, ReadKind, RunOptions, Snapshot, StepKind, Verb, is_query, precheck_statements,
 };
 
 use super::call::{Call, CallKind, is_snapshot_gone};
@@ -196,6 +197,10 @@ impl Inner {
     ) -> Result<Arc<Snapshot>> {
         let (core, deadline) = (self.node.core()?.clone(), self.limits().deadline);
         let (speculative, key, cancel) = (!self.options.read_only, self.key, cancel.clone());
+        let key = key.map(|key| match core.replica.identity.token() {
+            Some(token) => Key { name: scoped_id(token.device_id, &key.name), ..key },
+            None => key,
+        });
         let readers = core.consensus.database().readers().clone();
         let inline =
             (speculative && key.is_none()).then(|| readers.try_snapshot(kind, deadline, &cancel));

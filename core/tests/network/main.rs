@@ -10,5 +10,6 @@ mod security;
 mod slow_links;
 #[path = "../support/mod.rs"]
 mod support;
+mod tokens;
 #[cfg(feature = "webhooks")]
 mod webhooks;

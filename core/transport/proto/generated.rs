@@ -34,6 +34,9 @@ pub struct Hello {
     /// See `Local::instance`. Empty from older versions.
     #[prost(bytes = "vec", tag = "12")]
     pub instance: ::prost::alloc::vec::Vec<u8>,
+    /// From a device, which has no certificate.
+    #[prost(message, optional, tag = "17")]
+    pub credential: ::core::option::Option<Credential>,
 }
 /// The feature versions that a build supports. Older releases support only the announced one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -50,7 +53,7 @@ pub struct FeatureVersions {
     pub engine: u64,
 }
 /// The first message of the accepting side. With a refusal it is also the last.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HelloReply {
     #[prost(fixed32, tag = "1")]
     pub magic: u32,
@@ -79,6 +82,57 @@ pub struct HelloReply {
     pub instance: ::prost::alloc::vec::Vec<u8>,
     #[prost(message, optional, tag = "12")]
     pub feature_versions: ::core::option::Option<FeatureVersions>,
+    /// To an accepted device: the authorities to trust from now on.
+    #[prost(message, repeated, tag = "17")]
+    pub authorities: ::prost::alloc::vec::Vec<Authority>,
+}
+/// The part of its token that a device sends, once it has authenticated the member.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Credential {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// 32 random bytes. The cluster stores only their hash.
+    #[prost(bytes = "vec", tag = "2")]
+    pub key: ::prost::alloc::vec::Vec<u8>,
+    /// The cluster and the log index that issued it.
+    #[prost(bytes = "vec", tag = "3")]
+    pub cluster_id: ::prost::alloc::vec::Vec<u8>,
+    #[prost(uint64, tag = "4")]
+    pub index: u64,
+}
+/// The public part of a certificate authority: a trust anchor (RFC 5280, section 6.1.1), in DER.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Authority {
+    #[prost(bytes = "vec", tag = "1")]
+    pub subject: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub public_key: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", optional, tag = "3")]
+    pub name_constraints: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+}
+/// The content of a device token. Members rely only on the credential's name and key.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TokenContent {
+    #[prost(message, optional, tag = "1")]
+    pub credential: ::core::option::Option<Credential>,
+    #[prost(message, repeated, tag = "2")]
+    pub authorities: ::prost::alloc::vec::Vec<Authority>,
+    /// Members have user-provided certificates, which name their hosts.
+    #[prost(bool, tag = "3")]
+    pub host_names: bool,
+    #[prost(uint64, tag = "4")]
+    pub device_id: u64,
+    #[prost(bool, tag = "5")]
+    pub may_write: bool,
+}
+/// What a device has stored of the last `HelloReply`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredAuthorities {
+    /// Identifies the token. Another one starts again with its own authorities.
+    #[prost(bytes = "vec", tag = "1")]
+    pub key_hash: ::prost::alloc::vec::Vec<u8>,
+    #[prost(message, repeated, tag = "2")]
+    pub authorities: ::prost::alloc::vec::Vec<Authority>,
 }
 /// An `Error` in transit.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

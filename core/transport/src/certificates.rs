@@ -11,7 +11,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::tls_config::{Configs, provider};
+use crate::tls_config::{Configs, DeviceServer, provider};
 
 /// The minimum time between checks for changed files.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -118,7 +118,9 @@ fn read(ca: &Path, cert: &Path, key: &Path) -> Result<Configs> {
         )),
         e => Err(bad("cert", cert, &e)),
     })?;
-    Configs::new(provider, roots, chain, private_key).map_err(|e| bad("cert", cert, &e))
+    DeviceServer::for_anchors(&roots.roots, chain.clone(), private_key.clone_key())
+        .and_then(|devices| Configs::new(provider, roots, chain, private_key, devices))
+        .map_err(|e| bad("cert", cert, &e))
 }
 
 fn certificates_in(option: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>> {

@@ -10,6 +10,7 @@ use quorumlite_base::address::{split_address, validate_node_id};
 use quorumlite_base::env;
 use quorumlite_base::env::socket;
 use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::token::Device;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -25,7 +26,7 @@ use crate::wire::{
     FeatureVersions, Hello, HelloReply, MAGIC, MAX_HELLO, MIN_VERSION, VERSION, WireError,
     encode_hello,
 };
-use crate::{Build, ClusterId, Lane, Local, Peer, Tls, machines, same_cluster};
+use crate::{Build, ClusterId, Handler, Lane, Local, Peer, Tls, machines, same_cluster};
 
 /// The first byte of every TLS handshake. Our own hello starts with 0: it is shorter than 2^24.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -53,6 +54,8 @@ pub(super) async fn dial(
     local: &dyn Local,
     lane: Lane,
 ) -> Result<Established, Error> {
+    let device = tls.and_then(Tls::device);
+    device.map_or(Ok(()), |device| device.load(local))?;
     let tcp = machines::connect(address).await;
     let tcp = tcp.map_err(|e| unreachable(address, &e))?;
     let stream: Box<dyn Stream> = match tls {
@@ -98,6 +101,7 @@ pub(super) async fn dial(
             expects: expect.unwrap_or_default().to_owned(),
             address: local.address().unwrap_or_default(),
             instance: local.instance(),
+            credential: device.map(|device| device.token.credential.clone()),
         }),
     )
     .await;
@@ -134,6 +138,9 @@ pub(super) async fn dial(
         device: None,
     };
     same_cluster(local.cluster_id(), &peer)?;
+    if let Some(device) = device {
+        device.store(local, reply.authorities);
+    }
     check_compatible(local, &peer)?;
     local.on_hello(&peer);
     reader.set_max_frame(lane.max_frame());
@@ -206,12 +213,17 @@ pub(super) async fn accept(
     address: &str,
     tls: Option<&Tls>,
     local: &dyn Local,
+    handler: &dyn Handler,
     permits: &Arc<Semaphore>,
 ) -> Result<(Established, OwnedSemaphorePermit), Rejected> {
+    let mut is_device = false;
     let stream: Box<dyn Stream> = match opened {
         Opened::Plain(tcp) => Box::new(tcp),
         Opened::Tls(start, config) => match start.into_stream(config).into_fallible().await {
-            Ok(stream) => Box::new(stream),
+            Ok(stream) => {
+                is_device = stream.get_ref().1.peer_certificates().is_none_or(<[_]>::is_empty);
+                Box::new(stream)
+            }
             Err((e, tcp)) => {
                 linger(tcp).await;
                 return Err(match tls.and_then(|tls| tls.refusal(address, &e)) {
@@ -236,15 +248,25 @@ pub(super) async fn accept(
     let Some(hello) = Hello::decode(hello).ok().filter(|hello| hello.magic == MAGIC) else {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it sent no valid handshake").into());
     };
-    let checked = check(hello, address, local).and_then(|peer| {
+    let authenticate = || handler.authenticate(&hello.credential.clone().unwrap_or_default());
+    let device = is_device.then(authenticate).transpose();
+    let mut answer = match &device {
+        Ok(None) => reply(local),
+        Ok(Some(_)) => HelloReply {
+            authorities: tls.map(Tls::authorities).unwrap_or_default(),
+            ..reply(local)
+        },
+        Err(_) => HelloReply { magic: MAGIC, ..HelloReply::default() },
+    };
+    let checked = device.and_then(|device| check(hello, device, address, local)).and_then(|peer| {
         if peer.lane == Lane::Replica && permits.available_permits() <= MEMBER_CONNECTIONS {
             return Err(too_many());
         }
         let permit = permits.clone().try_acquire_owned().map_err(|_| too_many())?;
         Ok((peer, permit))
     });
-    let refusal = checked.as_ref().err().map(WireError::from);
-    send(&mut writer, &encode_hello(&reply(local, refusal))).await?;
+    answer.refusal = checked.as_ref().err().map(WireError::from);
+    send(&mut writer, &encode_hello(&answer)).await?;
     match checked {
         Ok((peer, permit)) => {
             local.on_hello(&peer);
@@ -259,7 +281,12 @@ pub(super) async fn accept(
     }
 }
 
-fn check(hello: Hello, address: &str, local: &dyn Local) -> Result<Peer, Error> {
+fn check(
+    hello: Hello,
+    device: Option<Device>,
+    address: &str,
+    local: &dyn Local,
+) -> Result<Peer, Error> {
     let version = common_version(hello.version, hello.min_version, address)?;
     let lane = match hello.lane {
         1 => Lane::Control,
@@ -268,7 +295,7 @@ fn check(hello: Hello, address: &str, local: &dyn Local) -> Result<Peer, Error> 
         4 => Lane::Replica,
         other => return Err(protocol(format!("{address} asks for the unknown lane {other}"))),
     };
-    let peer = Peer {
+    let mut peer = Peer {
         node_id: node_id(hello.node_id, address)?,
         cluster_id: cluster_id(&hello.cluster_id, address)?,
         version,
@@ -278,8 +305,15 @@ fn check(hello: Hello, address: &str, local: &dyn Local) -> Result<Peer, Error> 
         peers_digest: None,
         instance: hello.instance,
         expects: (!hello.expects.is_empty() && lane != Lane::Replica).then_some(hello.expects),
-        device: None,
+        device,
     };
+    if let Some(device) = &peer.device {
+        // On the other lanes, the hello can redirect traffic, end leases and start elections.
+        if lane != Lane::Replica {
+            return Err(protocol("a token is only for dial-out replicas".to_owned()));
+        }
+        peer.node_id = format!("device:{}", device.name);
+    }
     local.admit(&peer)?;
     check_compatible(local, &peer)?;
     Ok(peer)
@@ -328,7 +362,7 @@ fn lane_number(lane: Lane) -> u32 {
     }
 }
 
-fn reply(local: &dyn Local, refusal: Option<WireError>) -> HelloReply {
+fn reply(local: &dyn Local) -> HelloReply {
     let build = local.build();
     HelloReply {
         announced_version: announced_version(&build),
@@ -342,7 +376,7 @@ fn reply(local: &dyn Local, refusal: Option<WireError>) -> HelloReply {
         address: local.address().unwrap_or_default(),
         peers_digest: local.peers_digest().unwrap_or_default(),
         instance: local.instance(),
-        refusal,
+        ..HelloReply::default()
     }
 }
 

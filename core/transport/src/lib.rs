@@ -17,6 +17,7 @@ mod call;
 mod certificates;
 mod client;
 mod connection;
+mod device_tls;
 mod handshake;
 mod limits;
 mod link;
@@ -32,6 +33,7 @@ pub mod srv;
 mod tests;
 mod tls;
 mod tls_config;
+mod token;
 mod traffic;
 mod unauthenticated;
 mod wire;
@@ -51,8 +53,9 @@ use quorumlite_base::token::Device;
 pub use security::Security;
 pub use server::Server;
 pub use tls::Tls;
+pub use token::{Token, Trust};
 pub use traffic::Traffic;
-pub use wire::WireError;
+pub use wire::{Credential, WireError};
 
 /// The random id that a cluster gets at its first bootstrap.
 pub type ClusterId = [u8; 16];
@@ -97,7 +100,8 @@ impl Lane {
 /// The peer's details from its hello.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// The peer's node ID. It is well-formed, but any authenticated peer can claim any ID.
+    /// The peer's node ID. It is well-formed, but any holder of the cluster's credentials can
+    /// claim any ID. That of a device is `device:` and its token's name, which no member can have.
     pub node_id: String,
     /// The peer's cluster, or `None` until it has joined or bootstrapped one.
     pub cluster_id: Option<ClusterId>,
@@ -118,6 +122,13 @@ pub struct Peer {
     pub expects: Option<String>,
     /// The device that dialled, or `None` if the peer has the cluster's credentials.
     pub device: Option<Device>,
+}
+
+impl Peer {
+    /// As [`Lane::concurrency`]. A device gets less, because each answer that it leaves unread holds memory.
+    fn concurrency(&self) -> u32 {
+        if self.device.is_some() { 16 } else { self.lane.concurrency() }
+    }
 }
 
 /// This node's identity. It changes once, when a joining node learns its cluster.
@@ -157,6 +168,14 @@ pub trait Local: Send + Sync + 'static {
     fn traffic(&self) -> Arc<Traffic> {
         Arc::default()
     }
+
+    /// The text last passed to [`Local::store_authorities`], in this run or an earlier one.
+    fn stored_authorities(&self) -> Option<String> {
+        None
+    }
+
+    /// Durably stores the certificate authorities that this device trusts.
+    fn store_authorities(&self, _text: &str) {}
 
     /// Called after a successful handshake in either direction.
     fn on_hello(&self, _peer: &Peer) {}
@@ -200,10 +219,21 @@ pub trait Handler: Send + Sync + 'static {
     /// Called in arrival order per connection. The future is polled once before the next request is
     /// dispatched, then runs concurrently: do order-sensitive work before the first await. Reading
     /// pauses while [`Lane::concurrency`] requests are running. A request outlives its connection
-    /// unless [`Handler::cancels_on_disconnect`]; otherwise only [`Server::shutdown`] aborts it.
+    /// unless it is a device's or [`Handler::cancels_on_disconnect`];
+    /// otherwise only [`Server::shutdown`] aborts it.
     ///
     /// `body` is a slice of the connection's read buffer: copy any data that is kept for long.
     fn handle(&self, peer: &Peer, method: u32, body: Bytes) -> BoxFuture<'static, Result<Bytes>>;
+
+    /// Identifies a caller that has no certificate. An error is sent to the caller.
+    fn authenticate(&self, _credential: &Credential) -> Result<Device> {
+        Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_TOKEN", "this node accepts no tokens"))
+    }
+
+    /// Called once for each connection of a device, which closes when the future completes.
+    fn access_ended(&self, _device: &Device) -> BoxFuture<'static, ()> {
+        Box::pin(async {})
+    }
 
     /// Called after a successful handshake on an incoming connection.
     fn connected(&self, _peer: &Peer) {}

@@ -29,6 +29,11 @@ impl TokenKey {
         TokenKey(hmac::Key::new(hmac::HMAC_SHA256, &key))
     }
 
+    /// The key of the devices that trust the authority with this public key.
+    pub(super) fn for_devices(public_key: &[u8]) -> TokenKey {
+        TokenKey(hmac::Key::new(hmac::HMAC_SHA256, public_key))
+    }
+
     /// A new token, or `None` if the OS has no randomness, in which case TLS fails too.
     pub(super) fn issue(&self) -> Option<Vec<u8>> {
         let mut nonce = [0; NONCE];

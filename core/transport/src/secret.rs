@@ -14,7 +14,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use sha2::Sha256;
 
-use crate::tls_config::{Configs, provider};
+use crate::tls_config::{Configs, DeviceServer, provider};
 
 /// The one name that every certificate made from a secret carries.
 pub(super) const SERVER_NAME: &str = "node.quorumlite";
@@ -32,20 +32,23 @@ pub(super) fn configs(secret: &str, accepted: &[String]) -> Result<Configs> {
     let failed = |e: &dyn std::fmt::Display| {
         Error::config("CONFIG_SECRET", format!("no certificate can be made from the secret: {e}"))
     };
-    let issuer = Issuer::new(authority_params(), authority_key(secret).map_err(|e| failed(&e))?);
-
     let leaf_key = KeyPair::generate_for(&PKCS_ED25519).map_err(|e| failed(&e))?;
-    let leaf = leaf_params()
-        .and_then(|params| params.signed_by(&leaf_key, &issuer))
-        .map_err(|e| failed(&e))?;
-
-    let mut roots = RootCertStore::empty();
-    for secret in [secret].into_iter().chain(accepted.iter().map(String::as_str)) {
-        let authority = authority_key(secret).and_then(|key| authority_params().self_signed(&key));
-        roots.add(authority.map_err(|e| failed(&e))?.der().clone()).map_err(|e| failed(&e))?;
-    }
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(leaf_key.serialize_der()));
-    Configs::new(provider(), roots, vec![leaf.der().clone()], key).map_err(|e| failed(&e))
+    let (mut roots, mut own, mut devices) = (RootCertStore::empty(), None, Vec::new());
+    for secret in [secret].into_iter().chain(accepted.iter().map(String::as_str)) {
+        let signer = authority_key(secret).map_err(|e| failed(&e))?;
+        let authority = authority_params().self_signed(&signer).map_err(|e| failed(&e))?;
+        roots.add(authority.der().clone()).map_err(|e| failed(&e))?;
+        let issuer = Issuer::new(authority_params(), signer);
+        let leaf = leaf_params().and_then(|params| params.signed_by(&leaf_key, &issuer));
+        let chain = vec![leaf.map_err(|e| failed(&e))?.der().clone()];
+        // A device may know only the authority of an accepted secret.
+        let added = &roots.roots[devices.len()..];
+        let servers = DeviceServer::for_anchors(added, chain.clone(), key.clone_key());
+        devices.extend(servers.map_err(|e| failed(&e))?);
+        own.get_or_insert(chain);
+    }
+    Configs::new(provider(), roots, own.unwrap_or_default(), key, devices).map_err(|e| failed(&e))
 }
 
 fn authority_key(secret: &str) -> std::result::Result<KeyPair, rcgen::Error> {

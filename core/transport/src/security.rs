@@ -19,6 +19,8 @@ pub enum Security {
         /// This node's private key.
         key: PathBuf,
     },
+    /// A device's token. Such a node only dials.
+    Token(String),
 }
 
 impl std::fmt::Debug for Security {
@@ -28,6 +30,7 @@ impl std::fmt::Debug for Security {
             Security::Plain => "Plain",
             Security::Secret(..) => "Secret(..)",
             Security::Certificates { .. } => "Certificates(..)",
+            Security::Token(_) => "Token(..)",
         })
     }
 }

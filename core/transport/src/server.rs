@@ -198,7 +198,7 @@ impl Shared {
         let requests = Requests {
             shared: self.clone(),
             outbox,
-            running: Arc::new(Semaphore::new(peer.lane.concurrency() as usize)),
+            running: Arc::new(Semaphore::new(peer.concurrency() as usize)),
             peer: peer.clone(),
             capacity: Arc::new(Semaphore::new(self.limits.max_queued_bytes as usize)),
             permit: Arc::new(permit),
@@ -224,6 +224,7 @@ impl Shared {
             }
             written = &mut writing => Ended::Broken(written.err()),
             () = self.acceptor.until_suspended(true) => Ended::Broken(None),
+            () = self.access_ended(&peer) => Ended::Broken(None),
         };
         if let Ended::Broken(error) = ended {
             tracing::debug!(%address, error = error.map(tracing::field::display), "connection broken");
@@ -231,6 +232,19 @@ impl Shared {
                 self.handler.disconnected(&peer);
             }
         }
+    }
+
+    /// Completes when a device must connect again: to be told that its token is invalid, or to learn
+    /// the authorities of a reloaded `ca`.
+    async fn access_ended(&self, peer: &Peer) {
+        const CHECK_AUTHORITIES: Duration = Duration::from_secs(60);
+        let (Some(device), Some(tls)) = (&peer.device, &self.tls) else {
+            return std::future::pending().await;
+        };
+        let (known, mut ended) = (tls.authorities(), self.handler.access_ended(device));
+        while env::timeout(env::coalesced_delay(CHECK_AUTHORITIES), &mut ended).await.is_err()
+            && tls.authorities() == known
+        {}
     }
 
     async fn run_handshake(
@@ -242,7 +256,9 @@ impl Shared {
         let (name, tls) = (address.to_string(), self.tls.as_deref());
         let opened = first_permit.hold(open(tcp, &name, tls)).await?;
         let permit = self.opened.enter(address.ip());
-        permit.hold(accept(opened, &name, tls, &*self.local, &self.connections)).await
+        permit
+            .hold(accept(opened, &name, tls, &*self.local, &*self.handler, &self.connections))
+            .await
     }
 
     fn refused(&self, address: SocketAddr, error: Error) {
@@ -316,7 +332,7 @@ impl Requests {
 
     /// Refuses new requests until all those in flight are answered.
     async fn finish(&self, reader: &mut Reader) -> Ended {
-        let all = self.peer.lane.concurrency();
+        let all = self.peer.concurrency();
         let answered = self.running.acquire_many(all);
         tokio::pin!(answered);
         loop {
@@ -346,7 +362,7 @@ impl Requests {
         let (id, method, body) = (frame.id, frame.method, frame.body);
         let (handler, peer) = (self.shared.handler.clone(), self.peer.clone());
         let max_body = peer.lane.max_body();
-        let needs_caller = handler.cancels_on_disconnect(method);
+        let needs_caller = peer.device.is_some() || handler.cancels_on_disconnect(method);
         let answer = async move { handler.handle(&peer, method, body).await };
         let mut answer: BoxFuture<'static, Result<Bytes>> = AssertUnwindSafe(answer)
             .catch_unwind()

@@ -10,15 +10,22 @@ use rustls::server::{ClientHello, ResolvesServerCertUsingSni};
 use rustls::{AlertDescription, ClientConfig, ServerConfig};
 
 use crate::certificates::Certificates;
+use crate::device_tls::DeviceClient;
 use crate::preauth::TokenKey;
-use crate::tls_config::{Configs, provider};
+use crate::tls_config::{Configs, DeviceServer, provider};
+use crate::token::Trust;
+use crate::wire::Authority;
 use crate::{Security, secret};
+
+/// The most authorities in a token.
+const MAX_AUTHORITIES: usize = 16;
 
 /// Mutual TLS 1.3: both sides present a certificate and both verify.
 ///
 /// From a secret: see [`secret`]. With user-provided certificates, a peer's certificate must come
 /// from the given authority, be good for server and client use, and carry the host part of the
 /// address at which it is dialled (a DNS name or an IP address) as a subject alternative name.
+/// For devices, see [`crate::device_tls`].
 pub struct Tls(Source);
 
 enum Source {
@@ -30,6 +37,10 @@ enum Source {
         refusing: Arc<ServerConfig>,
     },
     Certificates(Certificates),
+    Device {
+        client: DeviceClient,
+        refusing: Arc<ServerConfig>,
+    },
 }
 
 impl Tls {
@@ -49,6 +60,10 @@ impl Tls {
             Security::Certificates { ca, cert, key } => {
                 Source::Certificates(Certificates::load(ca, cert, key)?)
             }
+            Security::Token(token) => Source::Device {
+                client: DeviceClient::new(token.parse()?)?,
+                refusing: refusing().map_err(|e| Error::config("CONFIG_TOKEN", e.to_string()))?,
+            },
         };
         Ok(Some(Arc::new(Tls(source))))
     }
@@ -58,11 +73,49 @@ impl Tls {
         Arc::new(Tls(Source::Certificates(certificates)))
     }
 
+    /// What a new token needs to authenticate this cluster's members.
+    ///
+    /// # Errors
+    /// `CONFIG_TOKEN` if there are too many authorities.
+    pub fn trust(&self) -> Result<Trust> {
+        let authorities = self.authorities();
+        if authorities.len() > MAX_AUTHORITIES {
+            let message = format!(
+                "a token can name at most {MAX_AUTHORITIES} certificate authorities: remove unused \
+                 ones from ca or accepted_secrets"
+            );
+            return Err(Error::config("CONFIG_TOKEN", message));
+        }
+        Ok(Trust { authorities, host_names: matches!(self.0, Source::Certificates(_)) })
+    }
+
+    /// The authorities that this member trusts now.
+    pub(super) fn authorities(&self) -> Vec<Authority> {
+        self.device_servers().iter().map(|server| server.authority.clone()).collect()
+    }
+
+    fn device_servers(&self) -> Arc<[DeviceServer]> {
+        match &self.0 {
+            Source::Secret { configs, .. } => configs.devices.clone(),
+            Source::Certificates(certificates) => certificates.current().devices,
+            Source::Device { .. } => Arc::default(),
+        }
+    }
+
+    /// Present if this node has a token.
+    pub(super) fn device(&self) -> Option<&DeviceClient> {
+        match &self.0 {
+            Source::Device { client, .. } => Some(client),
+            _ => None,
+        }
+    }
+
     /// The configuration for an outgoing connection.
     pub(super) fn client(&self) -> Arc<ClientConfig> {
         match &self.0 {
             Source::Secret { configs, .. } => configs.client.clone(),
             Source::Certificates(certificates) => certificates.current().client,
+            Source::Device { client, .. } => client.config(),
         }
     }
 
@@ -71,6 +124,7 @@ impl Tls {
         match &self.0 {
             Source::Secret { token, .. } => token.issue().into_iter().collect(),
             Source::Certificates(_) => Vec::new(),
+            Source::Device { client, .. } => client.protocols(),
         }
     }
 
@@ -82,15 +136,22 @@ impl Tls {
         &self,
         hello: &ClientHello<'_>,
     ) -> std::result::Result<Arc<ServerConfig>, Arc<ServerConfig>> {
+        let offered = || hello.alpn().into_iter().flatten().take(MAX_AUTHORITIES);
+        let is_offered =
+            |server: &&DeviceServer| offered().any(|name| server.preauth.accepts(name));
+        if let Some(server) = self.device_servers().iter().find(is_offered) {
+            return Ok(server.config.clone());
+        }
         match &self.0 {
             Source::Secret { configs, token, accepted, refusing } => {
                 let is_valid = |name: &[u8]| {
                     token.accepts(name) || accepted.iter().any(|key| key.accepts(name))
                 };
-                let shown = hello.alpn().is_some_and(|mut names| names.any(is_valid));
+                let shown = offered().any(is_valid);
                 if shown { Ok(configs.server.clone()) } else { Err(refusing.clone()) }
             }
             Source::Certificates(certificates) => Ok(certificates.current().server),
+            Source::Device { refusing, .. } => Err(refusing.clone()),
         }
     }
 
@@ -98,7 +159,10 @@ impl Tls {
     pub(super) fn server_name(&self, address: &str) -> Result<ServerName<'static>> {
         let name = match &self.0 {
             Source::Secret { .. } => secret::SERVER_NAME,
-            Source::Certificates(_) => split_address(address).map_or("", |(host, _)| host),
+            Source::Device { client, .. } if !client.token.trust.host_names => secret::SERVER_NAME,
+            Source::Certificates(_) | Source::Device { .. } => {
+                split_address(address).map_or("", |(host, _)| host)
+            }
         };
         ServerName::try_from(name.to_owned()).map_err(|_| {
             Error::config(
@@ -119,6 +183,15 @@ impl Tls {
         }
         Some(match &self.0 {
             Source::Secret { .. } => wrong_secret(peer),
+            Source::Device { .. } => Error::new(
+                ErrorKind::Forbidden,
+                "FORBIDDEN_TOKEN",
+                format!(
+                    "the token does not trust the peer at {peer} ({error}), and was not sent. Check \
+                     the address. If the cluster's secret or ca was replaced while this device was \
+                     away, issue the token again"
+                ),
+            ),
             Source::Certificates(_) => Error::new(
                 ErrorKind::Forbidden,
                 "FORBIDDEN_CERTIFICATE",

@@ -32,6 +32,7 @@ from .outbox import AsyncOutbox
 from .queue import AsyncQueuedWrite
 from .session import AsyncSession
 from .streams import AsyncRowStream, AsyncWatch
+from .tokens import AsyncTokenMethods
 from .transaction import AsyncTransaction
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
-class AsyncNode(AsyncClusterMethods, AsyncFeedMethods):
+class AsyncNode(AsyncClusterMethods, AsyncFeedMethods, AsyncTokenMethods):
     """A cluster member or standalone database in this process, created by ``open``.
 
     Any number of threads and tasks may share a node. Calls release the GIL while they wait.

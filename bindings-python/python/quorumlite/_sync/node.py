@@ -31,6 +31,7 @@ from .outbox import Outbox
 from .queue import QueuedWrite
 from .session import Session
 from .streams import RowStream, Watch
+from .tokens import TokenMethods
 from .transaction import Transaction
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
-class Node(ClusterMethods, FeedMethods):
+class Node(ClusterMethods, FeedMethods, TokenMethods):
     """A cluster member or standalone database in this process, created by ``open``.
 
     Any number of threads and tasks may share a node. Calls release the GIL while they wait.

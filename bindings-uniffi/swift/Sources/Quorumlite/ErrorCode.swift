@@ -89,7 +89,7 @@ public enum ErrorCode {
     public static let `stale` = "STALE"
     /// The target of a leadership transfer did not take over in time.
     public static let `transferFailed` = "TRANSFER_FAILED"
-    /// The contacted node is starting or stopping.
+    /// The contacted node is starting or stopping, or too far behind to check a token.
     public static let `starting` = "STARTING"
     /// The node cannot start.
     public static let `startFailed` = "START_FAILED"
@@ -215,7 +215,7 @@ public enum ErrorCode {
     public static let `busyImage` = "BUSY_IMAGE"
     /// A write or a forwarded result exceeds the maximum message size.
     public static let `messageTooLarge` = "MESSAGE_TOO_LARGE"
-    /// A node has reached its connection limit.
+    /// A node has reached its connection limit, or too many processes write with one token.
     public static let `tooManyConnections` = "TOO_MANY_CONNECTIONS"
     /// The data directory or one of its parents is a file, its path is too long for SQLite, or
     /// it is otherwise unusable.
@@ -299,6 +299,11 @@ public enum ErrorCode {
     /// The node is reachable from other machines, but has no secret or certificates; or its
     /// HTTP server is, but has no users.
     public static let `configInsecure` = "CONFIG_INSECURE"
+    /// A device token is malformed or does not fit the other options; or it cannot be issued
+    /// with these arguments, or without TLS.
+    public static let `configToken` = "CONFIG_TOKEN"
+    /// There is no token with this name.
+    public static let `configTokenUnknown` = "CONFIG_TOKEN_UNKNOWN"
     /// The secret is empty, or a webhook credential is malformed.
     public static let `configSecret` = "CONFIG_SECRET"
     /// A certificate or key cannot be read or used.
@@ -462,6 +467,11 @@ public enum ErrorCode {
     public static let `forbiddenInternalTable` = "FORBIDDEN_INTERNAL_TABLE"
     /// The contacted node runs an older version, which does not know the request.
     public static let `unknownMethod` = "UNKNOWN_METHOD"
+    /// The device's token was revoked or replaced, has expired, or does not match the contacted
+    /// cluster. Local reads still work.
+    public static let `forbiddenToken` = "FORBIDDEN_TOKEN"
+    /// The device's token does not allow this call or statement.
+    public static let `forbiddenRights` = "FORBIDDEN_RIGHTS"
     /// The peer has a different secret.
     public static let `forbiddenSecret` = "FORBIDDEN_SECRET"
     /// The backup store rejected the credentials or denied access.

@@ -67,6 +67,28 @@ public enum Consistency: String, Sendable, Hashable, CaseIterable {
     }
 }
 
+/// What a device may do with its token.
+public enum Rights: String, Sendable, Hashable, CaseIterable {
+    /// Keeps a replica of the whole database.
+    case read
+    /// Also inserts, updates and deletes rows in any of the application's tables.
+    case write
+
+    var native: QuorumliteFFI.Rights {
+        switch self {
+        case .read: .read
+        case .write: .write
+        }
+    }
+
+    init(_ native: QuorumliteFFI.Rights) {
+        self = switch native {
+        case .read: .read
+        case .write: .write
+        }
+    }
+}
+
 /// The options for opening a node. Every default is safe.
 public struct Config: Sendable, Hashable {
     /// The data directory. It is created if it does not exist.
@@ -204,6 +226,9 @@ public struct Config: Sendable, Hashable {
     /// the file may be missing or empty. If it holds other data than was imported, opening
     /// fails with `CONFIG_IMPORT_DIFFERS`.
     public var importFile: String?
+    /// A device's token from `Node.issueToken`, in place of `secret` or certificates. It needs
+    /// `join` and the learner role, and excludes `listen`.
+    public var token: String?
 
     public init(
         directory: String,
@@ -247,7 +272,8 @@ public struct Config: Sendable, Hashable {
         exclusive: Bool = false,
         acceptedSecrets: [String] = [],
         maxDatabaseBytes: UInt64? = nil,
-        importFile: String? = nil
+        importFile: String? = nil,
+        token: String? = nil
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -291,6 +317,7 @@ public struct Config: Sendable, Hashable {
         self.acceptedSecrets = acceptedSecrets
         self.maxDatabaseBytes = maxDatabaseBytes
         self.importFile = importFile
+        self.token = token
     }
 
     var native: QuorumliteFFI.Config {
@@ -336,7 +363,8 @@ public struct Config: Sendable, Hashable {
             exclusive: exclusive,
             acceptedSecrets: acceptedSecrets,
             maxDatabaseBytes: maxDatabaseBytes,
-            importFile: importFile
+            importFile: importFile,
+            token: token
         )
     }
 }
@@ -738,6 +766,27 @@ extension FeedInfo {
         webhookUrl = native.webhookUrl
         paused = native.paused
         error = native.error
+    }
+}
+
+/// A device token that was issued and not revoked. The token itself is not stored.
+public struct TokenInfo: Sendable, Hashable {
+    /// The name of the device.
+    public let name: String
+    /// What the device may do.
+    public let rights: Rights
+    /// When the token was issued, in milliseconds since 1970 by the leader's clock.
+    public let issuedAtMs: UInt64
+    /// When the token expires or has expired, in milliseconds since 1970, if ever.
+    public let expiresAtMs: UInt64?
+}
+
+extension TokenInfo {
+    init(_ native: QuorumliteFFI.TokenInfo) {
+        name = native.name
+        rights = Rights(native.rights)
+        issuedAtMs = native.issuedAtMs
+        expiresAtMs = native.expiresAtMs
     }
 }
 

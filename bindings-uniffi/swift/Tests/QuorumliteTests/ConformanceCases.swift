@@ -127,13 +127,15 @@ struct Step {
     /// Whether a `watch_next` step expects a result.
     var expectsResult = true
     var feed: FeedStep?
+    /// The name in a `token` step.
+    var device = ""
 
     var text: String { "\(verb): \(calls.map(\.sql).joined(separator: "; "))" }
 
     init(_ raw: Any, _ prefix: String) throws {
         let verbs = [
             "execute", "execute_batch", "outbox", "query", "session", "script", "transaction",
-            "watch", "watch_next", "lifecycle", "feed",
+            "token", "watch", "watch_next", "lifecycle", "feed",
         ]
         let given = (raw as? [String: Any]).map { t in verbs.filter { t[$0] != nil } } ?? []
         guard given.count == 1 else { throw FormatError("a step has one verb, not \(given)") }
@@ -171,6 +173,7 @@ struct Step {
                 case "session": results + ["params", "in_transaction"]
                 case "lifecycle": [String]()
                 case "script": ["rows_affected"]
+                case "token": ["rows"]
                 case "feed": ["rows", "tables", "snapshot"]
                 default: results + ["params"]
                 }
@@ -178,6 +181,7 @@ struct Step {
             calls = [try Step.call(table.get(verb), table.find("params"), prefix)]
             outcomes = [try Outcome(table, prefix)]
         }
+        device = prefix + "device"
         if verb == "feed" { feed = try FeedStep(table, prefix) }
         inTransaction = try table.find("in_transaction")
         error = try table.find("error").map { (raw: Any) in

@@ -10,6 +10,7 @@ final class Handles {
     private var watcher: Task<Void, Never>?
     private var consumer: Feed?
     private var position: UInt64 = 0
+    private var issued: String?
 
     init(_ node: Node) throws {
         self.node = node
@@ -34,6 +35,39 @@ final class Handles {
         let rows = try await results.pop()
         XCTAssertEqual(rows != nil, step.expectsResult, step.text)
         return rows ?? Rows(columns: [], values: [])
+    }
+
+    /// Runs a `token` step on the member at `address`.
+    func token(_ step: Step, _ address: String) async throws -> Rows {
+        var rows: [[Value]] = []
+        switch step.calls[0].sql {
+        case "issue_read":
+            issued = try await node.issueToken(step.device)
+        case "issue_write":
+            issued = try await node.issueToken(step.device, rights: .write, expires: 30 * 86_400)
+        case "revoke":
+            try await node.revokeToken(step.device)
+        case "list":
+            for info in try await node.tokens() where info.name == step.device {
+                let lifetime = info.expiresAtMs.map { Value.integer(Int64($0 - info.issuedAtMs)) }
+                rows.append([.text(info.rights.rawValue), lifetime ?? Value.null])
+            }
+        case "write":
+            let path = NSTemporaryDirectory() + UUID().uuidString
+            defer { try? FileManager.default.removeItem(atPath: path) }
+            let device = try await Quorumlite.open(
+                Config(directory: path, join: [address], role: .learner, token: issued))
+            do {
+                try await device.execute("DELETE FROM " + step.device)
+            } catch {
+                try await device.shutdown()
+                throw error
+            }
+            try await device.shutdown()
+        default:
+            throw FormatError("unknown token action \(step.text)")
+        }
+        return Rows(columns: [], values: rows)
     }
 
     /// Runs a `feed` step.

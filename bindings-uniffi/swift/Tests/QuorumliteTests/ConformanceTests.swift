@@ -128,6 +128,9 @@ final class ConformanceTests: NodeTestCase {
                 results = [(rows, nil, nil)]
             case "watch", "watch_next":
                 results = [(try await handles.watch(step), nil, nil)]
+            case "token":
+                guard let address = try node.status().address else { return nil }
+                results = [(try await handles.token(step, address), nil, nil)]
             case "feed":
                 results = [(try await handles.feed(XCTUnwrap(step.feed)), nil, nil)]
             case "outbox":

@@ -137,7 +137,7 @@ pub(super) fn begin(
 
     let (database, mut writer) = Database::open(path)?;
     writer.set_owner(directory_id)?;
-    writer.release_all_locks()?;
+    writer.clear_locks_and_tokens()?;
     let applied = writer.applied();
     drop(writer);
     database.barrier()?;

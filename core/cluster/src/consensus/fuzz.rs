@@ -73,6 +73,11 @@ fn batch(random: &mut Random) -> proto::CommandBatch {
                 seed: number(random),
                 statements: (0..random.below(3)).map(|_| statement(random)).collect(),
                 steps: (0..random.below(3)).map(|_| step(random)).collect(),
+                device: (random.below(3) == 0).then(|| proto::Device {
+                    id: number(random),
+                    name: "till".to_owned(),
+                    key_hash: vec![7; 32],
+                }),
                 locked: (random.below(3) == 0).then(|| proto::Locked {
                     base: number(random),
                     chunk: random.bytes(8).into(),

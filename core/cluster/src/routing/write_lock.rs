@@ -46,10 +46,10 @@ pub struct WriteGuard {
 }
 
 impl Writes {
-    /// False while a member runs a build without the write lock.
+    /// False while a member runs a build without the write lock, and on a device with a token.
     pub fn has_write_lock(&self) -> bool {
         let active = self.consensus.database().feature_version().load(Ordering::Acquire);
-        active >= WRITE_LOCK_FEATURE_VERSION
+        active >= WRITE_LOCK_FEATURE_VERSION && self.replica.identity.token().is_none()
     }
 
     /// Whether a transaction is known to hold the write lock.

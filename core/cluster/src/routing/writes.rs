@@ -107,6 +107,19 @@ impl Writes {
         Ok(results)
     }
 
+    /// Executes a pseudo-pragma that changes no user data, and that [`Writes::commit`] refuses.
+    pub(crate) async fn execute_privileged(
+        &self,
+        statement: Statement,
+        deadline: Instant,
+    ) -> Result<Vec<ExecuteResult>> {
+        self.replica.check_not_claimed()?;
+        let (bytes, request_id) = (statement.size(), self.request_ids.begin());
+        let write =
+            Write { request_id, statements: &[statement].into(), steps: &[], key: None, bytes };
+        self.within(deadline.into(), false, |round| boxed(self.attempt(&write, round))).await
+    }
+
     /// Waits for this node's earlier transactions, for a write that is not a command.
     ///
     /// # Errors

@@ -5,6 +5,7 @@ import { BackupsPage } from "./backups/BackupsPage";
 import { ChangesPage } from "./changes/ChangesPage";
 import { ClusterPage } from "./cluster/ClusterPage";
 import { DataPage } from "./data/DataPage";
+import { DevicesPage } from "./devices/DevicesPage";
 import { useAction } from "./hooks";
 import { NodeContext, usePolling } from "./node";
 import { QueryPage } from "./query/QueryPage";
@@ -19,6 +20,7 @@ const PAGES = [
   { id: "query", title: "Query", View: QueryPage, permissions: ["query", "execute"] },
   { id: "changes", title: "Changes", View: ChangesPage, permissions: ["status"] },
   { id: "backups", title: "Backups", View: BackupsPage, permissions: ["status", "backup", "load"] },
+  { id: "devices", title: "Devices", View: DevicesPage, permissions: ["all"] },
 ] as const;
 
 export function App() {

@@ -24,6 +24,22 @@ scenario("tails a feed without acknowledging it", "admin", async (tab) => {
   await tab.sees("No feeds");
 });
 
+scenario("issues and revokes a device token", "admin", async (tab) => {
+  await tab.open("devices");
+  await tab.button("New token").click();
+  await tab.labelled("Device name").fill("till-7");
+  await tab.labelled("Rights").selectOption("write");
+  await tab.button("Issue").click();
+  await tab.sees("Copy the token now");
+  assert.match(await tab.page.getByRole("textbox").inputValue(), /^qlt1_/);
+  await tab.confirm("Close");
+  await tab.sees("write", tab.row("till-7"));
+  await tab.review("devices");
+  await tab.button("Revoke").click();
+  await tab.confirm("Revoke");
+  await tab.sees("No tokens");
+});
+
 scenario("downloads and restores a backup", "admin", async (tab) => {
   async function restore(name: string, buffer: Buffer) {
     await tab

@@ -32,6 +32,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
     ("all", &["POST /api/members/{id}/promote", "POST /api/members/{id}/demote"]),
     ("all", &["PUT /api/webhooks/{name}", "DELETE /api/webhooks/{name}"]),
     ("all", &["POST /api/webhooks/{name}/resume"]),
+    ("all", &["GET /api/tokens", "POST /api/tokens/{name}", "DELETE /api/tokens/{name}"]),
 ];
 
 fn expected() -> impl Iterator<Item = (&'static str, &'static str)> {

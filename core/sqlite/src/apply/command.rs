@@ -6,14 +6,16 @@ use std::sync::Arc;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
+use quorumlite_base::token::Device;
 use rusqlite::Connection;
 
 use crate::apply::locked::Locked;
 use crate::apply::repair::Repairs;
 use crate::apply::step::Step;
+use crate::exec::cursor::StatementOutcome;
 use crate::exec::execute::reset_connection_state;
 use crate::exec::plain_dml::is_plain_dml;
-use crate::exec::{compile, directives, execute, foreign_keys, leases};
+use crate::exec::{compile, directives, execute, foreign_keys, leases, tokens};
 use crate::feeds::capture::Capture;
 use crate::feeds::store::Origin;
 use crate::policy::analyze;
@@ -50,6 +52,8 @@ pub struct Command {
     pub outbox: Option<Box<OutboxPosition>>,
     /// Present if the transaction holds the write lock.
     pub locked: Option<Box<Locked>>,
+    /// The device that sent the command, as authenticated by a member.
+    pub device: Option<Box<Device>>,
 }
 
 impl Command {
@@ -268,6 +272,18 @@ impl CommandRun<'_> {
         }
     }
 
+    /// Runs `statement` if it changes a lock or a token, and the sender may do that.
+    fn run_for_member(&self, statement: &Statement) -> Option<Result<StatementOutcome, Failure>> {
+        let CommandRun { conn, index, timestamp_us, command, .. } = *self;
+        if command.device.is_some() {
+            return None;
+        }
+        leases::run_claim(conn, statement, index, timestamp_us).or_else(|| {
+            (command.statements.len() == 1)
+                .then(|| tokens::run(conn, statement, index, timestamp_us))?
+        })
+    }
+
     fn run_each(&self) -> Result<CommandResult> {
         let CommandRun { conn, index, timestamp_us, command, .. } = *self;
         let mut results = Vec::with_capacity(command.statements.len());
@@ -299,7 +315,7 @@ impl CommandRun<'_> {
                 _ => Ok(()),
             }
             .and_then(|()| {
-                leases::run_claim(conn, statement, index, timestamp_us).unwrap_or_else(|| {
+                self.run_for_member(statement).unwrap_or_else(|| {
                     let run = || execute::run_reusing(conn, statement, result_left, &mut held);
                     self.capture.statement(conn, statement, self.origin(), is_alone, run)
                 })

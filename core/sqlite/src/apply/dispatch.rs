@@ -17,7 +17,7 @@ use crate::apply::writer::{Writer, connection};
 use crate::exec::directives::{Directive, directive};
 use crate::exec::feed_pragmas::{FeedPragma, is_acknowledgement};
 use crate::exec::plain_dml::is_plain_dml;
-use crate::exec::{compile, leases};
+use crate::exec::{compile, leases, tokens};
 use crate::feature_versions::FEEDS_FEATURE_VERSION;
 use crate::feeds::store::Origin;
 use crate::policy::analyze;
@@ -64,6 +64,12 @@ impl Writer {
             }
             Lookup::Expired => return Ok(Outcome::Done(Err(dedup::expired()))),
         }
+        // Not recorded, so that the device can send the command again with a renewed token.
+        if let Some(device) = &command.device
+            && let Some(error) = tokens::refusal(conn, device, timestamp_us)?
+        {
+            return Ok(Outcome::Done(Err(error)));
+        }
         if let Some(outbox) = &command.outbox
             && let Some(answer) = outbox.answer(conn, index, command.statements.is_empty())?
         {
@@ -96,6 +102,7 @@ impl Writer {
         let conn = connection(&self.conn)?;
         self.capture.is_enabled = applied.feature_version() >= FEEDS_FEATURE_VERSION;
         let _version = context::scoped(|c| &c.feature_version, applied.feature_version());
+        let _device = context::scoped(|c| &c.from_device, command.device.is_some());
         let running = CommandRun {
             conn,
             capture: &self.capture,
@@ -225,6 +232,8 @@ impl Writer {
         match &command.locked {
             Some(locked) => applied.data_version = locked.version,
             None if leases::is_claim(&command.statements) => {
+                let changed = command.statements.iter().filter_map(tokens::parse);
+                self.changed_tokens.extend(changed.map(|(name, _)| name.to_owned()));
                 self.shared.last_claim_index.fetch_max(index, Ordering::AcqRel);
                 return Ok(());
             }

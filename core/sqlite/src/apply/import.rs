@@ -372,6 +372,7 @@ fn validate_schema(
             steps,
             key: None,
             outbox: None,
+            device: None,
             locked: None,
         };
         let kind = EntryKind::Commands { timestamp_us: 1, commands: vec![command] };

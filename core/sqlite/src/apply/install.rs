@@ -11,6 +11,7 @@ use quorumlite_base::host::memory_folder::MemoryFolder;
 
 use crate::apply::open;
 use crate::apply::writer::Writer;
+use crate::exec::tokens;
 use crate::feeds::store::states;
 use crate::policy::{analyze, schema};
 use crate::read::gate::Eviction;
@@ -197,6 +198,7 @@ impl Writer {
         self.references = schema::has_references(&conn)?;
         self.stale_statistics = analyze::read_statistics(&conn)?;
         shared.publish_feeds(states(&conn)?);
+        shared.tokens.send_replace(tokens::load_all(&conn)?);
         (self.conn, self.applied, self.dedup) = (Some(conn), applied, dedup);
         self.switches = Switches::default();
         self.capture.reconnected();

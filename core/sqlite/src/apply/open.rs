@@ -9,7 +9,7 @@ use quorumlite_base::host::memory_folder::MemoryFolder;
 use rusqlite::Connection;
 
 use crate::apply::writer::Writer;
-use crate::exec::connection;
+use crate::exec::{connection, tokens};
 use crate::feature_versions::FeatureVersions;
 use crate::feeds::capture::Capture;
 use crate::feeds::store::{has_feeds, states};
@@ -62,11 +62,13 @@ impl Database {
         shared.watch_checksums();
         shared.readers.require_files(shared.names.clone());
         shared.publish_feeds(states(&conn)?);
+        shared.tokens.send_replace(tokens::load_all(&conn)?);
         let mut writer = Writer {
             shared: shared.clone(),
             conn: Some(conn),
             dedup,
             capture,
+            changed_tokens: Vec::new(),
             applied,
             stale_statistics,
             new_statistics: false,

@@ -135,7 +135,8 @@ impl CommandRun<'_> {
             }
             if let Err(error) = &now
                 && !fails
-                && (error.code() == "SQL_TOO_LONG" || is_acknowledgement(statement))
+                && (matches!(error.code(), "SQL_TOO_LONG" | "FORBIDDEN_RIGHTS")
+                    || is_acknowledgement(statement))
             {
                 // Trying again would not help.
                 return Ok(Err(error.clone()));

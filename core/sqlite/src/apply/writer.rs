@@ -11,6 +11,7 @@ use crate::apply::command::{Outcome, Verdict};
 use crate::apply::entry::{Entry, EntryKind};
 use crate::apply::locked;
 use crate::apply::pause::PauseState;
+use crate::exec::tokens;
 use crate::feature_versions;
 use crate::feature_versions::FeatureVersions;
 use crate::feeds::capture::Capture;
@@ -41,6 +42,8 @@ pub struct Writer {
     pub(crate) conn: Option<Connection>,
     pub(crate) dedup: DedupTable,
     pub(crate) capture: Capture,
+    /// The names of the tokens that may have changed since the last commit.
+    pub(crate) changed_tokens: Vec<String>,
     pub applied: Applied,
     /// Cached statistics or full-text options may differ from the file, so the next command reloads
     /// the schema.
@@ -135,9 +138,11 @@ impl Writer {
         Ok(())
     }
 
-    /// Releases another cluster's locks before a new cluster starts from this database.
-    pub fn release_all_locks(&mut self) -> Result<()> {
+    /// Releases another cluster's locks before a new cluster starts from this database. Also
+    /// revokes its tokens, as some may have been revoked after the backup.
+    pub fn clear_locks_and_tokens(&mut self) -> Result<()> {
         let _write = self.shared.write_lock.lock();
+        tokens::revoke_all(connection(&self.conn)?)?;
         crate::exec::leases::release_all(connection(&self.conn)?)
     }
 
@@ -509,6 +514,10 @@ impl Writer {
         let carried = self.dedup.store(conn, &applied)?;
         applied.store(&self.applied, carried, conn)?;
         let feeds = self.capture.feeds(conn)?;
+        let mut changed_tokens = Vec::new();
+        while let Some(name) = self.changed_tokens.pop() {
+            changed_tokens.push((tokens::load(conn, &name)?, name));
+        }
         disk_full::take()?;
         // Check this first: an entry committed meanwhile may void this one.
         if !is_committed() {
@@ -539,6 +548,12 @@ impl Writer {
             simulator.after_commit();
         }
         self.shared.publish_feeds(feeds);
+        for (token, name) in changed_tokens {
+            self.shared.tokens.send_modify(|all| match token {
+                Some(token) => _ = all.insert(name, token),
+                None => _ = all.remove(&name),
+            });
+        }
         self.shared.publish_applied(&self.applied);
         Ok(Attempt::Committed(results))
     }

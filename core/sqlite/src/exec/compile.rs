@@ -12,9 +12,9 @@ use crate::policy::table_access::TableRecorder;
 use crate::runtime::budget::Budget;
 use crate::runtime::context::Tables;
 use crate::runtime::error::Failure;
-use crate::runtime::internal::reload_schema;
+use crate::runtime::internal::{INTERNAL_MARK, reload_schema};
 use crate::runtime::memory::MemoryLimit;
-use crate::runtime::{budget, error, internal};
+use crate::runtime::{budget, context, error, internal};
 use crate::sql;
 use crate::sql::{first_keyword, only_statement, trim};
 
@@ -31,6 +31,9 @@ pub(crate) fn compile<'conn>(
     // The statement cache trims trailing Unicode whitespace, which in SQL is part of a name.
     let ended = sql::ends_with_unicode_space(sql).then(|| format!("{sql};"));
     let sql = ended.as_deref().unwrap_or(sql);
+    // A cached statement is not authorized again, so devices must not share those of members.
+    let marked = context::is_from_device().then(|| format!("{INTERNAL_MARK}/* device */{sql}"));
+    let sql = marked.as_deref().unwrap_or(sql);
     let attempt = || {
         let _free = Budget::suspend();
         let memory_limit = MemoryLimit::compiling();

@@ -116,7 +116,9 @@ fn run_pseudo_pragma(
         let done = directive.apply(conn).map_err(Failure::Node);
         return Some(done.map(|()| StatementOutcome::default()));
     }
-    if let Some(request) = settings::request(statement) {
+    if let Some(request) = settings::request(statement)
+        && !context::is_from_device()
+    {
         let rows = request
             .map_err(Failure::Statement)
             .and_then(|request| settings::run_in_write(conn, request));

@@ -166,11 +166,12 @@ pub fn guard(name: &str, token: u64) -> String {
     format!("{GUARD}'{token} {}'", name.replace('\'', "''"))
 }
 
-/// Whether `statements` is one statement of a [`Claim`] or one acknowledgement of a feed, and so
-/// writes no user data.
+/// Whether `statements` is one statement of a [`Claim`], one acknowledgement of a feed or one change
+/// of a token, and so writes no user data.
 pub fn is_claim(statements: &[Statement]) -> bool {
     matches!(statements, [only] if [TAKE, RENEW, RELEASE].contains(&&*only.sql)
-        || is_acknowledgement(only))
+        || is_acknowledgement(only)
+        || super::tokens::parse(only).is_some())
 }
 
 /// Whether `statement` is a lock pseudo-pragma.

@@ -23,4 +23,5 @@ pub(crate) mod recorded_calls;
 pub(crate) mod rowids;
 pub(crate) mod stale_caches;
 pub(crate) mod text_checks;
+pub mod tokens;
 pub(crate) mod with_callbacks;

@@ -119,6 +119,7 @@ impl Capture {
     ) -> Result<StatementOutcome, Failure> {
         if self.is_enabled
             && let Some(pragma) = FeedPragma::parse(statement)
+            && !crate::runtime::context::is_from_device()
         {
             let is_acknowledgement = matches!(pragma, FeedPragma::Acknowledge(_));
             // The hook can only change between commands.

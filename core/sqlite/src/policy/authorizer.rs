@@ -12,7 +12,8 @@ use rusqlite::{Connection, ffi};
 use crate::functions::{nested, percentile, vectors};
 use crate::policy::compile_cost::CompileCost;
 use crate::policy::refusals::{
-    Denial, attach_denial, internal_table_denial, temp, transaction_control_denial, write_denial,
+    Denial, attach_denial, device_denial, internal_table_denial, temp, transaction_control_denial,
+    write_denial,
 };
 use crate::policy::request::{Request, Role};
 use crate::policy::{catalog, pragmas, table_access};
@@ -204,6 +205,9 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
     if role == Role::Writer && context::has_added_modules() {
         shadow_table(stage, request)?;
     }
+    if context::is_from_device() && !device_may(stage, request) {
+        return Err(device_denial());
+    }
     match request.code {
         ffi::SQLITE_SELECT | ffi::SQLITE_RECURSIVE => Ok(()),
         ffi::SQLITE_TRANSACTION | ffi::SQLITE_SAVEPOINT => Err(transaction_control_denial()),
@@ -279,6 +283,27 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
             "FORBIDDEN_STATEMENT",
             "the statement does something that this version does not know how to replicate".into(),
         )),
+    }
+}
+
+/// What a device may do, subject to the general rules. This must include all that a virtual table
+/// compiles when it connects, because only some nodes have connected it already.
+fn device_may(stage: Stage, request: &Request<'_>) -> bool {
+    let first = &*request.first;
+    match request.code {
+        // Some forms of ALTER TABLE have no action of their own.
+        _ if statement_is(StatementKind::Alter) => false,
+        ffi::SQLITE_SELECT | ffi::SQLITE_RECURSIVE | ffi::SQLITE_READ | ffi::SQLITE_FUNCTION => {
+            true
+        }
+        ffi::SQLITE_INSERT | ffi::SQLITE_UPDATE | ffi::SQLITE_DELETE => {
+            !is_one_of(first, &["quorumlite_migrations", "sqlite_sequence"])
+        }
+        ffi::SQLITE_PRAGMA => {
+            first.eq_ignore_ascii_case("defer_foreign_keys")
+                || pragmas::allowed(Role::Reader, stage, first, request.second.is_some())
+        }
+        _ => false,
     }
 }
 

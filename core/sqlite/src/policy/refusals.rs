@@ -34,6 +34,15 @@ pub(crate) fn write_denial() -> Denial {
     )
 }
 
+pub(crate) fn device_denial() -> Denial {
+    Denial(
+        "FORBIDDEN_RIGHTS",
+        "a device token only allows changes to the rows of the application's tables: use a member \
+         of the cluster for the schema, settings, locks and feeds"
+            .into(),
+    )
+}
+
 /// The refusal of VACUUM in a command, which is always applied in a transaction.
 pub(crate) fn vacuum() -> Error {
     sqlite_error("cannot VACUUM from within a transaction")

@@ -65,6 +65,8 @@ statement_context! {
     command: Cell<Option<CommandState>> = Cell::new(None),
     /// The feature version that governs a write. Reads have every feature of the build.
     feature_version: Cell<u32> = Cell::new(u32::MAX),
+    /// The command comes from a holder of a device token.
+    from_device: Cell<bool> = Cell::new(false),
     counters: Cell<Option<ChangeCounters>> = Cell::new(None),
     callbacks: Owned<Rc<CallbackScope>> = empty(),
     /// Temporary files are created next to this connection's database.
@@ -142,6 +144,12 @@ pub(crate) fn with<T>(f: impl FnOnce(&StatementContext) -> T) -> T {
 /// Whether the statement has FTS4, sqlite-vec and the percentile functions, and the rules for them.
 pub(crate) fn has_added_modules() -> bool {
     with(|c| c.feature_version.get()) >= COMPATIBILITY_FEATURE_VERSION
+}
+
+/// Whether the statement is a device's. Pseudo-pragmas that change replicated state must then be
+/// left to SQLite, whose authorizer refuses them.
+pub(crate) fn is_from_device() -> bool {
+    with(|c| c.from_device.get())
 }
 
 /// Sets a field until the returned guard is dropped.

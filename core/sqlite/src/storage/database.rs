@@ -15,6 +15,7 @@ use quorumlite_base::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::exec::preflight::Preflight;
+use crate::exec::tokens::StoredTokens;
 use crate::feeds::FeedState;
 use crate::read::readers;
 use crate::read::readers::Readers;
@@ -65,6 +66,7 @@ pub(crate) struct Shared {
     applied: Mutex<Applied>,
     pub digests: Digests,
     feeds: watch::Sender<Vec<FeedState>>,
+    pub tokens: watch::Sender<StoredTokens>,
     durable: Mutex<Option<Position>>,
     /// Held during a write transaction, or to exclude one.
     pub write_lock: Mutex<()>,
@@ -158,6 +160,11 @@ impl Database {
     /// All feeds, by name. A change is published before the applied index that includes it.
     pub fn watch_feeds(&self) -> watch::Receiver<Vec<FeedState>> {
         self.shared.feeds.subscribe()
+    }
+
+    /// All device tokens. A change is published before the applied index that includes it.
+    pub fn watch_tokens(&self) -> watch::Receiver<StoredTokens> {
+        self.shared.tokens.subscribe()
     }
 
     /// The applied [`Applied::data_version`].
@@ -382,6 +389,7 @@ impl Shared {
             applied: Mutex::new(applied.clone()),
             digests: Digests::new(applied),
             feeds: watch::Sender::default(),
+            tokens: watch::Sender::default(),
             durable: Mutex::new(None),
             write_lock: Mutex::new(()),
             checkpointer: Mutex::new(checkpointer),

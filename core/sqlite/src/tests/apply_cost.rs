@@ -164,6 +164,7 @@ fn run_ours(r: &mut Replica, load: &Workload, numbers: &mut impl Iterator<Item =
                             steps: Vec::new(),
                             key: None,
                             outbox: None,
+                            device: None,
                             locked: None,
                         }
                     })

@@ -153,6 +153,7 @@ pub(super) fn command(client: u128, sequence: u64, acked_below: u64, sql: &[&str
         steps: Vec::new(),
         key: None,
         outbox: None,
+        device: None,
         locked: None,
     }
 }

@@ -9,6 +9,7 @@ use quorumlite_base::error::Result;
 use quorumlite_base::events::{Event, EventKind};
 use quorumlite_base::status::{FeedInfo, Member, Status};
 use quorumlite_base::sync::Mutex;
+use quorumlite_base::token::TokenInfo;
 use quorumlite_cluster::archive::StoredBackup;
 
 use super::{Records, to_micros, unexpected};
@@ -28,6 +29,10 @@ impl Record for Member {
 
 impl Record for FeedInfo {
     type Wire = generated::FeedInfo;
+}
+
+impl Record for TokenInfo {
+    type Wire = generated::TokenInfo;
 }
 
 impl Records {

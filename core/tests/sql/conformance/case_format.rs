@@ -43,6 +43,7 @@ struct RawStep {
     lifecycle: Option<String>,
     watch_next: Option<bool>,
     feed: Option<FeedAction>,
+    token: Option<TokenAction>,
     tables: Option<Vec<String>>,
     snapshot: Option<bool>,
     in_transaction: Option<bool>,
@@ -53,6 +54,17 @@ struct RawStep {
     last_insert_rowid: Option<i64>,
     results: Option<Vec<RawOutcome>>,
     error: Option<ExpectedError>,
+}
+
+/// The value of the verb `token`.
+#[derive(Deserialize, Debug, Clone, Copy)]
+#[serde(rename_all = "snake_case")]
+pub enum TokenAction {
+    IssueRead,
+    IssueWrite,
+    Revoke,
+    List,
+    Write,
 }
 
 /// The value of the verb `feed`.
@@ -150,6 +162,8 @@ pub enum Call {
     /// Whether a result must arrive.
     WatchNext(bool),
     Feed(FeedCall),
+    /// An action on the token of this name.
+    Token(TokenAction, String),
 }
 
 /// One call and its expected outcome.
@@ -230,6 +244,7 @@ impl Step {
             Call::Suspend(suspends) => format!("suspend: {suspends}"),
             Call::Watch(s) => format!("watch: {}", s.sql),
             Call::WatchNext(arrives) => format!("watch_next: {arrives}"),
+            Call::Token(action, _) => format!("token: {action:?}"),
             Call::Feed(call) => format!("feed: {:?}", call.action),
             Call::Outbox(list) => format!("outbox: {list:?}"),
             Call::Batch(list) => {
@@ -352,14 +367,16 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
     Ok(Step { call, outcomes, error: raw.error.clone(), in_transaction: None })
 }
 
-/// The call, if the step uses a live query or a feed, or suspends the node.
+/// The call, if the step uses a live query, a feed or a token, or suspends the node.
 fn subscription_call(raw: &RawStep, prefix: &str) -> Result<Option<Call>, String> {
     if (raw.tables.is_some() || raw.snapshot.is_some()) && raw.feed != Some(FeedAction::Create) {
         return Err("only the creation of a feed takes tables and snapshot".into());
     }
     Ok(Some(match (&raw.watch, raw.watch_next, raw.feed) {
         (None, None, None) => match raw.lifecycle.as_deref() {
-            None => return Ok(None),
+            None => {
+                return Ok(raw.token.map(|action| Call::Token(action, format!("{prefix}device"))));
+            }
             Some(action @ ("suspend" | "resume")) => Call::Suspend(action == "suspend"),
             Some(action) => return Err(format!("unknown lifecycle action {action:?}")),
         },

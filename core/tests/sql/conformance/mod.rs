@@ -88,6 +88,12 @@ async fn run_step(
         }
         Call::Watch(statement) => subscriptions.watch(node, statement, &step.outcomes[0]).await,
         Call::WatchNext(arrives) => subscriptions.watch_next(*arrives, &step.outcomes[0]).await,
+        Call::Token(..) if node.status().is_ok_and(|status| status.address.is_none()) => {
+            return Ok(());
+        }
+        Call::Token(action, name) => {
+            subscriptions.token(node, *action, name, &step.outcomes[0]).await
+        }
         Call::Feed(call) => subscriptions.feed(node, call, &step.outcomes[0]).await,
     };
     if let Some(expected) = step.in_transaction

@@ -1,11 +1,11 @@
-//! The steps that use a live query or a feed. Each returns the mismatch, if there is one.
+//! The steps that use a live query, a feed or a token. Each returns the mismatch, if there is one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorumlite::{Change, Feed, Node, Result, Rows, Statement, Value, Watch};
+use quorumlite::{Change, Config, Feed, Node, Result, Rights, Role, Rows, Statement, Value, Watch};
 
-use super::case_format::{FeedAction, FeedCall, Outcome};
+use super::case_format::{FeedAction, FeedCall, Outcome, TokenAction};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const IDLE: Duration = Duration::from_millis(50);
@@ -16,6 +16,7 @@ pub struct Subscriptions {
     watch: Option<Watch>,
     consumer: Option<Feed>,
     position: u64,
+    token: String,
 }
 
 impl Subscriptions {
@@ -74,6 +75,40 @@ impl Subscriptions {
             FeedAction::Ack => self.consumer().ack(self.position).await?,
             FeedAction::AckStatement => {
                 node.execute(self.consumer().ack_statement(self.position)?.sql, ()).await?;
+            }
+        }
+        Ok(expected.rows_difference(&Rows::new(Vec::<String>::new(), rows)))
+    }
+
+    pub async fn token(
+        &mut self,
+        node: &Node,
+        action: TokenAction,
+        name: &str,
+        expected: &Outcome,
+    ) -> Result<Option<String>> {
+        let mut rows: Vec<Vec<Value>> = Vec::new();
+        match action {
+            TokenAction::IssueRead => {
+                self.token = node.issue_token(name, Rights::Read, None).await?
+            }
+            TokenAction::IssueWrite => {
+                let lifetime = Some(Duration::from_secs(30 * 86_400));
+                self.token = node.issue_token(name, Rights::Write, lifetime).await?;
+            }
+            TokenAction::Revoke => node.revoke_token(name).await?,
+            TokenAction::List => {
+                for info in node.tokens().await?.into_iter().filter(|info| info.name == name) {
+                    let lifetime = info.expires_at_ms.map(|end| (end - info.issued_at_ms) as i64);
+                    rows.push(vec![info.rights.as_str().into(), lifetime.into()]);
+                }
+            }
+            TokenAction::Write => {
+                let dir = tempfile::tempdir().expect("a directory");
+                let config = Config::new(dir.path()).role(Role::Learner).token(&self.token);
+                let device = Node::open(config.join(node.status()?.address)).await?;
+                let written = device.execute(format!("DELETE FROM {name}"), ()).await;
+                device.close().await.and(written)?;
             }
         }
         Ok(expected.rows_difference(&Rows::new(Vec::<String>::new(), rows)))

@@ -48,6 +48,7 @@ impl Proposed {
             key: command.key,
             outbox: command.outbox,
             locked: command.locked,
+            device: command.device,
             ..Default::default()
         };
         Ok(Proposed { command: decoded, rest: rest.encode_to_vec() })

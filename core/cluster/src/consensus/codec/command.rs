@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
+use quorumlite_base::token::Device;
 use quorumlite_sqlite::{
     Chunk, Command, Key, Locked, Observed, OutboxPosition, RecordedCalls, Repeats, Step, StepKind,
 };
@@ -36,12 +37,18 @@ pub(crate) fn command_of(
         steps: steps_from_proto(&command.steps, statements.len(), is_chunked)?,
         key: command.key.as_ref().map(key_from_proto).transpose()?,
         outbox: command.outbox.map(outbox_from_proto),
+        device: command.device.as_ref().map(device_from_proto).transpose()?,
         client,
         sequence: command.sequence,
         acked_below: command.acked_below,
         seed: command.seed,
         statements,
     })
+}
+
+fn device_from_proto(device: &proto::Device) -> Result<Box<Device>> {
+    let key_hash = device.key_hash[..].try_into().map_err(|_| malformed("a device"))?;
+    Ok(Box::new(Device { id: device.id, name: device.name.clone(), key_hash }))
 }
 
 fn locked_from_proto(locked: &proto::Locked) -> Box<Locked> {

@@ -41,6 +41,7 @@ impl Source {
             steps: Vec::new(),
             key: None,
             outbox: None,
+            device: None,
             locked: None,
         };
         let entry = Entry {

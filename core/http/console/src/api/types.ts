@@ -110,3 +110,10 @@ export interface Backups {
     last_time_ms: number;
   }[];
 }
+
+export interface DeviceToken {
+  name: string;
+  rights: "read" | "write";
+  issued_at_ms: number;
+  expires_at_ms: number | null;
+}

@@ -114,7 +114,7 @@ public object ErrorCode {
     public const val STALE: String = "STALE"
     /** The target of a leadership transfer did not take over in time. */
     public const val TRANSFER_FAILED: String = "TRANSFER_FAILED"
-    /** The contacted node is starting or stopping. */
+    /** The contacted node is starting or stopping, or too far behind to check a token. */
     public const val STARTING: String = "STARTING"
     /** The node cannot start. */
     public const val START_FAILED: String = "START_FAILED"
@@ -286,7 +286,7 @@ public object ErrorCode {
     public const val BUSY_IMAGE: String = "BUSY_IMAGE"
     /** A write or a forwarded result exceeds the maximum message size. */
     public const val MESSAGE_TOO_LARGE: String = "MESSAGE_TOO_LARGE"
-    /** A node has reached its connection limit. */
+    /** A node has reached its connection limit, or too many processes write with one token. */
     public const val TOO_MANY_CONNECTIONS: String = "TOO_MANY_CONNECTIONS"
     /**
      * The data directory or one of its parents is a file, its path is too long for SQLite, or
@@ -399,6 +399,13 @@ public object ErrorCode {
      * server is, but has no users.
      */
     public const val CONFIG_INSECURE: String = "CONFIG_INSECURE"
+    /**
+     * A device token is malformed or does not fit the other options; or it cannot be issued
+     * with these arguments, or without TLS.
+     */
+    public const val CONFIG_TOKEN: String = "CONFIG_TOKEN"
+    /** There is no token with this name. */
+    public const val CONFIG_TOKEN_UNKNOWN: String = "CONFIG_TOKEN_UNKNOWN"
     /** The secret is empty, or a webhook credential is malformed. */
     public const val CONFIG_SECRET: String = "CONFIG_SECRET"
     /** A certificate or key cannot be read or used. */
@@ -611,6 +618,13 @@ public object ErrorCode {
     public const val FORBIDDEN_INTERNAL_TABLE: String = "FORBIDDEN_INTERNAL_TABLE"
     /** The contacted node runs an older version, which does not know the request. */
     public const val UNKNOWN_METHOD: String = "UNKNOWN_METHOD"
+    /**
+     * The device's token was revoked or replaced, has expired, or does not match the contacted
+     * cluster. Local reads still work.
+     */
+    public const val FORBIDDEN_TOKEN: String = "FORBIDDEN_TOKEN"
+    /** The device's token does not allow this call or statement. */
+    public const val FORBIDDEN_RIGHTS: String = "FORBIDDEN_RIGHTS"
     /** The peer has a different secret. */
     public const val FORBIDDEN_SECRET: String = "FORBIDDEN_SECRET"
     /** The backup store rejected the credentials or denied access. */

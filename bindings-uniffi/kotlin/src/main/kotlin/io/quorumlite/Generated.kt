@@ -43,6 +43,18 @@ internal fun Consistency.toNative() = io.quorumlite.ffi.Consistency.entries[ordi
 
 internal fun io.quorumlite.ffi.Consistency.toPublic() = Consistency.entries[ordinal]
 
+/** What a device may do with its token. */
+public enum class Rights {
+    /** Keeps a replica of the whole database. */
+    READ,
+    /** Also inserts, updates and deletes rows in any of the application's tables. */
+    WRITE,
+}
+
+internal fun Rights.toNative() = io.quorumlite.ffi.Rights.entries[ordinal]
+
+internal fun io.quorumlite.ffi.Rights.toPublic() = Rights.entries[ordinal]
+
 /** The options for opening a node. Every default is safe. */
 public data class Config(
     /** The data directory. It is created if it does not exist. */
@@ -241,12 +253,17 @@ public data class Config(
      * with `CONFIG_IMPORT_DIFFERS`.
      */
     val importFile: String? = null,
+    /**
+     * A device's token from `Node.issueToken`, in place of `secret` or certificates. It needs
+     * `join` and the learner role, and excludes `listen`.
+     */
+    val token: String? = null,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile)"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }})"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -292,6 +309,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     acceptedSecrets = acceptedSecrets.let { addresses(it, "acceptedSecrets") },
     maxDatabaseBytes = maxDatabaseBytes?.let { bytes(it, "maxDatabaseBytes") },
     importFile = importFile?.let { path(it, "importFile") },
+    token = token?.let { text(it, "token") },
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */
@@ -701,6 +719,25 @@ internal fun io.quorumlite.ffi.FeedInfo.toPublic() = FeedInfo(
     webhookUrl = webhookUrl,
     paused = paused,
     error = error,
+)
+
+/** A device token that was issued and not revoked. The token itself is not stored. */
+public data class TokenInfo(
+    /** The name of the device. */
+    val name: String,
+    /** What the device may do. */
+    val rights: Rights,
+    /** When the token was issued, in milliseconds since 1970 by the leader's clock. */
+    val issuedAtMs: Long,
+    /** When the token expires or has expired, in milliseconds since 1970, if ever. */
+    val expiresAtMs: Long?,
+)
+
+internal fun io.quorumlite.ffi.TokenInfo.toPublic() = TokenInfo(
+    name = name,
+    rights = rights.toPublic(),
+    issuedAtMs = issuedAtMs.toLong(),
+    expiresAtMs = expiresAtMs?.toLong(),
 )
 
 /** A hash of a database's schema and rows. It is equal on all nodes at the same log index. */

@@ -9,6 +9,7 @@ import java.io.InputStream
 import java.io.OutputStream
 import java.util.concurrent.atomic.AtomicBoolean
 import kotlin.time.Duration
+import kotlin.time.DurationUnit
 import kotlinx.coroutines.flow.Flow
 
 /**
@@ -504,6 +505,34 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         val checked = text(name, "name")
         val native = open()
         return Feed(name, openHandle { native.feed(checked, it) })
+    }
+
+    /**
+     * Returns a [Config.token], with which one device replicates the whole database. The cluster keeps only its
+     * hash, so it cannot be shown again. See docs/devices.md.
+     *
+     * @param name the device's name: 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is
+     *   replaced and the device keeps its outbox.
+     * @param expires the lifetime from now. By default there is no limit.
+     * @throws QuorumliteException.Config if an argument is invalid, or the node has no secret or certificates.
+     */
+    public suspend fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null): String {
+        val checked = text(name, "name")
+        val native = open()
+        return detachable { native.issueToken(checked, rights.toNative(), expires?.toDouble(DurationUnit.SECONDS)) }
+    }
+
+    /** Revokes a token and disconnects its device. Fails with `CONFIG_TOKEN_UNKNOWN` if it does not exist. */
+    public suspend fun revokeToken(name: String) {
+        val checked = text(name, "name")
+        val native = open()
+        detachable { native.revokeToken(checked) }
+    }
+
+    /** Lists the device tokens by name, including expired ones. */
+    public suspend fun tokens(): List<TokenInfo> {
+        val native = open()
+        return detachable { native.tokens().map { it.toPublic() } }
     }
 
     /**

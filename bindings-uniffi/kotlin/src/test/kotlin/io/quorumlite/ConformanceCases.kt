@@ -10,7 +10,7 @@ import org.tomlj.TomlTable
 
 private val RUNNERS = setOf("sqlite3", "python", "rust", "node", "kotlin", "swift")
 private val KINDS = setOf("Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config")
-private val VERBS = setOf("execute", "execute_batch", "outbox", "query", "session", "script", "transaction", "watch", "watch_next", "lifecycle", "feed")
+private val VERBS = setOf("execute", "execute_batch", "outbox", "query", "session", "script", "transaction", "token", "watch", "watch_next", "lifecycle", "feed")
 private val ROWS = setOf("columns", "rows")
 private val COUNTS = setOf("rows_affected", "last_insert_rowid")
 
@@ -56,6 +56,7 @@ internal class Step(
     /** Whether a `watch_next` step expects a result. */
     val expectsResult: Boolean = true,
     val feed: FeedStep? = null,
+    val prefix: String = "",
 ) {
     constructor(verb: String, setup: Call) : this(verb, listOf(setup), listOf(Expected()), null)
 
@@ -138,6 +139,7 @@ private fun step(raw: TomlTable, prefix: String): Step {
                 "session" -> ROWS + "params" + "in_transaction"
                 "lifecycle" -> emptySet()
                 "script" -> setOf("rows_affected")
+                "token" -> setOf("rows")
                 "feed" -> setOf("rows", "tables", "snapshot")
                 else -> ROWS + "params"
             }
@@ -157,7 +159,7 @@ private fun step(raw: TomlTable, prefix: String): Step {
     val expectsResult = raw.getBoolean("watch_next") != false
     val tables = raw.getArray("tables")?.items()?.map { (it as String).replace("{p}", prefix) }
     val feed = raw.getString("feed")?.let { FeedStep(it, "${prefix}feed", tables, raw.getBoolean("snapshot") == true) }
-    return Step(verb, calls, expected, error, raw.getBoolean("in_transaction"), block, expectsResult, feed)
+    return Step(verb, calls, expected, error, raw.getBoolean("in_transaction"), block, expectsResult, feed, prefix)
 }
 
 private fun block(raw: TomlArray, prefix: String): List<Any> =

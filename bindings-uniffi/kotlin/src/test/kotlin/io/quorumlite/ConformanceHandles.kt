@@ -1,5 +1,7 @@
 package io.quorumlite
 
+import java.nio.file.Files
+import kotlin.time.Duration.Companion.days
 import kotlin.time.Duration.Companion.milliseconds
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Dispatchers
@@ -17,6 +19,7 @@ internal class Handles(private val node: Node) : AutoCloseable {
     private var results: ReceiveChannel<Rows>? = null
     private var consumer: Feed? = null
     private var position = 0L
+    private var issued: String? = null
 
     /** Runs a `watch` or `watch_next` step. */
     suspend fun watch(step: Step): Rows {
@@ -28,6 +31,34 @@ internal class Handles(private val node: Node) : AutoCloseable {
         if (step.expectsResult) return channel.receive()
         assertNull(withTimeoutOrNull(IDLE) { channel.receive() })
         return Rows(emptyList(), emptyList())
+    }
+
+    /** Runs a `token` step on the member at [address]. */
+    suspend fun token(step: Step, address: String): Rows {
+        val name = "${step.prefix}device"
+        val rows = ArrayList<List<Any?>>()
+        when (val action = step.calls.single().sql) {
+            "issue_read" -> issued = node.issueToken(name)
+            "issue_write" -> issued = node.issueToken(name, Rights.WRITE, 30.days)
+            "revoke" -> node.revokeToken(name)
+            "list" ->
+                node.tokens().filter { it.name == name }.forEach {
+                    rows.add(listOf(it.rights.name.lowercase(), it.expiresAtMs?.minus(it.issuedAtMs)))
+                }
+            "write" -> {
+                val dir = Files.createTempDirectory("quorumlite")
+                var device: Node? = null
+                try {
+                    device = Quorumlite.open(Config(dir).copy(role = Role.LEARNER, join = listOf(address), token = issued))
+                    device.execute("DELETE FROM $name")
+                } finally {
+                    device?.shutdown()
+                    dir.toFile().deleteRecursively()
+                }
+            }
+            else -> error("unknown token action $action")
+        }
+        return Rows(emptyList(), rows.map { Row(emptyList(), it) })
     }
 
     /** Runs a `feed` step. */

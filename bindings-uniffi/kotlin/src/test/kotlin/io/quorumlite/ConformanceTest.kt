@@ -142,6 +142,10 @@ private suspend fun callDifference(node: Node, handles: Handles, step: Step, lev
                     listOf(ExecuteResult(0, 0, 0, rows))
                 }
                 "watch", "watch_next" -> listOf(ExecuteResult(0, 0, 0, handles.watch(step)))
+                "token" -> {
+                    val address = node.status().address ?: return null
+                    listOf(ExecuteResult(0, 0, 0, handles.token(step, address)))
+                }
                 "feed" -> listOf(ExecuteResult(0, 0, 0, handles.feed(checkNotNull(step.feed))))
                 else -> listOf(single(node, step.verb, step.calls.single(), level))
             }

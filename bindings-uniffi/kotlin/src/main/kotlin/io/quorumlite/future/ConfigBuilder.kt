@@ -293,4 +293,11 @@ public class ConfigBuilder(dir: String) {
      */
     public fun importFile(value: String): ConfigBuilder =
         apply { config = config.copy(importFile = value) }
+
+    /**
+     * A device's token from `Node.issueToken`, in place of `secret` or certificates. It needs
+     * `join` and the learner role, and excludes `listen`.
+     */
+    public fun token(value: String): ConfigBuilder =
+        apply { config = config.copy(token = value) }
 }

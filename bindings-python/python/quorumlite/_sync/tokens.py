@@ -1,0 +1,49 @@
+# @generated from _async/tokens.py by scripts/generate_sync.py.
+"""The methods of a node that manage device tokens."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from .. import _quorumlite
+from .._generated import Rights, TokenInfo, make_token_info
+from .._handle import Handle
+from .._quorumlite import NativeNode
+
+
+class TokenMethods(Handle[NativeNode]):
+    """The methods of ``Node`` for device tokens. See docs/devices.md."""
+
+    __slots__ = ()
+
+    def issue_token(
+        self, name: str, rights: Rights = "read", expires: float | timedelta | None = None
+    ) -> str:
+        """Return a ``token`` for ``open``, with which one device replicates the whole database.
+
+        The cluster keeps only its hash, so it cannot be shown again.
+
+        Args:
+            name: The device's name: 1 to 64 characters from ``a-z A-Z 0-9 . _ -``. If it exists,
+                its token is replaced and the device keeps its outbox.
+            rights: ``"write"`` also lets the device change rows in any table.
+            expires: The lifetime from now, in seconds. By default there is no limit.
+
+        Raises:
+            ConfigError: An argument is invalid, or the node has no secret or certificates
+                (``CONFIG_TOKEN``).
+        """
+        seconds = expires.total_seconds() if isinstance(expires, timedelta) else expires
+        return _quorumlite.issue_token(self._native, name, rights, seconds).wait()
+
+    def revoke_token(self, name: str) -> None:
+        """Revoke a token and disconnect its device, which keeps the data that it has.
+
+        Raises:
+            ConfigError: There is no such token (``CONFIG_TOKEN_UNKNOWN``).
+        """
+        _quorumlite.revoke_token(self._native, name).wait()
+
+    def tokens(self) -> list[TokenInfo]:
+        """List the tokens by name, including expired ones, at the node's consistency level."""
+        return [*map(make_token_info, _quorumlite.list_tokens(self._native).wait())]

@@ -1,0 +1,85 @@
+//! `quorumlite tokens`: lists, issues and revokes device tokens.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use jiff::Timestamp;
+use quorumlite::{Rights, TokenInfo};
+use serde_json::json;
+
+use crate::connect::NodeConnection;
+use crate::duration::seconds;
+use crate::failure::Failure;
+use crate::generated;
+use crate::node_options::NodeOptions;
+use crate::output::Output;
+use crate::run::require_database;
+
+#[derive(Debug, Args)]
+pub struct TokensArgs {
+    /// The data directory of a member.
+    dir: PathBuf,
+    #[command(subcommand)]
+    action: Option<Action>,
+    #[command(flatten)]
+    node: NodeOptions,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Print a new token, which replaces any earlier one of this name. It cannot be shown again.
+    Issue {
+        /// The device's name.
+        name: String,
+        /// `read` or `write`. Either lets the device copy the whole database.
+        #[arg(long, default_value = "read")]
+        rights: Rights,
+        /// The token's lifetime. By default it does not expire.
+        #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+        expires: Option<Duration>,
+    },
+    /// Revoke a token and disconnect its device.
+    Revoke {
+        /// The device's name.
+        name: String,
+    },
+}
+
+/// Prints the token that was issued, and otherwise lists the tokens.
+pub fn tokens(args: TokensArgs, json: bool) -> Result<(), Failure> {
+    let TokensArgs { dir, action, node } = args;
+    require_database(&dir)?;
+    let (connection, mut out) = (NodeConnection::new(&dir, &node)?, Output::standard());
+    if let Some(Action::Issue { name, rights, expires }) = action {
+        let token = connection
+            .once(async move |node| Ok(node.issue_token(&name, rights, expires).await?))?;
+        writeln!(out, "{}", if json { json!({ "token": token }).to_string() } else { token })?;
+        return Ok(out.flush()?);
+    }
+    let tokens = connection.once(async move |node| {
+        if let Some(Action::Revoke { name }) = action {
+            node.revoke_token(&name).await?;
+        }
+        Ok(node.tokens().await?)
+    })?;
+    if json {
+        let tokens: Vec<_> = tokens.into_iter().map(generated::TokenInfo::from).collect();
+        writeln!(out, "{}", json!(tokens))?;
+    } else {
+        tokens.iter().try_for_each(|token| write_token(token, &mut out))?;
+    }
+    Ok(out.flush()?)
+}
+
+fn write_token(token: &TokenInfo, out: &mut dyn Write) -> io::Result<()> {
+    let time =
+        |ms: u64| Timestamp::from_second((ms / 1000).cast_signed()).map_err(io::Error::other);
+    write!(out, "{} ({}): issued {}, ", token.name, token.rights, time(token.issued_at_ms)?)?;
+    match token.expires_at_ms.map(time).transpose()? {
+        None => writeln!(out, "does not expire"),
+        Some(end) if end <= Timestamp::now() => writeln!(out, "expired {end}"),
+        Some(end) => writeln!(out, "expires {end}"),
+    }
+}

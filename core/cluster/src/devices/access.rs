@@ -1,0 +1,138 @@
+//! [`DeviceAccess`]: checks the tokens of the devices that dial this member, for as long as they stay.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::sync::Mutex;
+use quorumlite_base::token::{Device, Rights};
+use quorumlite_sqlite::tokens::{self, StoredToken};
+use quorumlite_transport::{Credential, Local};
+use tokio::sync::oneshot;
+
+use super::authorize::authorize;
+use crate::replica::Replica;
+
+/// A further connection with the same token closes the oldest, which a network change may have left.
+const MAX_CONNECTIONS: usize = 8;
+/// The client IDs that a device may use in one [`CLIENT_WINDOW`]. Each takes a place in the
+/// deduplication table, from which a flood would evict other clients while they retry.
+const MAX_CLIENTS: usize = 128;
+const CLIENT_WINDOW: Duration = Duration::from_secs(60);
+/// Expiry is checked at least this often, because the wall clock may jump.
+const EXPIRY_CHECK: Duration = Duration::from_secs(60);
+
+pub(crate) struct DeviceAccess {
+    replica: Arc<Replica>,
+    /// By device ID, oldest first. Dropping a sender closes its connection.
+    connections: Mutex<BTreeMap<u64, Vec<oneshot::Sender<()>>>>,
+    clients: Mutex<RecentClients>,
+}
+
+struct RecentClients {
+    since: Instant,
+    by_device: BTreeMap<u64, BTreeSet<u128>>,
+}
+
+impl DeviceAccess {
+    pub(crate) fn new(replica: &Arc<Replica>) -> Arc<DeviceAccess> {
+        let clients = Mutex::new(RecentClients { since: env::now(), by_device: BTreeMap::new() });
+        Arc::new(DeviceAccess { replica: replica.clone(), connections: Mutex::default(), clients })
+    }
+
+    /// # Errors
+    /// `FORBIDDEN_TOKEN`, or `Unavailable` if this member cannot know the token yet.
+    pub(crate) fn authenticate(&self, credential: &Credential) -> Result<Device> {
+        if self.replica.identity.cluster_id().is_some_and(|id| credential.cluster_id != id) {
+            let message = "the token is for another cluster: check the addresses in join";
+            return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_TOKEN", message));
+        }
+        // A restarted member may also have yet to replay a revocation.
+        if self.replica.consensus.database().applied_index() < credential.index
+            || self.replica.is_behind()
+        {
+            let message = "the member is too far behind to check the token; try again";
+            return Err(Error::new(ErrorKind::Unavailable, "STARTING", message));
+        }
+        let (name, key_hash) = (credential.name.clone(), credential.key_hash());
+        Ok(Device { id: self.token(&name, &key_hash)?.device_id, name, key_hash })
+    }
+
+    /// # Errors
+    /// `FORBIDDEN_TOKEN` if the token is no longer valid.
+    pub(crate) fn rights(&self, device: &Device) -> Result<Rights> {
+        Ok(self.token(&device.name, &device.key_hash)?.rights())
+    }
+
+    /// Returns the body to handle in place of `body`, if `device` may make this request now.
+    pub(crate) fn authorize(&self, device: &Device, method: u32, body: Bytes) -> Result<Bytes> {
+        let rights = self.rights(device)?;
+        authorize(device, rights, method, body, &|client| self.count_client(device, client))
+    }
+
+    /// Registers a connection. The future completes when it must close, and does not keep the node alive.
+    pub(crate) fn ended(self: &Arc<Self>, device: Device) -> impl Future<Output = ()> + use<> {
+        let (mut evicted, access) = (self.register(&device), Arc::downgrade(self));
+        let mut changes = self.replica.consensus.database().watch_tokens();
+        async move {
+            while let Some(left) = access.upgrade().and_then(|access| access.time_left(&device)) {
+                tokio::select! {
+                    _ = &mut evicted => return,
+                    changed = changes.changed() => if changed.is_err() { return },
+                    () = env::sleep(left.min(env::coalesced_delay(EXPIRY_CHECK))) => {}
+                }
+            }
+        }
+    }
+
+    fn register(&self, device: &Device) -> oneshot::Receiver<()> {
+        let mut connections = self.connections.lock();
+        connections.retain(|_, open| {
+            open.retain(|connection| !connection.is_closed());
+            !open.is_empty()
+        });
+        let (open, (connection, evicted)) =
+            (connections.entry(device.id).or_default(), oneshot::channel());
+        if open.len() == MAX_CONNECTIONS {
+            open.remove(0);
+        }
+        open.push(connection);
+        evicted
+    }
+
+    fn count_client(&self, device: &Device, client: u128) -> Result<()> {
+        let mut recent = self.clients.lock();
+        if env::since(recent.since) >= CLIENT_WINDOW {
+            *recent = RecentClients { since: env::now(), by_device: BTreeMap::new() };
+        }
+        let clients = recent.by_device.entry(device.id).or_default();
+        if clients.len() == MAX_CLIENTS && !clients.contains(&client) {
+            let message = format!(
+                "more than {MAX_CLIENTS} processes have written with this token in a minute; try again later"
+            );
+            return Err(Error::new(ErrorKind::Busy, "TOO_MANY_CONNECTIONS", message));
+        }
+        clients.insert(client);
+        Ok(())
+    }
+
+    /// `None` if the token is no longer valid.
+    fn time_left(&self, device: &Device) -> Option<Duration> {
+        let end = self.token(&device.name, &device.key_hash).ok()?.expires_us.unwrap_or(i64::MAX);
+        Some(Duration::from_micros(end.saturating_sub(self.now_us()).max(1).cast_unsigned()))
+    }
+
+    fn token(&self, name: &str, key_hash: &[u8]) -> Result<StoredToken> {
+        let (all, now_us) = (self.replica.consensus.database().watch_tokens(), self.now_us());
+        tokens::valid(all.borrow().get(name), key_hash, now_us).cloned()
+    }
+
+    /// The time that a command would get now.
+    fn now_us(&self) -> i64 {
+        let recorded = self.replica.consensus.database().applied().timestamp_us;
+        self.replica.consensus.clock().stamp_us(recorded).max(recorded)
+    }
+}

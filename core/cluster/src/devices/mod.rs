@@ -1,0 +1,10 @@
+//! Device tokens on a member: `tokens` issues them, `access` admits their holders, and `authorize`
+//! decides each request. SQLite's authorizer restricts the statements when they are applied.
+
+mod access;
+mod authorize;
+mod tokens;
+
+pub(crate) use access::DeviceAccess;
+pub use authorize::scoped_id;
+pub use tokens::Tokens;

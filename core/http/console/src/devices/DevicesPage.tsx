@@ -1,0 +1,142 @@
+import { useState } from "preact/hooks";
+import { get, request } from "../api/http";
+import type { DeviceToken } from "../api/types";
+import { dateTime, plural } from "../format";
+import { useLoad } from "../hooks";
+import { Badge, Card, Empty, ErrorNotice, Notice, Table } from "../ui/basics";
+import { Select } from "../ui/controls";
+import { ConfirmButton, Dialog } from "../ui/Dialog";
+
+const REFRESH_MS = 10_000;
+const path = (name: string) => `/api/tokens/${encodeURIComponent(name)}`;
+
+export function DevicesPage() {
+  const [issuing, setIssuing] = useState(false);
+  // The token is a secret, so it never goes into the URL or the browser's storage.
+  const [issued, setIssued] = useState<string>();
+  const [revocations, setRevocations] = useState(0);
+  const { data, error } = useLoad(
+    (signal) => get<{ tokens: DeviceToken[] }>("/api/tokens", signal),
+    [issued, revocations],
+    REFRESH_MS,
+  );
+  const tokens = data?.tokens ?? [];
+
+  async function revoke(name: string) {
+    await request("DELETE", path(name));
+    setRevocations((count) => count + 1);
+  }
+
+  return (
+    <>
+      <ErrorNotice error={error} />
+      <Card
+        title="Device tokens"
+        actions={
+          <button class="primary" onClick={() => setIssuing(true)}>
+            New token
+          </button>
+        }
+      >
+        {tokens.length ? (
+          <Table
+            title="Device tokens"
+            headings={["Name", "State", "Rights", "Issued", "Expires", ""]}
+          >
+            {tokens.map((token) => (
+              <TokenRow key={token.name} token={token} onRevoke={() => revoke(token.name)} />
+            ))}
+          </Table>
+        ) : (
+          data && (
+            <Empty title="No tokens">
+              A token lets a device keep a replica without the cluster's secret.
+            </Empty>
+          )
+        )}
+      </Card>
+      {issuing && (
+        <NewToken existing={tokens} onIssued={setIssued} onClose={() => setIssuing(false)} />
+      )}
+      {issued && !issuing && (
+        <Dialog title="Copy the token now" onClose={() => setIssued(undefined)}>
+          <label class="labelled">
+            Token
+            <input
+              readOnly
+              autocomplete="off"
+              value={issued}
+              onFocus={(event) => event.currentTarget.select()}
+            />
+          </label>
+          <p class="muted">The cluster keeps only its hash, so it cannot be shown again.</p>
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+function TokenRow({ token, onRevoke }: { token: DeviceToken; onRevoke(): Promise<void> }) {
+  const { name, rights, issued_at_ms, expires_at_ms } = token;
+  const expired = expires_at_ms !== null && expires_at_ms <= Date.now();
+  return (
+    <tr>
+      <th scope="row">{name}</th>
+      <td>
+        <Badge tone={expired ? "warn" : "good"}>{expired ? "Expired" : "Valid"}</Badge>
+      </td>
+      <td data-label="Rights">{rights}</td>
+      <td data-label="Issued">{dateTime(issued_at_ms)}</td>
+      <td data-label="Expires">{expires_at_ms === null ? "Never" : dateTime(expires_at_ms)}</td>
+      <td class="actions">
+        <ConfirmButton verb="Revoke" danger title={`Revoke ${name}?`} onSubmit={onRevoke}>
+          The device is disconnected and its pending writes are refused. It keeps the data that it
+          already has.
+        </ConfirmButton>
+      </td>
+    </tr>
+  );
+}
+
+interface NewTokenProps {
+  existing: DeviceToken[];
+  onIssued(token: string): void;
+  onClose(): void;
+}
+
+function NewToken({ existing, onIssued, onClose }: NewTokenProps) {
+  const [name, setName] = useState("");
+  const [rights, setRights] = useState("read");
+  const [days, setDays] = useState(90);
+
+  async function issue() {
+    const body = { rights, expires: days ? days * 86_400 : undefined };
+    const response = await request("POST", path(name), { body });
+    onIssued((await response.json()).token);
+  }
+
+  return (
+    <Dialog title="New token" verb="Issue" onSubmit={issue} onClose={onClose}>
+      <label class="labelled">
+        Device name
+        <input required onInput={(event) => setName(event.currentTarget.value)} />
+      </label>
+      <div class="row">
+        <Select label="Rights" value={rights} options={["read", "write"]} onChange={setRights} />
+        <Select
+          label="Expires"
+          value={days}
+          options={[1, 30, 90, 365, 0]}
+          describe={(days) => (days ? `in ${plural(days, "day")}` : "never")}
+          onChange={(days) => setDays(days)}
+        />
+      </div>
+      {existing.some((token) => token.name === name) && (
+        <Notice tone="warn" title={`This replaces the token of ${name}`}>
+          The device stays disconnected until it has the new one.
+        </Notice>
+      )}
+      <p class="muted">Any token lets its holder copy the whole database.</p>
+    </Dialog>
+  );
+}

@@ -1,0 +1,87 @@
+//! Issuing, listing and revoking device tokens. See `docs/devices.md`.
+
+use std::time::Duration;
+
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::error::Result;
+use quorumlite_base::token::{Rights, TokenInfo};
+
+use super::Node;
+use crate::backend::Route;
+use crate::local::ReadOptions;
+use crate::protocol::admin_call::Call;
+use crate::protocol::reply::Body;
+use crate::protocol::{Empty, IssueToken, to_micros, unexpected};
+
+impl Node {
+    /// Returns a token for [`Config::token`](crate::Config::token), with which one device can
+    /// replicate the **whole** database. The cluster keeps only its hash, so it cannot be shown again.
+    ///
+    /// `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is replaced and
+    /// the device keeps its outbox. `expires` is the lifetime from now; `None` means no limit.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_TOKEN`) for an invalid name or lifetime, or a node without a secret or
+    /// certificates. Otherwise as [`Node::execute`]; after an unknown outcome, call it again.
+    pub fn issue_token(
+        &self,
+        name: &str,
+        rights: Rights,
+        expires: Option<Duration>,
+    ) -> impl Future<Output = Result<String>> + Send {
+        let name = name.to_owned();
+        boxed(async move {
+            match self.backend.route() {
+                Route::Local(node) => {
+                    node.core()?.tokens.issue(&name, rights, expires, node.deadline(None)).await
+                }
+                Route::Remote(node) => {
+                    let (rights, expires_us) = (rights.to_string(), expires.map(to_micros));
+                    let call = Call::IssueToken(IssueToken { name, rights, expires_us });
+                    match node.call_once(call.into(), None).await? {
+                        Some(Body::Text(token)) => Ok(token),
+                        _ => Err(unexpected()),
+                    }
+                }
+            }
+        })
+    }
+
+    /// Revokes the token `name`. No later write of the device is applied, and each member closes its
+    /// connections when it applies the revocation. The device keeps the data that it has.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_TOKEN_UNKNOWN`); as [`Node::execute`].
+    pub fn revoke_token(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
+        let name = name.to_owned();
+        boxed(async move {
+            match self.backend.route() {
+                Route::Local(node) => node.core()?.tokens.revoke(&name, node.deadline(None)).await,
+                Route::Remote(node) => {
+                    node.call_once(Call::RevokeToken(name).into(), None).await.map(drop)
+                }
+            }
+        })
+    }
+
+    /// Lists the tokens by name, including expired ones. The answer is as fresh as this handle's reads.
+    ///
+    /// # Errors
+    /// As [`Node::query`].
+    pub fn tokens(&self) -> impl Future<Output = Result<Vec<TokenInfo>>> + Send {
+        boxed(async move {
+            match self.backend.route() {
+                Route::Local(node) => {
+                    let options = ReadOptions::default();
+                    let (core, read) = (node.core()?, node.begin_read(&options));
+                    read.cancel.unless(node.catch_up(core, &read, &options)).await?;
+                    Ok(core.tokens.list())
+                }
+                Route::Remote(node) => match node.ask(Call::Tokens(Empty {}).into(), None).await? {
+                    Some(Body::Records(tokens)) => tokens.parse(),
+                    _ => Err(unexpected()),
+                },
+            }
+        })
+    }
+}

@@ -1,0 +1,185 @@
+//! What the commands of a `write` token can do.
+
+use quorumlite_base::testing::free_address;
+use quorumlite_cluster::consensus::codec;
+use quorumlite_cluster::proto;
+use quorumlite_cluster::proto::Method;
+use quorumlite_sqlite::{feeds, leases, tokens};
+use quorumlite_transport::{Security, Token};
+use tempfile::TempDir;
+
+use super::{Caller, code, command};
+use crate::tests::{SECRET, member};
+use crate::{FeedOptions, Node, Rights, Statement};
+
+const INSERT: &str = "INSERT INTO t VALUES (1)";
+
+async fn start() -> (TempDir, Node, String) {
+    let dir = tempfile::tempdir().unwrap();
+    let node = member(dir.path(), "n1", &free_address(), &[]).await;
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let token = node.issue_token("till", Rights::Write, None).await.unwrap();
+    (dir, node, token)
+}
+
+async fn rows(node: &Node) -> usize {
+    node.query("SELECT * FROM t", ()).await.unwrap().values().len()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_rows_can_change() {
+    let (_dir, node, token) = start().await;
+    let schema =
+        "CREATE INDEX i ON t(a); CREATE VIEW v AS SELECT 1; CREATE TABLE quorumlite_migrations(a);
+                  CREATE TABLE u(a INTEGER PRIMARY KEY AUTOINCREMENT, b NOT NULL); ANALYZE;
+                  CREATE TRIGGER g AFTER DELETE ON u BEGIN DELETE FROM quorumlite_migrations; END";
+    node.execute_script(schema).await.unwrap();
+    node.create_feed("f", FeedOptions::default()).await.unwrap();
+    let (device, before) = (Caller::new(&node, &token), node.content_hash().await.unwrap().hash);
+
+    // A member has just left each of these in the statement cache.
+    for sql in ["DELETE FROM quorumlite_migrations", "DELETE FROM sqlite_sequence", "DELETE FROM u"]
+    {
+        node.execute(sql, ()).await.unwrap();
+        assert_eq!(device.execute(command(&[sql.into()])).await, "FORBIDDEN_RIGHTS", "{sql}");
+    }
+    let lock = leases::Claim { name: "l".into(), holder: 1, ttl_us: 1, node_id: "n1".into() };
+    let pseudo_pragmas = [
+        lock.take(),
+        lock.renew(),
+        lock.release(),
+        tokens::issue("own", &[0; 32], Rights::Write, None),
+        tokens::revoke("till"),
+        feeds::create("g", &FeedOptions::default(), "").unwrap(),
+        feeds::drop("f"),
+        feeds::resume("f", ""),
+        feeds::acknowledge("f", 0, None),
+        feeds::acknowledge_once("f", 0, 0),
+    ];
+    let texts = [
+        "CREATE TABLE x(a)",
+        "/* INSERT */ ;create table x AS SELECT 1",
+        "CREATE TEMP TABLE x(a)",
+        "CREATE INDEX x ON t(a)",
+        "CREATE VIEW x AS SELECT 1",
+        "CREATE VIRTUAL TABLE x USING fts5(a)",
+        "CREATE TRIGGER x AFTER INSERT ON t BEGIN SELECT 1; END",
+        "DROP TABLE t",
+        "DROP INDEX i",
+        "DROP VIEW v",
+        "DROP TRIGGER g",
+        "ALTER TABLE t RENAME TO x",
+        "ALTER TABLE t RENAME a TO x",
+        "ALTER TABLE t ADD x",
+        "ALTER TABLE u DROP b",
+        "ALTER TABLE t ADD CHECK (a > 0)",
+        "ALTER TABLE t ALTER a SET NOT NULL",
+        "ALTER TABLE u ALTER b DROP NOT NULL",
+        "ANALYZE",
+        "ANALYZE t",
+        "REINDEX",
+        "COMMIT",
+        "RELEASE quorumlite_command",
+        "ATTACH ':memory:' AS x",
+        "PRAGMA user_version = 1",
+        "PRAGMA main.\"application_id\"(1)",
+        "PRAGMA writable_schema = ON",
+        "PRAGMA ignore_check_constraints = ON",
+        "PRAGMA quorumlite_foreign_keys = OFF",
+        "PRAGMA auto_vacuum = FULL",
+        "PRAGMA secure_delete = ON",
+        "PRAGMA incremental_vacuum",
+        "PRAGMA optimize",
+    ];
+    for statement in texts.map(Statement::from).into_iter().chain(pseudo_pragmas) {
+        let batch = [INSERT.into(), statement.clone()];
+        let transaction =
+            proto::Command { steps: vec![proto::Step::default(); 2], ..command(&batch) };
+        for command in [command(&batch[1..]), command(&batch), transaction] {
+            assert_eq!(device.execute(command).await, "FORBIDDEN_RIGHTS", "{}", statement.sql);
+        }
+    }
+    // No one may run these.
+    for sql in [
+        "VACUUM",
+        "DELETE FROM _quorumlite_meta",
+        "DELETE FROM _quorumlite_recent",
+        "DELETE FROM sqlite_schema",
+        "DELETE FROM sqlite_stat1",
+        "SELECT * FROM pragma_optimize",
+        "/* quorumlite */ RELEASE quorumlite_command",
+        "\u{a0}/* quorumlite */ RELEASE quorumlite_command",
+    ] {
+        assert_ne!(device.execute(command(&[sql.into()])).await, "ok", "{sql}");
+    }
+    assert_eq!(node.content_hash().await.unwrap().hash, before);
+    assert_eq!(device.execute(command(&["INSERT INTO u(b) VALUES (1)".into()])).await, "ok");
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fields_for_members_and_implausible_ones_are_refused() {
+    let (_dir, node, token) = start().await;
+    let (device, insert) = (Caller::new(&node, &token), || command(&[INSERT.into()]));
+    let with_step = |step| proto::Command { steps: vec![step], ..insert() };
+    let chunk = proto::Locked { chunk: vec![0].into(), ..Default::default() };
+    for refused in [
+        proto::Command { locked: Some(proto::Locked::default()), ..insert() },
+        proto::Command { locked: Some(chunk), ..insert() },
+        proto::Command { statements: vec![proto::Statement::default(); 400_000], ..insert() },
+        with_step(proto::Step { repeats: vec![0].into(), ..Default::default() }),
+        with_step(proto::Step { functions: vec!["f".into()], ..Default::default() }),
+    ] {
+        assert_eq!(device.execute(refused).await, "FORBIDDEN_RIGHTS");
+    }
+    for malformed in [
+        proto::Command { sequence: u64::MAX, ..insert() },
+        proto::Command { acked_below: u64::MAX, ..insert() },
+        with_step(proto::Step { timestamp_us: i64::MIN, ..Default::default() }),
+    ] {
+        assert_eq!(device.execute(malformed).await, "MALFORMED_MESSAGE");
+    }
+    let lease = Some(proto::Lease::default());
+    let group =
+        codec::encode(&proto::GroupRequest { commands: vec![insert()], timeout_ms: 30_000, lease });
+    assert_eq!(code(device.call(Method::ExecuteGroup as u32, group).await), "FORBIDDEN_RIGHTS");
+    assert_eq!(rows(&node).await, 0);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_ids_and_keys_belong_to_one_device_and_survive_a_renewal() {
+    let (_dir, node, token) = start().await;
+    let second = node.issue_token("second", Rights::Write, None).await.unwrap();
+    let key = Some(proto::Key { name: vec![2; 16], request: vec![3; 16] });
+    let resent = command(&[INSERT.into()]);
+    let send = async |caller: Caller| {
+        for command in
+            [resent.clone(), proto::Command { key: key.clone(), ..command(&[INSERT.into()]) }]
+        {
+            assert_eq!(caller.execute(command).await, "ok");
+        }
+        rows(&node).await
+    };
+    assert_eq!(send(Caller::new(&node, &token)).await, 2);
+    assert_eq!(send(Caller::new(&node, &second)).await, 4);
+    assert_eq!(send(Caller::with(&node, &Security::Secret(SECRET.into(), Vec::new()))).await, 6);
+    let renewed = node.issue_token("till", Rights::Write, None).await.unwrap();
+    assert_eq!(send(Caller::new(&node, &renewed)).await, 6);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_missed_a_revocation_cannot_pass_on_a_write() {
+    let (_dir, node, token) = start().await;
+    let Token { credential, device_id: id, .. } = token.parse().unwrap();
+    let device =
+        Some(proto::Device { id, key_hash: credential.key_hash().into(), name: credential.name });
+    let relayed = || proto::Command { device: device.clone(), ..command(&[INSERT.into()]) };
+    let relay = Caller::with(&node, &Security::Secret(SECRET.into(), Vec::new()));
+    assert_eq!(relay.execute(relayed()).await, "ok");
+    node.revoke_token("till").await.unwrap();
+    assert_eq!(relay.execute(relayed()).await, "FORBIDDEN_TOKEN");
+    assert_eq!(rows(&node).await, 1);
+    node.close().await.unwrap();
+}

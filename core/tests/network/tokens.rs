@@ -1,0 +1,89 @@
+//! Which members a device with a token trusts, across a rotation of the cluster's credentials.
+
+use quorumlite::{Config, Node, Result, Rights, Role};
+
+use crate::support::authority::Authority;
+use crate::support::free_address;
+
+async fn write(device: &Config) -> Result<()> {
+    let node = Node::open(device.clone()).await?;
+    let written = node.execute("SELECT 1", ()).await;
+    node.close().await.and(written).map(drop)
+}
+
+async fn assert_distrusts(device: &Config) {
+    let error = write(device).await.unwrap_err();
+    assert_eq!(error.code(), "FORBIDDEN_TOKEN");
+    assert!(error.message().contains("was not sent"), "{error}");
+}
+
+enum Stage {
+    Old,
+    Both,
+    New,
+}
+
+/// Returns the member, with the new credentials.
+async fn rotate(dir: &std::path::Path, secure: impl Fn(Config, Stage) -> Config) -> Node {
+    let address = free_address();
+    let member = Config::new(dir.join("member")).listen(&address);
+    let open = async |stage| Node::open(secure(member.clone(), stage)).await.unwrap();
+    let device = async |node: &Node, name: &str| {
+        let token = node.issue_token(name, Rights::Write, None).await.unwrap();
+        let config = Config::new(dir.join(name)).role(Role::Learner).join([&address]).token(&token);
+        assert!(!format!("{config:?}").contains(&token));
+        write(&config).await.unwrap();
+        config
+    };
+    let node = open(Stage::Old).await;
+    let (present, absent) = (device(&node, "present").await, device(&node, "absent").await);
+    node.close().await.unwrap();
+
+    let node = open(Stage::Both).await;
+    write(&present).await.unwrap();
+    node.close().await.unwrap();
+
+    let node = open(Stage::New).await;
+    write(&present).await.unwrap();
+    assert_distrusts(&absent).await;
+    device(&node, "absent").await;
+    node.close().await.unwrap();
+
+    // An attacker with the whole database and the retired credentials.
+    let node = open(Stage::Old).await;
+    assert_distrusts(&present).await;
+    node.close().await.unwrap();
+    open(Stage::New).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_device_follows_a_rotation_of_the_secret() {
+    let dir = tempfile::tempdir().unwrap();
+    let secure = |config: Config, stage| match stage {
+        Stage::Old => config.secret("old"),
+        Stage::Both => config.secret("new").accepted_secrets(["old"]),
+        Stage::New => config.secret("new"),
+    };
+    rotate(dir.path(), secure).await.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_device_follows_a_rotation_of_the_authority_and_checks_host_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, new, both) = (Authority::new("old"), Authority::new("new"), dir.path().join("ca"));
+    std::fs::write(&both, [&old, &new].map(|a| std::fs::read(a.ca()).unwrap()).concat()).unwrap();
+    let secure = |config: Config, stage| {
+        let (ca, [cert, key]) = match stage {
+            Stage::Old => (old.ca(), old.sign("n")),
+            Stage::Both => (both.clone(), old.sign("n")),
+            Stage::New => (new.ca(), new.sign("n")),
+        };
+        config.ca(ca).cert(cert).key(key)
+    };
+    let member = rotate(dir.path(), secure).await;
+    let token = member.issue_token("named", Rights::Write, None).await.unwrap();
+    let other_name = member.status().unwrap().address.unwrap().replace("127.0.0.1", "localhost");
+    let device = Config::new(dir.path().join("named")).role(Role::Learner).token(token);
+    assert_distrusts(&device.join([other_name])).await;
+    member.close().await.unwrap();
+}
