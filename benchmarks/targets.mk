@@ -84,6 +84,12 @@ bench-load: python-release
 bench-vacuum: python-release
 	$(BIN)/python benchmarks/vacuum.py --dir $(TARGET)
 
+# Measures dial-out replicas and absent learners. Needs Linux and iproute2. See BENCH_FLAGS=--help.
+.PHONY: bench-devices
+bench-devices: python-release
+	PYTHONPATH=bindings-python/tests unshare --map-root-user --net \
+		$(BIN)/python benchmarks/devices.py --dir $(TARGET) $(BENCH_FLAGS)
+
 bench-restore: python-release
 	$(BIN)/python benchmarks/backups_lost.py
 

@@ -1,0 +1,21 @@
+"""A dial-out replica works through delay, packet loss, link cuts and kills."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+UNSHARE = ["unshare", "--map-root-user", "--net"]
+
+
+@pytest.mark.slow
+def test_a_replica_on_a_bad_network(tmp_path: Path) -> None:
+    probe = [*UNSHARE, "ip", "tuntap", "add", "mode", "tun"]
+    if not shutil.which("unshare") or subprocess.run(probe, check=False).returncode:
+        pytest.skip("needs network namespaces, TUN devices and iproute2")
+    script = Path(__file__).with_name("bad_network.py")
+    subprocess.run([*UNSHARE, sys.executable, script, tmp_path], check=True, timeout=900)
