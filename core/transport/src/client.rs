@@ -61,6 +61,8 @@ struct SlotState {
     failures: u32,
     /// Why the last of them failed.
     last_error: Option<Error>,
+    /// When the last attempt failed. The backoff counts from then.
+    failed_at: Option<Instant>,
     /// Ends the backoff before the current attempt.
     skip_backoff: CancellationToken,
 }
@@ -382,7 +384,8 @@ impl Pool {
     ) -> Attempt {
         let (done, result) = oneshot::channel();
         state.skip_backoff = CancellationToken::new();
-        let pause = self.limits.back_off(state.failures);
+        let waited = state.failed_at.take().map(env::since).unwrap_or_default();
+        let pause = self.limits.back_off(state.failures).saturating_sub(waited);
         let pause = state.skip_backoff.clone().run_until_cancelled_owned(env::sleep(pause));
         let attempt: Attempt =
             async move { result.await.unwrap_or_else(|_| Err(Error::closed())) }.boxed().shared();
@@ -406,6 +409,7 @@ impl Pool {
                     Err(error) => {
                         state.phase = Phase::Idle;
                         state.last_error = Some(error.clone());
+                        state.failed_at = Some(env::now());
                         state.failures = state.failures.saturating_add(1);
                     }
                 }

@@ -204,7 +204,7 @@ impl CompactionTask {
         let purge = match self.retention.release(durable.min(upto)) {
             purgeable if purgeable > purged => {
                 *requested = purgeable;
-                trigger.purge_log(purgeable).await
+                trigger.purge_log(purgeable).await.inspect(|()| self.addresses.absences.interrupt())
             }
             _ => Ok(()),
         };
@@ -227,6 +227,7 @@ impl CompactionTask {
         if self.log.state().purged.map_or(0, |purged| purged.index) >= requested {
             return false;
         }
+        self.addresses.absences.interrupt();
         let behind: Vec<_> = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();

@@ -114,6 +114,7 @@ impl Leadership {
         };
         let is_alive = match id == self.raft.node_id {
             true => self.has_majority(),
+            false if self.client.is_suspended() => false,
             false => {
                 self.since_contact().is_some_and(|since_contact| since_contact < LEADER_TIMEOUT)
             }

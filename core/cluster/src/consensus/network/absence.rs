@@ -14,13 +14,14 @@ use tokio::sync::Notify;
 
 /// A member is absent after this long without a connection.
 const ABSENT_AFTER: Duration = Duration::from_secs(5);
+const MAX_WAIT: Duration = Duration::from_secs(30);
 
 /// Tracks unreachable members. Clones share state.
 #[derive(Clone, Default)]
 pub(crate) struct Absences {
     /// By node ID: the first failure since the last contact.
     since: Arc<RwLock<HashMap<String, Instant>>>,
-    returned: Arc<Notify>,
+    changed: Arc<Notify>,
 }
 
 impl Absences {
@@ -30,7 +31,7 @@ impl Absences {
 
     pub(crate) fn record_contact(&self, node_id: &str) {
         if self.since.write().remove(node_id).is_some() {
-            self.returned.notify_waiters();
+            self.interrupt();
         }
     }
 
@@ -38,14 +39,16 @@ impl Absences {
         self.since.read().get(node_id).is_some_and(|at| env::since(*at) >= ABSENT_AFTER)
     }
 
-    /// Waits until the member is no longer absent.
-    pub(crate) async fn wait_for_return(&self, node_id: &str) {
-        loop {
-            let returned = self.returned.notified();
-            if !self.is_absent(node_id) {
-                return;
-            }
-            returned.await;
+    /// Waits while the member is absent. May return earlier.
+    pub(crate) async fn wait(&self, node_id: &str) {
+        let changed = self.changed.notified();
+        if self.is_absent(node_id) {
+            _ = env::timeout(env::coalesced_delay(MAX_WAIT), changed).await;
         }
+    }
+
+    /// Ends all waits. Raft purges no entries that a waiting stream may still send.
+    pub(crate) fn interrupt(&self) {
+        self.changed.notify_waiters();
     }
 }

@@ -15,7 +15,6 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use quorumlite_base::env;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::error::Result;
@@ -50,9 +49,6 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The backoff range after a follower rejects an append.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
-
-/// How long a stream waits for an absent member. Raft purges no entries that a stream may still send.
-const ABSENT_WAIT: Duration = Duration::from_secs(2);
 
 /// Makes the connections to other nodes.
 #[derive(Clone)]
@@ -127,17 +123,6 @@ impl PeerNetwork {
     fn is_absent(&self) -> bool {
         self.addresses.absences.is_absent(self.target.as_str())
             && !self.client.is_connected(&self.address(), Lane::Control)
-    }
-
-    /// Whether to dial the member. Entries and snapshots wait briefly for an absent one, because
-    /// Raft retries them at once.
-    async fn is_present(&self) -> bool {
-        if !self.is_absent() {
-            return true;
-        }
-        let returned = self.addresses.absences.wait_for_return(self.target.as_str());
-        self.lane != Lane::Control
-            && env::timeout(env::coalesced_delay(ABSENT_WAIT), returned).await.is_ok()
     }
 
     async fn post(
@@ -418,8 +403,20 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let network = &*self;
-        let pipeline = Pipeline { network, input, input_ended: false, in_flight: VecDeque::new() };
+        if self.is_absent() {
+            let absent = RPCError::Unreachable(Unreachable::from_string("it is absent"));
+            if self.lane == Lane::Control {
+                return Box::pin(async { Err(absent) });
+            }
+            // Raft retries entries at once. It can cancel a wait within the stream.
+            let failure: BoxStream<'s, _> = Box::pin(futures_util::stream::once(async move {
+                self.addresses.absences.wait(self.target.as_str()).await;
+                Err(absent)
+            }));
+            return Box::pin(async { Ok(failure) });
+        }
+        let pipeline =
+            Pipeline { network: self, input, input_ended: false, in_flight: VecDeque::new() };
         let results = futures_util::stream::unfold(Some(pipeline), |state| async move {
             let mut pipeline = state?;
             let (result, proceed) = pipeline.next().await?;
@@ -427,12 +424,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             Some((result, proceed.then_some(pipeline)))
         });
         let results: BoxStream<'s, _> = Box::pin(results);
-        Box::pin(async move {
-            match network.is_present().await {
-                true => Ok(results),
-                false => Err(RPCError::Unreachable(Unreachable::from_string("it is absent"))),
-            }
-        })
+        Box::pin(async move { Ok(results) })
     }
 
     async fn vote(
@@ -459,7 +451,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let sending = async {
-            while !self.is_present().await {}
+            while self.is_absent() {
+                self.addresses.absences.wait(self.target.as_str()).await;
+            }
             let (address, target) = (self.address(), self.target.as_str());
             send::send(
                 &self.client,
