@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use crate::identity::{self, name};
 use crate::invariants::{invariants, refused_reads, stays_up};
 use crate::machine::Running;
-use crate::plan::MAX_LOG_BYTES;
+use crate::plan::{Fault, MAX_LOG_BYTES};
 use crate::probes::equal_state;
 use crate::trace::note;
 use crate::workloads;
@@ -93,7 +93,8 @@ async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()
         if status.leader_id.is_some() {
             led = kernel::now();
         } else if kernel::now() > led + LEADERLESS_TIMEOUT
-            && world().machine(machine).may_be_removed
+            && (world().machine(machine).may_be_removed
+                || (world().is_device(machine) && world().plan.faults.contains(&Fault::Move)))
         {
             return note!("is restarted, with its peers' current addresses");
         }
@@ -112,11 +113,14 @@ fn config(machine: usize) -> Config {
     let build = BUILDS[usize::from(world.machine(machine).has_new_build)].clone();
     let mut config = Config::new(running(machine, |running| running.dir.clone()))
         .node_id(name(machine))
-        .listen(address(machine))
         .insecure(true)
         .socket(false)
         .max_log_bytes(MAX_LOG_BYTES)
         .check_interval(Duration::from_secs(4));
+    if world.is_device(machine) {
+        return config.role(Role::Learner).join(rng::order(plan.machines).into_iter().map(address));
+    }
+    config = config.listen(address(machine));
     if plan.is_upgraded {
         config = config.pretended_engine((*build.end()).into()).pretended_feature_versions(build);
     }

@@ -80,6 +80,8 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         LatePrepare => can_fail_over && plan.faults_during_bootstrap && injects(Fault::Duplicates),
         RemovedLeaderReadsAlone | RemovedLeaderKeepsLeading => plan.removes_leader,
         LoseChange | RepeatChange | KeepRolledBackChange => runs(Workload::Feed),
+        ServeUncommitted => can_fail_over && plan.devices > 0,
+        ForgetOutboxSequence => plan.devices > 0,
         _ => true,
     }
 }

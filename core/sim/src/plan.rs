@@ -49,6 +49,10 @@ pub struct Plan {
     pub ends_in_blackout: bool,
     /// The write lock's guarantees are checked before and after the faults.
     pub checks_write_lock: bool,
+    /// The number of dial-out replicas, whose machines are numbered after those of the members.
+    pub devices: usize,
+    /// Members are also suspended and resumed.
+    pub suspends: bool,
 }
 
 impl Plan {
@@ -64,7 +68,7 @@ impl Plan {
         let voters = machines - usize::from(has_learner);
         // Most runs are short, since most bugs appear early.
         let seconds = pick(random, &[1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 4, 10]);
-        Plan {
+        let plan = Plan {
             machines,
             initial_peers: pick(random, &[1, voters.min(3), voters]),
             has_learner,
@@ -90,7 +94,11 @@ impl Plan {
             duration: Duration::from_secs(seconds),
             ends_in_blackout: one_in(random, 6),
             checks_write_lock: one_in(random, 4),
-        }
+            devices: pick(random, &[0, 0, 0, 0, 0, 1, 1, 2]),
+            suspends: one_in(random, 6),
+        };
+        // The builds of an upgrade are too old for outboxes.
+        if plan.is_upgraded { Plan { devices: 0, ..plan } } else { plan }
     }
 }
 

@@ -66,6 +66,7 @@ impl Run {
             nemesis::interrupt_holder();
         }
 
+        liveness::check_devices();
         note!("CLUSTER IS IDLE");
         liveness::retry_until(world.leader(), Duration::from_secs(60), workloads::verify);
         equal_state::check_all();

@@ -17,7 +17,7 @@ use crate::{application, kernel, rng};
 /// Supervises all machines forever.
 pub fn run() {
     loop {
-        world().all().for_each(supervise);
+        world().all_with_devices().for_each(supervise);
         std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -49,18 +49,33 @@ impl World {
     pub fn create(plan: Plan, root: PathBuf) -> &'static World {
         WORLD.get_or_init(|| World {
             root,
-            network: Network::new(plan.machines, plan.latency),
+            network: Network::new(plan.machines + plan.devices, plan.latency),
             is_quiescing: AtomicBool::new(false),
-            machines: (0..plan.machines).map(|i| Mutex::new(Machine::new(i, &plan))).collect(),
+            machines: (0..plan.machines + plan.devices)
+                .map(|i| Mutex::new(Machine::new(i, &plan)))
+                .collect(),
             event_waiters: Mutex::default(),
             counts: Mutex::default(),
             plan,
         })
     }
 
-    /// The numbers of all machines.
+    /// The numbers of the members' machines.
     pub fn all(&self) -> std::ops::Range<usize> {
         0..self.plan.machines
+    }
+
+    /// The numbers of the machines with a dial-out replica.
+    pub fn devices(&self) -> std::ops::Range<usize> {
+        self.plan.machines..self.machines.len()
+    }
+
+    pub fn all_with_devices(&self) -> std::ops::Range<usize> {
+        0..self.machines.len()
+    }
+
+    pub fn is_device(&self, machine: usize) -> bool {
+        self.devices().contains(&machine)
     }
 
     pub fn machine(&self, machine: usize) -> MutexGuard<'_, Machine> {

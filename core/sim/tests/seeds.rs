@@ -37,6 +37,9 @@ mod slow {
             "large-transactions",
             "busy-retries",
             "feed-commits",
+            "device-faults",
+            "outbox-rejections",
+            "suspensions",
         ] {
             assert!(report.contains(reached), "no seed has come to {reached}: {report}");
         }

@@ -124,6 +124,9 @@ impl Source {
             term,
             ..Default::default()
         };
+        if env::InjectedBug::ServeUncommitted.is_active() {
+            response.applied_index = consensus.last_log_index();
+        }
         if !needs_pages && request.wait_ms > 0 && after < response.applied_index {
             consensus.read_entries(after + 1, &mut response).await;
         }

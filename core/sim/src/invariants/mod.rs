@@ -51,6 +51,8 @@ impl Invariants {
     /// Records an event on `machine`, which has `received` this many packets.
     pub fn observe(&mut self, machine: usize, what: &Observed, received: u64) {
         match what {
+            // A dial-out replica's vote names no node.
+            Observed::Voted { candidate, .. } if candidate.is_empty() => {}
             Observed::Voted { term, candidate, is_elected } => {
                 self.votes.see(machine, *term, candidate, *is_elected);
                 if !is_elected && *candidate == name(machine) {

@@ -1,6 +1,7 @@
 //! Fault injection. Each fault is a function that breaks something, waits, and repairs it.
 
 mod bit_flips;
+mod devices;
 mod links;
 mod members;
 mod processes;
@@ -73,11 +74,14 @@ pub fn run() {
         // A member that misses a void may apply the entry and need a repair.
         let _exclusive = (fault == Fault::DiskFull).then(|| FAULTS.write());
         let _shared = (fault != Fault::DiskFull).then(|| FAULTS.read());
-        fault.inject();
+        if plan.suspends && rng::one_in(2) { processes::suspend(victim()) } else { fault.inject() }
     };
     scope(|threads| {
         for _ in 0..plan.overlap {
             threads.spawn(|| keep_doing(&any_fault));
+        }
+        for device in world().devices() {
+            threads.spawn(move || devices::run(device));
         }
         if let Some(fault) = plan.member_fault {
             keep_doing(&|| fault.inject());

@@ -61,7 +61,7 @@ pub fn crash(cuts_power: bool) {
 
 /// All machines lose their power at once.
 pub fn blackout() {
-    keep_down(&rng::order(world().plan.machines), true, || ());
+    keep_down(&rng::order(world().all_with_devices().len()), true, || ());
 }
 
 pub fn close() {
@@ -82,6 +82,18 @@ pub fn pause_during(machine: usize, meanwhile: impl FnOnce()) {
     meanwhile();
     kernel::resume(process);
     note!("REPAIRED {} resumes", name(machine));
+}
+
+pub fn suspend(machine: usize) {
+    let time = fault_duration() * rng::pick(&[1, 1, 3]);
+    world().call(machine, time + Duration::from_secs(5), move |node| async move {
+        note!("FAULT {} is suspended", name(machine));
+        world().count("suspensions");
+        node.suspend().await?;
+        tokio::time::sleep(time).await;
+        note!("REPAIRED {} is resumed", name(machine));
+        node.resume().await
+    });
 }
 
 pub fn jump_clock() {

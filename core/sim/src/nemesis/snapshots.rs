@@ -25,7 +25,7 @@ pub fn long_statement() {
 }
 
 /// Writes more than a log keeps, and waits until the leader has purged some.
-fn overflow() {
+pub fn overflow() {
     let leader = world().leader();
     let purged = || world().status(leader).map(|status| status.purged_index);
     let before = purged();

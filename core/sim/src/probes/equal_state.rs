@@ -28,7 +28,7 @@ pub fn check_all() {
     let mut hashes = BTreeMap::new();
     let converged = world().wait_until(liveness::BOUND, || {
         let mut indexes = Vec::new();
-        for machine in world().all() {
+        for machine in world().all_with_devices() {
             let hash = |_, node: quorumlite::Node| async move { node.content_hash().await.ok() };
             let found = liveness::retry_until(machine, liveness::BOUND, hash);
             note!("{} has {:.12} at {}", name(machine), found.hash, found.index);

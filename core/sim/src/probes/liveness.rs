@@ -27,10 +27,18 @@ pub fn check_on(machines: &[usize]) {
     }
 }
 
+/// Checks that each dial-out replica serves, and that its outbox has delivered every write.
+pub fn check_devices() {
+    for device in world().devices() {
+        retry_until(device, BOUND, workloads::probe);
+        retry_until(device, BOUND, workloads::outbox::verify);
+    }
+}
+
 /// Checks that no call hangs.
 pub fn check_calls_end() {
     let is_idle = |machine| world().machine(machine).running.as_ref().is_some_and(|r| r.is_idle);
-    let have_ended = world().wait_until(BOUND, || world().all().all(is_idle));
+    let have_ended = world().wait_until(BOUND, || world().all_with_devices().all(is_idle));
     require!(have_ended, "some calls hang: {}", statuses());
 }
 
@@ -57,5 +65,5 @@ fn statuses() -> String {
             status.node_id, status.state, status.term, status.applied_index, status.last_log_index
         ),
     };
-    world().all().map(of).collect::<Vec<_>>().join("; ")
+    world().all_with_devices().map(of).collect::<Vec<_>>().join("; ")
 }

@@ -9,12 +9,14 @@ pub mod counter;
 mod feed;
 mod list_append;
 mod names;
+pub mod outbox;
 mod queue;
 mod registers;
 mod schema;
 mod search;
 mod set;
 
+use std::collections::BTreeMap;
 use std::sync::{LazyLock, Mutex, MutexGuard};
 
 pub use client::Client;
@@ -44,6 +46,7 @@ struct Histories {
     increments: Increments,
     indexes: Indexes,
     feed: Deliveries,
+    outboxes: BTreeMap<usize, outbox::History>,
 }
 
 fn histories() -> MutexGuard<'static, Histories> {
@@ -105,6 +108,9 @@ pub async fn run_clients(machine: usize, node: Node) {
         sleep(rng::millis(50..=200)).await;
     }
     let mut clients = JoinSet::new();
+    if world().is_device(machine) {
+        clients.spawn(outbox::run(machine, client.clone()));
+    }
     for client in std::iter::repeat_n(client, plan.clients) {
         clients.spawn(async move {
             while !world().is_quiescing() {
@@ -124,6 +130,7 @@ pub async fn create_schema(client: &Client) -> Option<()> {
     let look = "SELECT count(*) FROM sqlite_schema WHERE name = 'ballast'";
     while client.numbers(look, Consistency::Session).await? == [0] {
         let all = world().plan.workloads.iter().flat_map(|workload| workload.schema());
+        let all = all.chain(outbox::SCHEMA.iter().filter(|_| world().plan.devices > 0));
         let all =
             all.chain(counter::SCHEMA).chain(ballast::SCHEMA).map(|sql| Statement::from(*sql));
         client.write_all("the schema", all.collect()).await.ok()?;

@@ -7,6 +7,7 @@
 //! Nothing expires with time.
 
 use prost::Message;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::ExecuteResult;
 use rusqlite::Connection;
@@ -51,7 +52,7 @@ impl OutboxPosition {
             return Ok(Some(Err(unknown_outcome("the directory is an old copy of another"))));
         }
         let last = last.unwrap_or(0);
-        Ok(Some(if self.sequence <= last {
+        Ok(Some(if self.sequence <= last && !InjectedBug::ForgetOutboxSequence.is_active() {
             match meta::get(conn, &self.rejection_key())? {
                 Some(SqlValue::Blob(bytes)) => RecordMessage::decode(&bytes[..])
                     .map_err(|_| meta::not_a_replica("the record of an outbox is damaged"))?
