@@ -106,6 +106,8 @@ impl CompactionTask {
         let mut next_check = env::now();
         let configured = self.max_log_bytes;
         let (mut idle, mut purges) = (false, Purges::default());
+        // A dial-out replica stops after the second idle check, which ends purges and secure deletes.
+        let mut is_settled = false;
         loop {
             let is_parked = idle && self.client.is_suspended();
             tokio::select! {
@@ -129,7 +131,7 @@ impl CompactionTask {
                     next_check = next_check.min(env::now() + CHECKPOINT_INTERVAL);
                 }
                 () = self.client.resumed(), if is_parked => {}
-                () = env::sleep_until(next_check), if !(is_parked || idle && self.is_dial_out) => {
+                () = env::sleep_until(next_check), if !(is_parked || idle && is_settled) => {
                     if let Err(e) = self.database.check_files() {
                         self.log.set_failed(&io::Error::other(e));
                     }
@@ -143,6 +145,7 @@ impl CompactionTask {
                     let is_low = self.database.usage().is_low();
                     self.max_log_bytes = if is_low { configured / 8 } else { configured };
                     self.purge(keep_from.load(Ordering::Relaxed), &mut purges).await;
+                    is_settled = self.is_dial_out && idle;
                     idle = checkpoints.is_idle;
                     let due = if idle { env::coalesced_delay(IDLE_INTERVAL) } else { due };
                     next_check = env::now() + due;

@@ -208,9 +208,10 @@ impl Follower {
     ) -> Result<Infallible> {
         let consensus = &self.replica.consensus;
         let (mut term, mut needs_pages) = (self.note_leader(&first), first.needs_pages);
+        let mut member_index = first.applied_index;
         loop {
             if needs_pages {
-                self.take_pages(connection).await?;
+                self.take_pages(connection, member_index).await?;
             }
             let wait_ms = if term == 0 { LEADER_WAIT } else { POLL_WAIT }.as_millis() as u64;
             let request = FollowRequest { wait_ms, term, ..consensus.follow_request() };
@@ -219,7 +220,7 @@ impl Follower {
                 if term == 0 && response.term == 0 && response.entries.is_empty() {
                     return Err(leaderless(&connection.link));
                 }
-                term = self.note_leader(&response);
+                (term, member_index) = (self.note_leader(&response), response.applied_index);
                 match request.applied.filter(|_| !response.needs_pages) {
                     Some(prev) => consensus.apply_followed(prev, response).await,
                     None => Ok(false),
@@ -245,12 +246,20 @@ impl Follower {
         response.term
     }
 
-    async fn take_pages(&self, connection: &Connection) -> Result<()> {
+    async fn take_pages(&self, connection: &Connection, member_index: u64) -> Result<()> {
         let consensus = &self.replica.consensus;
         self.uplink.state.send_modify(|state| state.is_copying = true);
-        let request = PinImageRequest { min_index: consensus.min_image_index() };
-        let pinned = codec::decode(connection.ask(Method::PinImage, request).await?, "an image")?;
-        consensus.pull_image(pinned, |pages| connection.ask(Method::FetchPages, pages)).await?;
+        // The member may still share the image that this replica installed last.
+        let next = member_index.min(consensus.database().applied_index() + 1);
+        let request = PinImageRequest { min_index: consensus.min_image_index().max(next) };
+        let fetch = |pages| connection.ask(Method::FetchPages, pages);
+        loop {
+            let pinned = connection.ask(Method::PinImage, request).await?;
+            match consensus.pull_image(codec::decode(pinned, "an image")?, fetch).await {
+                Err(e) if e.code() == "SNAPSHOT_REPLACED" => {}
+                pulled => break pulled?,
+            }
+        }
         self.uplink.state.send_modify(|state| state.is_copying = false);
         Ok(())
     }

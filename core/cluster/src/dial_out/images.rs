@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::Image;
 use tokio::sync::{Notify, Semaphore};
@@ -83,7 +83,13 @@ impl Images {
                 pinned.used = env::now();
                 pinned.image.clone()
             }
-            _ => return Err(not_ready("the member has released this image")),
+            _ => {
+                return Err(Error::new(
+                    ErrorKind::Unavailable,
+                    "SNAPSHOT_REPLACED",
+                    "the member has released this image",
+                ));
+            }
         };
         read_pages(image, request).await
     }

@@ -67,7 +67,7 @@ impl Source {
         let answer = self.stopped.run_until_cancelled(answer).await;
         let answer =
             answer.unwrap_or_else(|| Err(Error::closed())).map_err(|e| match e.code() {
-                "CORRUPTION_HISTORY" | "NO_LEADER" => e,
+                "CORRUPTION_HISTORY" | "NO_LEADER" | "SNAPSHOT_REPLACED" => e,
                 _ => self.unavailable(e.message()),
             })?;
         // The answer may contain a feature version that was raised meanwhile.

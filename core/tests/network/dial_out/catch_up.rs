@@ -11,10 +11,15 @@ async fn fill(node: &Node, megabytes: u32) {
     }
 }
 
-/// Writes until the log after `index` is purged, without enlarging the database.
+/// Enlarges the log but not the database.
+async fn grow_log(node: &Node) {
+    run(node, &format!("INSERT INTO t VALUES (length('{}'))", "x".repeat(200_000))).await;
+}
+
+/// Writes until the log after `index` is purged.
 async fn purge_past(node: &Node, index: u64) {
     while node.status().unwrap().purged_index <= index {
-        run(node, &format!("INSERT INTO t VALUES (length('{}'))", "x".repeat(200_000))).await;
+        grow_log(node).await;
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -78,8 +83,38 @@ async fn a_replica_follows_entries_that_replace_the_file() {
     site.finish(phone).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_larger_than_the_database_takes_one_new_image() {
+    let site = Site::start(|config| config).await;
+    let phone = site.open_replica().await;
+    phone.suspend().await.unwrap();
+    for _ in 0..12 {
+        grow_log(&site.server).await;
+    }
+    phone.resume().await.unwrap();
+    insert(&phone).await;
+    assert_eq!(images(&phone), 2);
+    site.finish(phone).await;
+}
+
 mod slow {
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_slow_transfer_loses_its_image_to_writes_and_continues() {
+        let site = Site::start(|config| config).await;
+        run(&site.server, "CREATE TABLE busy AS SELECT randomblob(400000) AS v").await;
+        fill(&site.server, 4).await;
+        let slow = Proxy::slow(site.proxy.address().to_owned(), 300_000).await;
+        let opening = tokio::spawn(Node::open(replica(site.dir.path(), slow.address())));
+        let wal = site.config.dir().join("state/quorumlite.replica-wal");
+        for _ in 0..250 {
+            run(&site.server, "UPDATE busy SET v = randomblob(400000)").await;
+            assert!(fs::metadata(&wal).unwrap().len() < 60 << 20);
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        site.finish(opening.await.unwrap().unwrap()).await;
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_stalled_transfer_keeps_neither_the_log_nor_other_replicas_waiting() {
