@@ -132,8 +132,11 @@ impl Peers {
         self.wake.notify_one();
     }
 
-    /// Pings a member at its latest address.
+    /// Pings a member at its latest address. A dial-out replica opens no connection for that.
     pub(crate) async fn ping_member(&self, member: &MemberEntry) -> Option<proto::PingResponse> {
+        if self.replica.is_dial_out() {
+            return None;
+        }
         self.ping(&self.consensus.membership.address_of(member), &member.node_id).await
     }
 

@@ -82,6 +82,11 @@ impl Proxy {
         self.cuts.send_modify(|_| {});
     }
 
+    /// The number of open connections.
+    pub fn connections(&self) -> usize {
+        self.cuts.receiver_count() - 1
+    }
+
     /// Stops forwarding on all open connections without closing them.
     pub fn silence(&self) {
         self.silences.send_replace(());

@@ -76,8 +76,10 @@ async fn a_replica_follows_entries_that_replace_the_file() {
     insert(&phone).await;
     phone.backup(&backup, Default::default()).await.unwrap();
     insert(&phone).await;
-    site.server.load(&backup, Default::default()).await.unwrap();
-    run(&site.server, "VACUUM").await;
+    phone.load(&backup, Default::default()).await.unwrap();
+    run(&phone, "VACUUM").await;
+    phone.members().await.unwrap();
+    assert_eq!(site.proxy.connections(), 1);
     insert(&phone).await;
     assert_eq!((local_count(&phone).await, images(&phone)), (2, 1));
     site.finish(phone).await;
