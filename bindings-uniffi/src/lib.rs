@@ -56,7 +56,7 @@ pub use outbox::{NativeOutboxWrite, StoredStatement};
 pub use queue::NativeQueuedWrite;
 pub use read_options::ReadOptions;
 pub use rows::Rows;
-pub use runtime::{close_all, open_nodes};
+pub use runtime::{build_fingerprint, close_all, open_nodes};
 pub use session::{ColumnInfo, NativeSession, ScriptSummary, SessionOptions, StatementInfo};
 pub use stream::NativeStream;
 pub use transaction::{
