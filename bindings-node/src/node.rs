@@ -139,6 +139,11 @@ impl NativeNode {
         }
     }
 
+    #[napi]
+    pub fn driver_consistency(&self) -> &'static str {
+        quorumlite::driver::default_consistency(&self.node).as_str()
+    }
+
     /// `sqls` and `params` have the same length.
     #[napi]
     pub fn execute_batch<'e>(

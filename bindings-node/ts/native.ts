@@ -243,6 +243,7 @@ type NativeOutboxWrite = Omit<OutboxWrite, "error"> & { failure?: Failure };
 
 export interface NativeNode {
   isOwner(): boolean;
+  driverConsistency(): "acknowledged" | "session";
   execute(
     sql: string,
     params: NativeParams,

@@ -40,7 +40,7 @@ export function isClustered(node: NativeNode): boolean {
 export function withSqliteDefaults(node: NativeNode, options: SessionOptions): SessionOptions {
   return {
     ...options,
-    consistency: options.consistency ?? chosenConsistency.get(node) ?? "acknowledged",
+    consistency: options.consistency ?? chosenConsistency.get(node) ?? node.driverConsistency(),
     lossyText: options.lossyText ?? true,
   };
 }

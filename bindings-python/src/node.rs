@@ -178,6 +178,11 @@ impl NativeNode {
     }
 
     #[getter]
+    fn driver_consistency(&self, py: Python<'_>) -> PyResult<&'static str> {
+        self.begin(py).map(|(_call, node)| driver::default_consistency(&node).as_str())
+    }
+
+    #[getter]
     fn is_owner(&self, py: Python<'_>) -> PyResult<bool> {
         self.begin(py).map(|(_call, node)| node.is_owner())
     }

@@ -89,3 +89,40 @@ def check(done: subprocess.CompletedProcess[str]) -> str:
     """Assert that a script succeeded with empty stderr, and return its output."""
     assert (done.returncode, done.stderr) == (0, ""), done.stdout
     return done.stdout
+
+
+class Fleet:
+    """A server with a table `t(id, v)`, and the directories of its dial-out replicas."""
+
+    SECRET = "a secret that only the tests share"
+
+    def __init__(self, dir: Path) -> None:
+        self.dir = dir
+        self.address = f"127.0.0.1:{find_free_port()}"
+        self._start()
+        self.server.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+
+    def _start(self) -> None:
+        self.server = quorumlite.open(
+            self.dir / "server", listen=self.address, secret=self.SECRET, timeout=HANG
+        )
+
+    def options(self, token: str | None = None) -> dict[str, object]:
+        credential = {"token": token} if token else {"secret": self.SECRET}
+        return {"role": "learner", "join": [self.address], "timeout": HANG, **credential}
+
+    def device(self, name: str = "device", token: str | None = None) -> quorumlite.Node:
+        return quorumlite.open(self.dir / name, **self.options(token))
+
+    @contextlib.contextmanager
+    def offline(self) -> Iterator[None]:
+        self.server.close()
+        yield
+        self._start()
+
+
+@pytest.fixture
+def fleet(tmp_path: Path) -> Iterator[Fleet]:
+    fleet = Fleet(tmp_path)
+    yield fleet
+    fleet.server.close()

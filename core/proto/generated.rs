@@ -65,6 +65,8 @@ pub struct Owner {
     pub cluster_port: u32,
     #[prost(uint32, tag = "7")]
     pub http_port: u32,
+    #[prost(bool, tag = "16")]
+    pub is_dial_out: bool,
 }
 /// An option of `open`. Its value may be a secret.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -47,6 +47,13 @@ impl Backend {
         }
     }
 
+    pub(crate) fn is_dial_out(&self) -> bool {
+        match self.route() {
+            Route::Local(node) => node.is_dial_out(),
+            Route::Remote(node) => node.last_link().owner().is_dial_out,
+        }
+    }
+
     /// Fails with `Closed` once the handle has started closing.
     pub(crate) fn check_open(&self) -> Result<()> {
         match self {

@@ -6,7 +6,7 @@ import type { Consistency, NodeOptions, TransactionMode } from "../types.js";
 export interface ConnectionOptions {
   /** The options of `open`, such as those for joining a cluster. */
   node?: NodeOptions | undefined;
-  /** How fresh reads are; by default the level that was passed to the node, or else `"acknowledged"`. */
+  /** How fresh reads are; by default the level that was passed to the node, or else `"acknowledged"` (`"session"` on a dial-out replica). */
   consistency?: Consistency | undefined;
   /** The mode of a plain BEGIN: `"immediate"` for a writable connection in a cluster, and otherwise `"deferred"`. */
   transactionMode?: TransactionMode | undefined;

@@ -55,7 +55,12 @@ impl NativeNode {
 }
 
 impl NativeConnection {
-    fn new(node: Node, options: SessionOptions, share: Option<SharedNode>) -> Result<Arc<Self>> {
+    fn new(
+        node: Node,
+        mut options: SessionOptions,
+        share: Option<SharedNode>,
+    ) -> Result<Arc<Self>> {
+        options.consistency.get_or_insert_with(|| driver::default_consistency(&node));
         Ok(Arc::new(NativeConnection {
             connection: Arc::new(Connection::new(runtime()?, node, options)?),
             registration: Registration::default(),

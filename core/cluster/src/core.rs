@@ -230,7 +230,7 @@ impl ClusterCore {
         let router = Router::new(&replica, &peers);
         let arbiter = LeaseArbiter::new(&replica, &peers);
         let writes = Writes::new(&replica, &router, &arbiter, request_ids);
-        let outbox = Outbox::new(&replica, &writes, events.clone(), config.dir(), 0);
+        let outbox = Outbox::new(&replica, &writes, events.clone(), config.dir());
         let reads = Reads::new(&replica, &router);
         let membership = MembershipService::new(&replica, &peers, &router);
         let upgrade = VersionUpgrade::new(&replica, &peers, config.peers.clone());

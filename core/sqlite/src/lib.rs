@@ -49,7 +49,8 @@ pub use exec::compile::too_complex;
 pub use exec::cursor::{StatementOutcome, limit_results, lossy_text};
 pub use exec::describe::{ColumnInfo, StatementInfo};
 pub use exec::directives::{
-    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, last_insert_rowid_directive, location,
+    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, is_directive,
+    last_insert_rowid_directive, location,
 };
 pub use exec::extensions::load_extension;
 pub use exec::foreign_keys::ASSERT_FOREIGN_KEYS;

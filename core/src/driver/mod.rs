@@ -23,3 +23,10 @@ pub use url::{UrlValue, connection_defaults, connection_options, parse_url};
 
 pub use crate::remote::blocking;
 pub use crate::watch::WrittenTables;
+use crate::{Consistency, Node};
+
+/// The level of a driver's reads, unless the application chooses one. Programs written for SQLite
+/// expect to see every acknowledged write, but a dial-out replica must read without a network.
+pub fn default_consistency(node: &Node) -> Consistency {
+    if node.backend.is_dial_out() { Consistency::Session } else { Consistency::Acknowledged }
+}

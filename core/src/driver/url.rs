@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use quorumlite_base::error::{Error, Result};
 
 use super::generated::{URL_OPTIONS, set};
-use crate::{Config, Consistency, SessionOptions};
+use crate::{Config, SessionOptions};
 
 /// The further options that [`connection_options`] accepts.
 const CONNECTION_OPTIONS: &[(&str, &str)] = &[
@@ -42,10 +42,10 @@ pub fn parse_url(url: &str) -> Result<(String, BTreeMap<String, UrlValue>)> {
     parse(url, &[])
 }
 
-/// The session options of a driver that replaces a SQLite driver.
+/// The session options of a driver that replaces a SQLite driver. The read level depends on the
+/// node: see [`default_consistency`](super::default_consistency).
 pub fn connection_defaults() -> SessionOptions {
-    let consistency = Some(Consistency::Acknowledged);
-    SessionOptions { consistency, lossy_text: true, ..SessionOptions::default() }
+    SessionOptions { lossy_text: true, ..SessionOptions::default() }
 }
 
 /// The options of the node and of the session for a directory or a `quorumlite:` URL. The URL may

@@ -2,6 +2,7 @@
 //! and write queue. Transactions, sessions, locks and backups are built on it.
 
 mod lazy_timers;
+mod no_op;
 mod open;
 mod options;
 mod read;
@@ -108,6 +109,10 @@ impl LocalNode {
     pub(crate) fn for_http(self) -> LocalNode {
         self.handle.serves_http.store(true, Ordering::Release);
         self
+    }
+
+    pub(crate) fn is_dial_out(&self) -> bool {
+        self.handle.core.replica.is_dial_out()
     }
 
     pub(crate) fn serves_http(&self) -> bool {

@@ -8,7 +8,7 @@ use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
 use quorumlite_base::error::Error;
 use quorumlite_base::settings::ConnectionSettings;
-use quorumlite_base::statement::Statement;
+use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_cluster::{ClusterCore, ExternalId, GroupedWrite, WaitLimits};
 use quorumlite_sqlite::{COMPATIBILITY_FEATURE_VERSION, CommandResult, Key, Maintenance, leases};
 
@@ -47,6 +47,10 @@ impl LocalNode {
             return self.maintain(maintenance?, &statements, limits, id).await;
         }
         let key = key.as_deref().map(|key| Key::of_write(key, &statements)).transpose()?;
+        if self.is_dial_out() && self.creates_only_existing(statements.iter().collect()).await {
+            let unchanged = ExecuteResult { index: self.position(), ..ExecuteResult::default() };
+            return Ok(vec![unchanged; statements.len()]);
+        }
         let started = env::now();
         let result = core.writes.commit(&statements, &[], key.as_ref(), limits, id).await;
         core.counters.write_latency.record(env::since(started));

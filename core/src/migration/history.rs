@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
@@ -43,13 +42,11 @@ pub(super) fn record(migration: &Migration) -> [Statement; 2] {
 pub(super) struct History(BTreeMap<u64, (String, Option<String>)>);
 
 impl History {
-    /// Reads the history linearizably, which also brings the local replica up to date.
     pub(super) async fn read(node: &Node, options: ReadOptions) -> Result<History> {
-        let newest = ReadOptions { consistency: Some(Consistency::Linearizable), ..options };
-        if node.query_with(EXISTS.into(), newest.clone()).await?.is_empty() {
+        if node.query_with(EXISTS.into(), options.clone()).await?.is_empty() {
             return Ok(History(BTreeMap::new()));
         }
-        let rows = node.query_with(ALL.into(), newest).await?;
+        let rows = node.query_with(ALL.into(), options).await?;
         let text = |value: &Value| value.as_str().map(String::from);
         let records = rows.iter().filter_map(|row| {
             let version = u64::try_from(row[0].as_i64()?).ok()?;

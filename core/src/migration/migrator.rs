@@ -39,7 +39,7 @@ pub struct MigrateOptions {
 impl Node {
     /// Applies the pending migrations in version order. Each is atomic and is applied once in the
     /// cluster, even with concurrent callers. On return, this node reads the new schema. If none is
-    /// pending, nothing is written.
+    /// pending, nothing is written, and a dial-out replica needs no connection.
     ///
     /// A migration may have any size. It holds the write lock, so a function must write only through
     /// its transaction.
@@ -212,7 +212,11 @@ impl Run {
         if self.all.is_empty() {
             self.all = self.migrations.load().await?;
             // Report a missing quorum after the node's timeout, not the longer migration timeout.
-            self.node.wait_for_leader(None).await?;
+            if !self.node.backend.is_dial_out() {
+                self.node.wait_for_leader(None).await?;
+            } else if let Some(report) = self.already_applied().await? {
+                return Ok(MigrationStep::Done(report));
+            }
         }
         if let Some(migration) = self.called.take() {
             let finished = self.finish(migration.keys_off).await;
@@ -220,8 +224,10 @@ impl Run {
         }
         loop {
             // Read it every time: after a lost lock, another migrator may have made progress.
-            let mut report =
-                History::read(&self.node, self.read_options()).await?.compare(&self.all)?;
+            // This also brings the local replica up to date.
+            let newest =
+                ReadOptions { consistency: Some(Consistency::Linearizable), ..self.read_options() };
+            let mut report = History::read(&self.node, newest).await?.compare(&self.all)?;
             let is_next =
                 |m: &&Migration| report.pending.contains(&m.version) && !self.was_dry_run(m);
             let Some(migration) = self.all.iter().find(is_next).cloned() else {
@@ -255,6 +261,18 @@ impl Run {
             };
             self.handle_result(&migration, result).await?;
         }
+    }
+
+    /// The report, if nothing is pending. Asks the cluster only if the local replica lacks a migration.
+    async fn already_applied(&self) -> Result<Option<MigrationReport>> {
+        for level in [Consistency::Session, Consistency::Linearizable] {
+            let read = ReadOptions { consistency: Some(level), ..ReadOptions::default() };
+            let report = History::read(&self.node, read).await?.compare(&self.all)?;
+            if report.pending.is_empty() {
+                return Ok(Some(report));
+            }
+        }
+        Ok(None)
     }
 
     fn was_dry_run(&self, migration: &Migration) -> bool {

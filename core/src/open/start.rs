@@ -69,6 +69,7 @@ fn describe(core: &ClusterCore, config: &Config, http_port: u16) -> Owner {
         options: digests.map(|(name, sha256)| OptionDigest { name: name.into(), sha256 }).collect(),
         cluster_port: core.port().into(),
         http_port: http_port.into(),
+        is_dial_out: core.replica.is_dial_out(),
     }
 }
 

@@ -169,10 +169,12 @@ impl Runner<'_> {
     }
 }
 
-/// Runs a read to check that it succeeds, and discards the rows. It sees what a write would see.
+/// Runs a read to check that it succeeds, and discards the rows. On a member it sees what a write
+/// would see.
 pub(crate) async fn run_read(node: &Backend, sql: String, options: &WriteOptions) -> Result<()> {
+    let level = if node.is_dial_out() { Consistency::Session } else { Consistency::Linearizable };
     let read = ReadOptions {
-        consistency: Some(Consistency::Linearizable),
+        consistency: Some(level),
         timeout: options.timeout,
         ..ReadOptions::default()
     };

@@ -9,7 +9,6 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::{Params, Rows, Statement};
-use quorumlite_base::value::Value;
 use quorumlite_cluster::consensus::stopped_maybe_applied;
 use quorumlite_cluster::{ExternalId, WaitLimits};
 use quorumlite_sqlite::callbacks::Callbacks;
@@ -204,21 +203,12 @@ impl LocalSession {
         Attempts::new(&Backend::Local(node.clone()), options).run(attempt).await.map(Some)
     }
 
-    /// Whether this is one `CREATE … IF NOT EXISTS` or `DROP … IF EXISTS` with nothing to do.
-    /// SQLite needs no write lock for those, and applications run them at every connect.
+    /// Whether this is one schema change with nothing to do, which needs no write lock.
     async fn is_no_op(&self, statements: &[Statement]) -> bool {
         let [statement] = statements else { return false };
-        if Verb::of(&statement.sql) != Verb::Other || !mentions(&statement.sql, "exists") {
-            return false;
-        }
-        let explain = Statement { sql: format!("EXPLAIN {}", statement.sql), ..statement.clone() };
         let mut read = self.read_options(self.inner.closing.clone());
         read.consistency = Some(Consistency::Linearizable);
-        let Ok(program) = self.inner.node.query_with(explain, read).await else { return false };
-        // P2 of the opcode Transaction is 0 for a read (<https://www.sqlite.org/opcode.html>).
-        let opcode = Value::from("Transaction");
-        let mut begins = program.values().iter().filter(|row| row[1] == opcode).peekable();
-        begins.peek().is_some() && begins.all(|row| row[3] == Value::Integer(0))
+        self.inner.node.is_no_op(statement, read).await
     }
 
     /// The settings for statements that may enter the log. While a member runs an older build,

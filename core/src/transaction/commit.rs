@@ -48,7 +48,7 @@ impl Inner {
         let mut progress = std::mem::take(&mut *self.progress().await);
         self.end()?;
         let core = self.node.core()?;
-        if !progress.has_writes {
+        if !progress.has_writes || self.is_no_op_on_device(&mut progress).await {
             let index = boxed(self.discard(progress)).await?;
             return Ok(*self.committed.get_or_init(|| index));
         }
@@ -69,6 +69,15 @@ impl Inner {
             .advance_to(result.as_ref().map_or_else(|e| e.index().unwrap_or(0), |index| *index));
         let index = result.inspect_err(|error| self.record_conflict(error))?;
         Ok(*self.committed.get_or_init(|| index))
+    }
+
+    async fn is_no_op_on_device(&self, progress: &mut Progress) -> bool {
+        // The record of a lock holder lacks what was sent in chunks.
+        if !self.node.is_dial_out() || progress.lock.is_some() || self.key.is_some() {
+            return false;
+        }
+        let writes = progress.recorded.iter().filter(|r| r.writes).map(|r| &r.statement).collect();
+        self.node.creates_only_existing(writes).await
     }
 
     async fn commit_locked(&self, mut progress: Progress, id: Option<ExternalId>) -> Result<u64> {

@@ -41,14 +41,15 @@ impl LocalTransaction {
 
 impl Inner {
     /// After an error the transaction is as before. It also stays optimistic until every member
-    /// supports the lock.
+    /// supports the lock, and on an offline replica, where it can still read.
     pub(super) fn lock<'a>(
         self: &'a Arc<Self>,
         progress: &'a mut Progress,
     ) -> Boxed<'a, Result<()>> {
         boxed(async move {
             let core = self.node.core()?;
-            if !core.writes.has_write_lock() {
+            let is_offline = core.replica.is_dial_out() && !core.replica.is_connected();
+            if !core.writes.has_write_lock() || is_offline {
                 return Ok(());
             }
             core.replica.check_not_claimed()?;

@@ -11,6 +11,7 @@ mod locks;
 mod members;
 mod migrations;
 mod observability;
+mod outbox;
 mod queued_writes;
 mod replication;
 mod runaway;

@@ -106,7 +106,8 @@ def connect(
         uri: Whether ``database`` may be a ``file:`` URI.
         autocommit: See ``Connection.autocommit``.
         options: Those of ``quorumlite.open``, and these of ``Node.session``: ``consistency``
-            (``"acknowledged"`` by default), ``transaction_mode``, ``idle_timeout`` and
+            (``"acknowledged"`` by default, ``"session"`` on a dial-out replica),
+            ``transaction_mode``, ``idle_timeout`` and
             ``total_timeout``. A URL may contain them too.
     """
     given = {

@@ -108,7 +108,7 @@ class Connection:
             database, of_node, of_session = split_options(database, options)
             node, self._reopen, read_only = open_database(database, uri, of_node)
             self._owned = None if node is database else cast("Node", node)
-            self._consistency = of_session["consistency"] or "acknowledged"
+            self._consistency = of_session["consistency"] or node._native.driver_consistency
             of_session["consistency"] = self._consistency
             self._session_options = of_session
             self._session = self._connect(node, isolation_level, autocommit)

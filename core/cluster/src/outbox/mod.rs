@@ -14,6 +14,7 @@ use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::host::files;
 use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
+use quorumlite_base::token::Rights;
 use quorumlite_sqlite::{DEVICES_FEATURE_VERSION, precheck_statements};
 use store::Store;
 use tokio::sync::{Notify, watch};
@@ -31,8 +32,6 @@ pub struct Outbox {
     writes: Arc<Writes>,
     events: Events,
     data_dir: PathBuf,
-    /// See [`quorumlite_sqlite::OutboxPosition::device`].
-    device: u64,
     /// Opened on first use. The lock is fair, so calls run in the order in which they reach it.
     store: Arc<tokio::sync::Mutex<Option<Store>>>,
     /// Wakes the sender, also from a pause between attempts.
@@ -51,14 +50,12 @@ impl Outbox {
         writes: &Arc<Writes>,
         events: Events,
         data_dir: &Path,
-        device: u64,
     ) -> Arc<Outbox> {
         Arc::new(Outbox {
             replica: replica.clone(),
             writes: writes.clone(),
             events,
             data_dir: data_dir.to_owned(),
-            device,
             store: Arc::default(),
             wake: Notify::new(),
             settled: watch::Sender::new(0),
@@ -92,6 +89,12 @@ impl Outbox {
         if statements.is_empty() {
             return Err(Error::config("CONFIG_OUTBOX", "a write needs at least one statement"));
         }
+        let token = self.replica.identity.token();
+        if token.is_some_and(|token| token.rights != Rights::Write) {
+            let message = "this device's token only allows reading: issue it with rights=\"write\"";
+            return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message));
+        }
+        let device = token.map_or(0, |token| token.device_id);
         let version = self.replica.consensus.database().feature_version().load(Ordering::Acquire);
         if version < DEVICES_FEATURE_VERSION {
             let message = "the outbox needs a newer feature version: upgrade all members";
@@ -103,7 +106,7 @@ impl Outbox {
         let (this, statements) =
             (self.clone(), statements.iter().map(codec::statement_to_proto).collect());
         self.with_store(move |store| {
-            let id = store.add(this.device, statements)?;
+            let id = store.add(device, statements)?;
             this.wake.notify_one();
             this.changed(format!("write {id} was added to the outbox"));
             Ok(id)
@@ -133,12 +136,20 @@ impl Outbox {
             return Ok(());
         };
         self.wake.notify_one();
+        if let Some(uplink) = self.replica.uplink.as_ref().filter(|_| !self.replica.is_connected())
+        {
+            uplink.wanted.notify_one();
+        }
         let mut settled = self.settled.subscribe();
         if env::timeout_at(deadline, settled.wait_for(|id| *id >= last)).await.is_ok() {
             return Ok(());
         }
         self.replica.check_running()?;
-        let cause = self.last_error.lock().as_ref().map(|e| format!(" ({}: {e})", e.code()));
+        let cause = match self.replica.is_connected() {
+            true => self.last_error.lock().clone(),
+            false => Some(self.replica.no_leader()),
+        };
+        let cause = cause.map(|e| format!(" ({}: {e})", e.code()));
         let message = format!(
             "the outbox still has pending writes{}; they will be sent when possible",
             cause.unwrap_or_default()

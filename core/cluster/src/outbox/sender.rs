@@ -3,6 +3,7 @@
 //! Only the log decides an outcome. After any other answer the write stays pending and is sent
 //! again, because an earlier attempt may have applied it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
@@ -23,30 +24,53 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 impl Outbox {
     /// Runs until the node stops.
-    pub(super) async fn send_all(&self) {
+    pub(super) async fn send_all(self: &Arc<Self>) {
         let mut backoff = MIN_BACKOFF;
         self.wake.notified().await;
         while self.replica.stopped().is_none() {
-            let sent = boxed(self.send_next()).await;
-            *self.last_error.lock() = sent.as_ref().err().cloned();
-            match sent {
-                Ok(true) => backoff = MIN_BACKOFF,
-                Ok(false) => self.wake.notified().await,
-                Err(error) => {
-                    tracing::debug!(%error, "the outbox will send its writes again");
-                    self.pause(backoff).await;
-                    backoff = (backoff * 2).min(MAX_BACKOFF);
-                }
+            self.replica.client.resumed().await;
+            self.replica.wait_connected().await;
+            // Abandoning an attempt is always safe, and drops its timers.
+            tokio::select! {
+                biased;
+                () = self.offline() => backoff = MIN_BACKOFF,
+                next = boxed(self.step(backoff)) => backoff = next,
             }
         }
     }
 
-    async fn pause(&self, backoff: Duration) {
-        _ = env::timeout(backoff, self.wake.notified()).await;
+    /// Returns when the node is suspended, or is a dial-out replica without a connection.
+    async fn offline(&self) {
+        let mut suspended = self.replica.client.watch_suspended();
+        let disconnected = async {
+            let Some(uplink) = &self.replica.uplink else { return std::future::pending().await };
+            _ = uplink.state.subscribe().wait_for(|state| state.connection.is_none()).await;
+        };
+        tokio::select! {
+            biased;
+            _ = suspended.wait_for(|suspended| *suspended) => {}
+            () = disconnected => {}
+        }
+    }
+
+    /// Makes one attempt and waits until the next is due. Returns the next backoff.
+    async fn step(self: &Arc<Self>, backoff: Duration) -> Duration {
+        let sent = self.send_next().await;
+        *self.last_error.lock() = sent.as_ref().err().cloned();
+        match sent {
+            Ok(true) => {}
+            Ok(false) => self.wake.notified().await,
+            Err(error) => {
+                tracing::debug!(%error, "the outbox will send its writes again");
+                _ = env::timeout(backoff, self.wake.notified()).await;
+                return (backoff * 2).min(MAX_BACKOFF);
+            }
+        }
+        MIN_BACKOFF
     }
 
     /// Settles at least one write, or returns false if none is pending.
-    async fn send_next(&self) -> Result<bool> {
+    async fn send_next(self: &Arc<Self>) -> Result<bool> {
         let mut group = self.with_store(|store| store.next_group()).await?;
         let Some(first) = group.first() else { return Ok(false) };
         if first.error.is_none() {
@@ -55,26 +79,25 @@ impl Outbox {
             let mut applied = self.replica.consensus.apply.applied();
             applied.wait_for(|applied| *applied >= index).await.map_err(|_| Error::closed())?;
         }
-        let last = group.last().map_or(0, OutboxRecord::id);
-        let rejected = group.iter().filter(|record| record.error.is_some()).count();
-        let applied = group.len() - rejected;
-        self.with_store(move |store| store.settle(&group)).await?;
-        if rejected > 0 {
-            tracing::warn!(rejected, "the cluster rejected writes of the outbox");
-        }
-        self.changed(format!("writes of the outbox: {applied} applied, {rejected} rejected"));
-        self.settled.send_replace(last);
-        Ok(true)
+        let this = self.clone();
+        self.with_store(move |store| {
+            store.settle(&group)?;
+            let rejected = group.iter().filter(|record| record.error.is_some()).count();
+            if rejected > 0 {
+                tracing::warn!(rejected, "the cluster rejected writes of the outbox");
+            }
+            let applied = group.len() - rejected;
+            this.changed(format!("writes of the outbox: {applied} applied, {rejected} rejected"));
+            this.settled.send_replace(group.last().map_or(0, OutboxRecord::id));
+            Ok(true)
+        })
+        .await
     }
 
     /// Cuts `group` to the writes that have an outcome, and sets the errors of rejected ones.
     /// Returns the log index of the last outcome.
     async fn decide(&self, group: &mut Vec<OutboxRecord>) -> Result<u64> {
         let mut results = self.send(group).await;
-        if group.len() > 1 && refusal(&results).is_some() {
-            // Another write may be the reason why the whole request was refused.
-            results = self.send(&group[..1]).await;
-        }
         if let Some(reason) = refusal(&results).cloned() {
             let empty = OutboxRecord { position: group[0].position, ..OutboxRecord::default() };
             results = self.send(&[empty]).await;
@@ -115,11 +138,10 @@ impl Outbox {
     }
 }
 
-/// The error of the first write, if its statements kept it out of the log.
+/// The error of the first write, if the leader could not compile it.
 fn refusal(results: &[CommandResult]) -> Option<&Error> {
     let error = results.first()?.as_ref().err()?;
-    let is_permanent = error.kind() == ErrorKind::Sql && error.code() != "SQLITE_FULL"
-        || error.code() == "FORBIDDEN_RIGHTS";
+    let is_permanent = error.kind() == ErrorKind::Sql && error.code() != "SQLITE_FULL";
     (is_permanent && error.index().is_none()).then_some(error)
 }
 
@@ -131,7 +153,8 @@ fn outcome(result: CommandResult) -> Result<(u64, Option<Error>)> {
     };
     match (error.code(), error.index()) {
         ("OUTBOX_ORDER" | "EXPIRED_IDENTITY" | "FORBIDDEN_TOKEN", _) | (_, None) => Err(error),
-        _ if error.kind() == ErrorKind::Corruption => Err(error),
+        // These describe the node that answered.
+        ("CORRUPTION_DIGEST" | "APPLY_HALTED", _) => Err(error),
         ("RESULT_DROPPED", Some(index)) => Ok((index, None)),
         (_, Some(index)) => Ok((index, Some(error))),
     }

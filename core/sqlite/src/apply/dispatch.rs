@@ -71,7 +71,12 @@ impl Writer {
             return Ok(Outcome::Done(Err(error)));
         }
         if let Some(outbox) = &command.outbox
-            && let Some(answer) = outbox.answer(conn, index, command.statements.is_empty())?
+            && let Some(answer) = outbox.answer(
+                conn,
+                index,
+                command.device.as_deref(),
+                command.statements.is_empty(),
+            )?
         {
             return Ok(Outcome::Done(answer));
         }

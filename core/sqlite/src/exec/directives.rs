@@ -47,6 +47,11 @@ pub(crate) fn directive(statement: &Statement) -> Option<Directive> {
     }
 }
 
+/// Whether `statement` only passes session state to its command.
+pub fn is_directive(statement: &Statement) -> bool {
+    directive(statement).is_some()
+}
+
 /// Adds the number of statement `at` to `error`, not counting directives.
 pub(crate) fn located(statements: &[Statement], at: usize, error: Error) -> Error {
     let own =

@@ -17,7 +17,7 @@ use crate::exec::cursor::StatementOutcome;
 use crate::feature_versions::DEVICES_FEATURE_VERSION;
 use crate::runtime::error::Failure;
 use crate::runtime::{context, internal};
-use crate::state::meta;
+use crate::state::{meta, outboxes};
 
 const ISSUE: &str = "PRAGMA quorumlite_token_issue";
 const REVOKE: &str = "PRAGMA quorumlite_token_revoke";
@@ -127,7 +127,9 @@ pub(crate) fn run(
             };
             meta::put(conn, &key(name), token.encode_to_vec())
         }
-        (REVOKE, []) if earlier.is_some() => remove(conn, name),
+        (REVOKE, []) if earlier.is_some() => {
+            remove(conn, name).and_then(|()| outboxes::forget(conn, device_id))
+        }
         (REVOKE, []) => {
             let message = format!("there is no token {name:?}: tokens() lists them");
             return Some(Err(Failure::Statement(Error::config("CONFIG_TOKEN_UNKNOWN", message))));
@@ -158,6 +160,7 @@ pub(crate) fn load_all(conn: &Connection) -> Result<StoredTokens> {
 }
 
 pub(crate) fn revoke_all(conn: &Connection) -> Result<()> {
+    load_all(conn)?.values().try_for_each(|token| outboxes::forget(conn, token.device_id))?;
     internal::run(conn, &format!("DELETE FROM {ALL}"))
 }
 

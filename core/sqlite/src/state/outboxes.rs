@@ -10,6 +10,7 @@ use prost::Message;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::ExecuteResult;
+use quorumlite_base::token::Device;
 use rusqlite::Connection;
 use rusqlite::types::Value as SqlValue;
 
@@ -45,8 +46,13 @@ impl OutboxPosition {
         &self,
         conn: &Connection,
         index: u64,
+        sender: Option<&Device>,
         is_empty: bool,
     ) -> Result<Option<CommandResult>> {
+        // This also keeps a device from advancing the outbox of another.
+        if self.device != sender.map_or(0, |sender| sender.id) {
+            return Ok(Some(Err(unknown_outcome("it was added with other credentials"))));
+        }
         let last = meta::integer(conn, &self.epoch_key())?.map(i64::cast_unsigned);
         if last.is_none() && self.next_to_evict(conn)?.is_some_and(|key| self.epoch_key() < key) {
             return Ok(Some(Err(unknown_outcome("the directory is an old copy of another"))));
@@ -112,6 +118,11 @@ impl OutboxPosition {
     fn rejection_key(&self) -> String {
         format!("{}:{}", self.epoch_key(), self.sequence)
     }
+}
+
+/// Removes the outboxes of a device whose token is revoked.
+pub(crate) fn forget(conn: &Connection, device: u64) -> Result<()> {
+    delete_prefix(conn, &format!("outbox:{device:x}:"))
 }
 
 fn delete_prefix(conn: &Connection, prefix: &str) -> Result<()> {

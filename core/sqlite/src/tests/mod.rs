@@ -41,6 +41,7 @@ mod state_keys;
 mod state_large_writes;
 mod state_locked;
 mod state_modules;
+mod state_outboxes;
 mod state_protected_reads;
 mod state_repair;
 mod state_schema_text;
