@@ -114,7 +114,18 @@ function step(raw, prefix) {
   const block = blockOf(raw.transaction ?? [], prefix);
   const { error, in_transaction: inTransaction } = raw;
   const feed = verb === "feed" ? feedOf(raw, prefix) : undefined;
-  return { verb, action: raw[verb], prefix, feed, calls, outcomes, error, inTransaction, text, block };
+  return {
+    verb,
+    action: raw[verb],
+    prefix,
+    feed,
+    calls,
+    outcomes,
+    error,
+    inTransaction,
+    text,
+    block,
+  };
 }
 
 function feedOf({ feed, tables, snapshot }, prefix) {
