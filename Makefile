@@ -227,7 +227,7 @@ python-lint: $(STAMPS)/python-tools
 
 python-test: python-build
 	$(PYTEST) -m 'not release and not slow'
-	$(BIN)/python -m pytest --quiet packaging core/codegen
+	$(BIN)/python -m pytest --quiet packaging core/codegen conformance/test_api_surface.py
 	$(BIN)/python conformance/check_with_sqlite3.py
 
 # Django 6 needs Python 3.12+. python-test covers Django 5.2.

@@ -152,3 +152,29 @@ mod slow {
         node.close().await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn written_tables_are_reported_across_a_takeover() {
+    let dir = tempfile::tempdir().unwrap();
+    let owner = Child::open(dir.path());
+    let node = Node::open(config(dir.path())).await.unwrap();
+    node.execute("CREATE TABLE Written(a)", ()).await.unwrap();
+    node.execute("CREATE TABLE other(a)", ()).await.unwrap();
+    let start = node.written_tables(None, false).await.unwrap();
+    assert!(start.tables.is_empty());
+
+    let (first, inserted) = tokio::join!(
+        node.written_tables(Some(start.index), true),
+        node.execute("INSERT INTO Written VALUES (1)", ()),
+    );
+    inserted.unwrap();
+    let first = first.unwrap();
+    assert_eq!(Vec::from_iter(first.tables), ["written"]);
+
+    node.execute("INSERT INTO other VALUES (1)", ()).await.unwrap();
+    owner.kill();
+    until_owner(&node).await;
+    let second = node.written_tables(Some(first.index), false).await.unwrap();
+    assert!(second.tables.contains("other"));
+    node.close().await.unwrap();
+}

@@ -16,11 +16,13 @@ import io.quorumlite.MigrationReport
 import io.quorumlite.Node
 import io.quorumlite.Quorumlite
 import io.quorumlite.Recovery
+import io.quorumlite.Rights
 import io.quorumlite.Row
 import io.quorumlite.Rows
 import io.quorumlite.ScriptSummary
 import io.quorumlite.Statement
 import io.quorumlite.Status
+import io.quorumlite.TokenInfo
 import java.io.InputStream
 import java.io.OutputStream
 import java.time.Duration
@@ -277,6 +279,26 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
 
     /** Hashes this node's database, to compare replicas: see [Node.contentHash]. */
     public fun contentHash(): CompletableFuture<ContentHash> = calls.promise { node.contentHash() }
+
+    /** The durable outbox of this node's directory. */
+    public fun outbox(): AsyncOutbox = AsyncOutbox(node.outbox, calls)
+
+    /** Disconnects from the cluster until [resume]: see [Node.suspend]. */
+    public fun suspend(): CompletableFuture<Void?> = calls.completion { node.suspend() }
+
+    /** Ends a suspension. The node reconnects and catches up in the background. */
+    public fun resume(): CompletableFuture<Void?> = calls.completion { node.resume() }
+
+    /** Returns a token with which one device replicates the database: see [Node.issueToken]. */
+    @JvmOverloads
+    public fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null): CompletableFuture<String> =
+        calls.promise { node.issueToken(name, rights, expires.toKotlin()) }
+
+    /** Revokes a token and disconnects its device. */
+    public fun revokeToken(name: String): CompletableFuture<Void?> = calls.completion { node.revokeToken(name) }
+
+    /** Lists the device tokens by name, including expired ones. */
+    public fun tokens(): CompletableFuture<List<TokenInfo>> = calls.promise { node.tokens() }
 
     /** Whether this handle is closed or closing. */
     public val isClosed: Boolean get() = node.isClosed
