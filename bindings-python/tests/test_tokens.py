@@ -53,7 +53,13 @@ def device(member: Node, tmp_path: Path) -> Iterator[Node]:
 def test_a_device_changes_rows_and_nothing_else(member: Node, device: Node) -> None:
     member.execute("CREATE VIRTUAL TABLE words USING fts5(a)")
     member.execute("CREATE VIRTUAL TABLE boxes USING rtree(id, x, y)")
-    device.execute_batch(["INSERT INTO words VALUES ('a')", "INSERT INTO boxes VALUES (1, 2, 3)"])
+    member.execute("CREATE VIRTUAL TABLE older USING fts4(a)")
+    member.execute("CREATE VIRTUAL TABLE vectors USING vec0(a float[1])")
+    # After this, the virtual tables connect during the device's statements.
+    member.execute("VACUUM")
+    device.execute("INSERT INTO boxes VALUES (1, 2, 3)")
+    for table in ("words", "older", "vectors"):
+        device.execute(f"INSERT INTO {table}(a) VALUES ('[1]')")
     device.run_in_transaction(lambda tx: tx.execute(INSERT))
     for call, *arguments in [
         (device.execute, "DROP TABLE t"),
