@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use quorumlite::driver::split_at_parameters;
 use quorumlite::host::Runtime;
 use quorumlite::{
     Cancel, Consistency, Error, Node, ReadOptions, Result, RowStream, Session, SessionOptions,
@@ -71,13 +72,17 @@ impl Connection {
         };
         let session = &self.session;
         Ok(match call {
-            BlockingCall::Execute { statement } => self.execute(statement.into(), &limits)?,
+            BlockingCall::Execute { statement } => {
+                self.execute(Statement::new(by_index(statement.sql), statement.params), &limits)?
+            }
             BlockingCall::ExecuteMany { sql, rows } => {
-                let work = session.execute_many(sql, rows.into_iter().map(Into::into).collect());
+                let rows = rows.into_iter().map(Into::into).collect();
+                let work = session.execute_many(by_index(sql), rows);
                 let result = limits.wait_unless(!session.in_transaction(), work)?;
                 DirectReply::Counted { count: result.rows_affected().cast_signed() }
             }
             BlockingCall::ExecuteEach { sql, rows } => {
+                let sql = by_index(sql);
                 let work = session.execute_batch(rows.into_iter().map(|r| Statement::new(&sql, r)));
                 let results = limits.wait_unless(!session.in_transaction(), work)?;
                 let counts = results.iter().map(|r| r.rows_affected().cast_signed()).collect();
@@ -154,4 +159,16 @@ impl Connection {
         };
         Ok(DirectReply::Queried { rows: rows.into() })
     }
+}
+
+/// Writes named parameters as `?N`. Drivers bind them by index, which the core refuses.
+fn by_index(sql: String) -> String {
+    if !b":@$".iter().any(|prefix| sql.as_bytes().contains(prefix)) {
+        return sql;
+    }
+    let segments = split_at_parameters(&sql).into_iter().map(|(text, index)| match index {
+        Some(index) if !text.starts_with('?') => format!("?{}", index + 1),
+        _ => text.to_owned(),
+    });
+    segments.collect()
 }

@@ -32,6 +32,7 @@ internal class BlockingTest {
     fun `statements report their counters and the transaction's state`() = connected { c ->
         val insert = "INSERT INTO t(v) VALUES (:v)"
         assertEquals(1, c.execute(insert, arrayOf("a")).rowsAffected)
+        assertEquals(listOf(listOf(1L, 2L, 1L, ":a", 3L)), c.execute("SELECT :a, ?, :a, ':a', @b", arrayOf(1, 2, 3)).all())
         c.executeScript("SELECT ';'; BEGIN")
         assertTrue(c.inTransaction)
         assertEquals(2, c.executeMany(insert, listOf(arrayOf("b"), arrayOf("c"))))
