@@ -74,7 +74,9 @@ public struct OutboxWrite: Sendable, Identifiable {
         id = native.id()
         statements = native.statements().map { stored in
             let values = stored.values.map { Value($0) }
-            guard let names = stored.names else { return Statement(stored.sql, .positional(values)) }
+            guard let names = stored.names else {
+                return Statement(stored.sql, .positional(values))
+            }
             return Statement(stored.sql, .named(Dictionary(zip(names, values)) { _, last in last }))
         }
         do {

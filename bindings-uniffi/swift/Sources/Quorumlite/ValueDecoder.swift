@@ -13,7 +13,8 @@ struct ValueDecoder: Decoder, SingleValueDecodingContainer {
         if let scalar = try scalar(type) { return scalar }
         do {
             return try T(from: self)
-        } catch DecodingError.dataCorrupted(let context) where context.underlyingError is NeedsJSON {
+        } catch DecodingError.dataCorrupted(let context) where context.underlyingError is NeedsJSON
+        {
             return try json(type)
         }
     }
@@ -79,7 +80,8 @@ struct ValueDecoder: Decoder, SingleValueDecodingContainer {
         do {
             return try JSONDecoder().decode(type, from: Data(text.utf8))
         } catch {
-            throw DecodingError.dataCorrupted(context("this text is not the JSON of \(type)", error))
+            throw DecodingError.dataCorrupted(
+                context("this text is not the JSON of \(type)", error))
         }
     }
 

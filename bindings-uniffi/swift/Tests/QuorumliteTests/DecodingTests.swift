@@ -85,7 +85,8 @@ final class DecodingTests: NodeTestCase {
 
         let changed = expectation(description: "the view is told")
         await MainActor.run {
-            XCTAssertEqual(withObservationTracking({ places.rows }, onChange: { changed.fulfill() }), [])
+            XCTAssertEqual(
+                withObservationTracking({ places.rows }, onChange: { changed.fulfill() }), [])
         }
         try await nodes[0].execute("INSERT INTO places VALUES ('Oslo')")
         await fulfillment(of: [changed], timeout: 30)
