@@ -67,7 +67,7 @@ demo-build: $(STAMPS)/venv
 
 # The two sides of a + run at the same time. Among tests, each side needs about one core.
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
-	python-test,docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),client-test
+	python-test,docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),$(call with,KOTLIN,drivers-test),client-test
 SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-test) \
 	instructions example-test django-test $(call with,NODE,node-example-test console-test) \
 	$(call with,KOTLIN,kotlin-slow-test kotlin-example-test $(call with,NODE,demo-mixed)) \
@@ -384,4 +384,4 @@ client-suites: $(call with,NODE,node-release)
 		$(patsubst %,test/%.test.mjs,conformance compat sqlite kysely drizzle))
 	$(if $(HAVE_NODE),node bindings-node/suites/run.mjs $(CLIENT_NODE_SUITES))
 
-include apps/targets.mk core/targets.mk core/http/targets.mk benchmarks/targets.mk packaging/targets.mk
+include apps/targets.mk bindings-uniffi/targets.mk core/targets.mk core/http/targets.mk benchmarks/targets.mk packaging/targets.mk

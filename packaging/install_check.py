@@ -345,7 +345,9 @@ def python_on_musl(dist):
 def java_on_musl(dist):
     """Without a JVM for musl, checks that musl's loader resolves the library's symbols."""
     with Machine(dist, roots.musl()) as machine:
-        with zipfile.ZipFile(next(dist.glob(f"maven/**/*-{project.version()}.jar"))) as jar:
+        with zipfile.ZipFile(
+            next(dist.glob(f"maven/**/quorumlite-{project.version()}.jar"))
+        ) as jar:
             [name] = [name for name in jar.namelist() if re.search(r"x86.64.*musl.*\.so", name)]
             (machine.home / "jvm.so").write_bytes(jar.read(name))
         machine.run("/lib/ld-musl-x86_64.so.1 --list ./jvm.so")

@@ -15,14 +15,16 @@ from targets import TARGETS
 
 VERSION = r"(\d+\.\d+\.\d+(?:-(?:alpha|beta|rc)\.\d+)?)"
 OURS = "quorumlite(?!-benchmarks)[a-z-]*"
-IN_MAVEN = rf"<artifactId>quorumlite</artifactId>\s*<version>{VERSION}<"
+IN_MAVEN = rf"<artifactId>{OURS}</artifactId>\s*<version>{VERSION}<"
 # The files that repeat the version, and the text around it.
 PLACES = {
     "Cargo.toml": rf'path = "core[a-z/]*", version = "={VERSION}"',
     "Cargo.lock": rf'name = "{OURS}"\nversion = "{VERSION}"',
     "benchmarks/Cargo.lock": rf'name = "{OURS}"\nversion = "{VERSION}"',
     "bindings-node/package*.json": rf'"name": "quorumlite",\s*"version": "{VERSION}"',
-    "bindings-uniffi/kotlin/pom.xml": IN_MAVEN,
+    "bindings-uniffi/pom.xml": IN_MAVEN,
+    "bindings-uniffi/*/pom.xml": IN_MAVEN,
+    "bindings-uniffi/jdbc/src/**/QuorumliteDriver.java": f'VERSION = "{VERSION}"',
     "examples/kotlin/pom.xml": IN_MAVEN,
     "docs/getting-started-kotlin.md": IN_MAVEN,
 }

@@ -136,9 +136,18 @@ def codes():
     yield "}"
 
 
+def jdbc():
+    names = [f'            "{f.name}"' for f in OPTIONS if f.kind not in ("struct", "map")]
+    yield "package io.quorumlite.jdbc;\n\nimport java.util.List;\n\nfinal class Generated {"
+    yield "    /** The options of a node that a connection's properties may set. */"
+    yield "    static final List<String> NODE_OPTIONS = List.of("
+    yield ",\n".join(names) + ");\n}"
+
+
 FOLDER = "bindings-uniffi/kotlin/src/main/kotlin/io/quorumlite"
 FILES = {
     f"{FOLDER}/Generated.kt": types,
     f"{FOLDER}/future/ConfigBuilder.kt": builder,
     f"{FOLDER}/ErrorCode.kt": codes,
+    "bindings-uniffi/jdbc/src/main/java/io/quorumlite/jdbc/Generated.java": jdbc,
 }

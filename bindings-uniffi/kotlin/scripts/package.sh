@@ -1,6 +1,6 @@
 #!/bin/sh
 # Makes what is released, from libraries that are built already: the jar, its sources, its documentation and its pom,
-# as a Maven repository in the folder OUT. Installs nothing.
+# and the same for each driver, as a Maven repository in the folder OUT. Installs nothing.
 #   package.sh NATIVE OUT
 # NATIVE has THIRD-PARTY-LICENSES, and for each target of Rust a folder of that name with the shared library. Of two
 # for Windows, msvc's is taken.
@@ -44,22 +44,24 @@ cp -R "$kotlin/src/main/kotlin/." "$build/uniffi/kotlin/." "$build/sources"
 cp "$root/LICENSE-MIT" "$root/LICENSE-APACHE" "$build/sources/META-INF"
 
 # shellcheck disable=SC2086
-mvn -q -B -Dstyle.color=never -f "$kotlin/pom.xml" -P release package ${MAVEN_ARGS_EXTRA-} \
+mvn -q -B -Dstyle.color=never -f "$kotlin/../pom.xml" -P release package ${MAVEN_ARGS_EXTRA-} \
     "-Dquorumlite.target=$build" "-Dproject.build.outputTimestamp=$epoch" \
     ${QUORUMLITE_URL:+"-Dquorumlite.url=$QUORUMLITE_URL"} ${QUORUMLITE_SCM:+"-Dquorumlite.scm=$QUORUMLITE_SCM"}
 
 # Not by `mvn deploy`, which writes the time of day, and into the local repository too.
-artifact=$out/io/quorumlite/quorumlite
-rm -rf "$artifact"
-mkdir -p "$artifact/$version"
-for ending in .pom .jar -sources.jar -javadoc.jar; do
-    cp "$build/quorumlite-$version$ending" "$artifact/$version"
-done
-cat >"$artifact/maven-metadata.xml" <<END
+for pom in "$build"/*.pom "$build"/quorumlite-*/*.pom; do
+    name=$(basename "$pom" "-$version.pom")
+    artifact=$out/io/quorumlite/$name
+    rm -rf "$artifact"
+    mkdir -p "$artifact/$version"
+    for ending in .pom .jar -sources.jar -javadoc.jar; do
+        cp "${pom%.pom}$ending" "$artifact/$version"
+    done
+    cat >"$artifact/maven-metadata.xml" <<END
 <?xml version="1.0" encoding="UTF-8"?>
 <metadata>
   <groupId>io.quorumlite</groupId>
-  <artifactId>quorumlite</artifactId>
+  <artifactId>$name</artifactId>
   <versioning>
     <release>$version</release>
     <versions>
@@ -68,9 +70,10 @@ cat >"$artifact/maven-metadata.xml" <<END
   </versioning>
 </metadata>
 END
-for file in "$artifact/maven-metadata.xml" "$artifact/$version"/*; do
-    for sum in md5 sha1 sha256; do
-        digest=$(${sum}sum <"$file")
-        printf %s "${digest%% *}" >"$file.$sum"
+    for file in "$artifact/maven-metadata.xml" "$artifact/$version"/*; do
+        for sum in md5 sha1 sha256; do
+            digest=$(${sum}sum <"$file")
+            printf %s "${digest%% *}" >"$file.$sum"
+        done
     done
 done
