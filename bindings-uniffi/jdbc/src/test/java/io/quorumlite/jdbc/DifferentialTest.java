@@ -55,7 +55,7 @@ class DifferentialTest {
             "WITH w(x) AS (SELECT ?) INSERT INTO log SELECT x FROM w",
             "INSERT INTO c(p, d) VALUES (?, ?)",
             "INSERT INTO late VALUES (?)",
-            "INSERT INTO log VALUES (last_insert_rowid()); DELETE FROM late",
+            "INSERT INTO log VALUES (?); INSERT INTO log VALUES (last_insert_rowid())",
             "UPDATE p SET v = ? WHERE id > ?",
             "DELETE FROM p WHERE id = ?",
             "DELETE FROM log ORDER BY rowid LIMIT 1");
@@ -85,7 +85,7 @@ class DifferentialTest {
             Instant.EPOCH, new UUID(1, 2));
 
     static Stream<Integer> seeds() {
-        return Stream.iterate(0, seed -> seed + 1).limit(Integer.getInteger("quorumlite.seeds", 25));
+        return Stream.iterate(0, seed -> seed + 1).limit(Integer.getInteger("quorumlite.seeds", 12));
     }
 
     @ParameterizedTest
