@@ -85,7 +85,8 @@ async fn first_copy(
     loop {
         replica.check_running()?;
         let applied = consensus.database().applied_index();
-        if applied > 0 && applied >= uplink.state.borrow().first_index {
+        let is_complete = |state: &UplinkState| !state.is_copying && applied >= state.first_index;
+        if applied > 0 && is_complete(&uplink.state.borrow()) {
             return Ok(());
         }
         let (error, copy) = (uplink.error(), consensus.service.snapshot_progress());
