@@ -364,7 +364,7 @@ async function runCall(node, state, step, consistency) {
       results = [{ rows: await node.transaction((tx) => runBlock(tx, block)) }];
     } else if (verb === "outbox") {
       await throughOutbox(node.outbox, calls);
-      results = calls.map(() => ({}));
+      return error ? `succeeded instead of failing with ${show(error)}` : undefined;
     } else {
       results = await node.executeBatch(calls.map((c) => [c.sql, c.params]));
     }

@@ -34,7 +34,8 @@ def start_application(node: quorumlite.Node) -> None:
     assert list(node.migrate(MIGRATIONS).present) == [1]
     for statement in SCHEMA:
         node.execute(statement)
-    node.execute_script(";".join([*SCHEMA, "SELECT 1"]))
+    node.execute_script(";".join(SCHEMA))
+    node.execute_script("SELECT 1")
     assert node.query("SELECT v FROM t")[0][0] == 7
     assert node.run_in_transaction(lambda tx: tx.query("SELECT v FROM t"))[0][0] == 7
     with node.watch("SELECT v FROM t") as watch:
