@@ -33,7 +33,7 @@ async fn only_rows_can_change() {
         "CREATE INDEX i ON t(a); CREATE VIEW v AS SELECT 1; CREATE TABLE quorumlite_migrations(a);
                   CREATE TABLE u(a INTEGER PRIMARY KEY AUTOINCREMENT, b NOT NULL); ANALYZE;
                   CREATE TRIGGER g AFTER DELETE ON u BEGIN DELETE FROM quorumlite_migrations; END";
-    node.execute_script(schema).await.unwrap();
+    node.execute_script(schema, Default::default()).await.unwrap();
     node.create_feed("f", FeedOptions::default()).await.unwrap();
     let (device, before) = (Caller::new(&node, &token), node.content_hash().await.unwrap().hash);
 
@@ -139,6 +139,9 @@ async fn fields_for_members_and_implausible_ones_are_refused() {
     ] {
         assert_eq!(device.execute(malformed).await, "MALFORMED_MESSAGE");
     }
+    let outbox = Some(proto::OutboxPosition { device: 0, sequence: 1, ..Default::default() });
+    let of_a_member = proto::Command { outbox, ..insert() };
+    assert_eq!(device.execute(of_a_member).await, "OUTBOX_MAYBE_APPLIED");
     let lease = Some(proto::Lease::default());
     let group =
         codec::encode(&proto::GroupRequest { commands: vec![insert()], timeout_ms: 30_000, lease });
