@@ -678,8 +678,8 @@ export class Node {
   /**
    * Disconnects from the cluster until `resume`. A leader first transfers leadership. Idempotent.
    *
-   * Local reads and live queries keep working. Calls that need another node wait until their
-   * timeout, and then fail with `SUSPENDED`. This affects all handles of the node.
+   * Local reads and live queries keep working. Calls that need another node fail with
+   * `SUSPENDED` by their timeout. This affects all handles of the node.
    */
   async suspend(options?: CallOptions): Promise<void> {
     await this.#admin("suspend", callOptions(options, "suspend"));

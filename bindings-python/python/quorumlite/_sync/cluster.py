@@ -54,8 +54,8 @@ class ClusterMethods(Handle[NativeNode]):
     def suspend(self) -> None:
         """Disconnect from the cluster until ``resume``. A leader first transfers leadership.
 
-        Local reads and live queries keep working. Calls that need another node wait until their
-        timeout, and then fail with ``SUSPENDED``. This affects all handles of the node. Idempotent.
+        Local reads and live queries keep working. Calls that need another node fail with
+        ``SUSPENDED`` by their timeout. This affects all handles of the node. Idempotent.
         """
         self._native.admin("suspend", {}, None).wait()
 

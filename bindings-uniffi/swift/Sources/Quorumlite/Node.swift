@@ -460,8 +460,8 @@ public final class Node: Sendable {
 
     /// Disconnects from the cluster until `resume`. A leader first transfers leadership. Idempotent.
     ///
-    /// Local reads and live queries keep working. Calls that need another node wait until their
-    /// timeout, and then fail with `SUSPENDED`. This affects all handles of the node.
+    /// Local reads and live queries keep working. Calls that need another node fail with
+    /// `SUSPENDED` by their timeout. This affects all handles of the node.
     public func suspend() async throws {
         try await detachable { [native] in try await native.setSuspended(suspended: true) }
     }

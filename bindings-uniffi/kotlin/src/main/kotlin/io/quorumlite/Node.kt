@@ -609,8 +609,8 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     /**
      * Disconnects from the cluster until [resume]. A leader first transfers leadership. Idempotent.
      *
-     * Local reads and live queries keep working. Calls that need another node wait until their
-     * timeout, and then fail with `SUSPENDED`. This affects all handles of the node.
+     * Local reads and live queries keep working. Calls that need another node fail with
+     * `SUSPENDED` by their timeout. This affects all handles of the node.
      */
     public suspend fun suspend() {
         val native = open()
