@@ -119,11 +119,10 @@ mod slow {
         while start.elapsed() < work {
             first.execute("UPDATE t SET i = i + 1", ()).await.unwrap();
         }
-        let start = Instant::now();
         let second =
             Node::open(member(dir.path(), "b", &free_address(), &[&address])).await.unwrap();
         equal_content(&[&first, &second]).await;
-        assert!(start.elapsed() < work / 3, "{:?}", start.elapsed());
+        assert!(second.status().unwrap().snapshot.is_some(), "the node replayed the log");
         second.close().await.unwrap();
         first.close().await.unwrap();
     }
