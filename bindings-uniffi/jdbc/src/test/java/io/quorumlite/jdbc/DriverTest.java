@@ -3,6 +3,7 @@ package io.quorumlite.jdbc;
 import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -191,6 +192,14 @@ class DriverTest {
     }
 
     @Test
+    void namedParametersAreBoundByIndex() throws SQLException {
+        PreparedStatement query = db.prepareStatement("SELECT :a || ?3 || :a");
+        query.setString(1, "a");
+        query.setString(3, "c");
+        assertEquals("aca", query.executeQuery().getString(1));
+    }
+
+    @Test
     void anUnknownOutcomeDoesNotLookSafeToRetry(@TempDir Path folder) throws Exception {
         String address;
         try (var free = new ServerSocket(0)) {
@@ -199,14 +208,19 @@ class DriverTest {
         String member = "jdbc:quorumlite:" + folder + "/%1$s?node_id=%1$s&exclusive=true&secret=hidden-text&timeout=4&listen=%2$s";
         try (Connection leader = DriverManager.getConnection(String.format(member, "n1", address))) {
             assertFalse(leader.getMetaData().getURL().contains("hidden"));
-            try (Connection follower = DriverManager.getConnection(String.format(member, "n2", "127.0.0.1:0&join=" + address))) {
-                follower.createStatement().execute("CREATE TABLE t(a)");
-                leader.setAutoCommit(false);
-                leader.createStatement().execute("INSERT INTO t VALUES (1)");
-            }
-            for (int attempt = 0; attempt < 2; attempt++) {
-                assertEquals("08007", assertThrows(SQLNonTransientConnectionException.class, leader::commit).getSQLState());
-            }
+            leader.createStatement().execute("CREATE TABLE t(a)");
+            leader.setAutoCommit(false);
+            SQLException failure;
+            // A leader that has already noticed the loss of its quorum proposes nothing. Only then is a retry safe.
+            do {
+                try (Connection follower = DriverManager.getConnection(String.format(member, "n2", "127.0.0.1:0&join=" + address))) {
+                    leader.createStatement().execute("INSERT INTO t VALUES (1)");
+                    assertEquals(0, count(follower));
+                }
+                failure = assertThrows(SQLException.class, leader::commit);
+            } while (failure instanceof SQLTransientException);
+            assertEquals("08007", assertInstanceOf(SQLNonTransientConnectionException.class, failure).getSQLState());
+            assertEquals("08007", assertThrows(SQLException.class, leader::commit).getSQLState());
             leader.rollback();
             assertTrue(leader.isValid(1));
         }
