@@ -70,7 +70,7 @@ STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call 
 	python-test,docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),$(call with,KOTLIN,drivers-test),client-test
 SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-test) \
 	instructions example-test django-test $(call with,NODE,node-example-test console-test) \
-	$(call with,KOTLIN,kotlin-slow-test kotlin-example-test $(call with,NODE,demo-mixed)) \
+	$(call with,KOTLIN,kotlin-slow-test kotlin-drivers-test kotlin-example-test $(call with,NODE,demo-mixed)) \
 	$(call with,SWIFT,swift-lint swift-test swift-client-test swift-example-test swift-docs-test) \
 	python-release-test $(call with,NODE,node-release-test node-deployment-test) client-suites \
 	check-minimal check-unlocked check-dependencies check-proto bench-test sim-bugs

@@ -15,6 +15,12 @@ VERSION = re.search("<version>(.+)<", POM)[1]
 KOTLIN = re.search("<kotlin.version>(.+)<", POM)[1]
 # These runs are too short to gain from the optimizing JIT compiler.
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "--enable-native-access=ALL-UNNAMED"]
+KSP = "com.google.devtools.ksp:symbol-processing-aa-embeddable:2.3.14"
+KSP_MAIN = "com.google.devtools.ksp.cmdline.KSPJvmMain"
+# androidx is in Google's repository, which the Room driver's build names.
+REPOSITORIES = re.search(
+    "(?s)<repositories>.*</repositories>", (BINDINGS / "room/pom.xml").read_text()
+)[0]
 DEPENDENCY = "<groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version>"
 
 
@@ -29,7 +35,7 @@ def resolve(coordinates):
     listed = (f"<dependency>{DEPENDENCY.format(*c.split(':'))}</dependency>" for c in coordinates)
     (folder / "pom.xml").write_text(
         f"<project><modelVersion>4.0.0</modelVersion>{DEPENDENCY.format('apps', 'scenario', 1)}"
-        f"<dependencies>{''.join(listed)}</dependencies></project>"
+        f"<dependencies>{''.join(listed)}</dependencies>{REPOSITORIES}</project>"
     )
     goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"
     subprocess.check_call(["mvn", "-q", "-B", goal, f"-Dmdep.outputFile={listing}"], cwd=folder)
@@ -38,6 +44,12 @@ def resolve(coordinates):
 
 def class_path(entries):
     return os.pathsep.join(map(str, entries))
+
+
+def java_home():
+    command = ["java", "-XshowSettings:properties", "-version"]
+    settings = subprocess.check_output(command, stderr=subprocess.STDOUT, text=True)
+    return re.search("java.home = (.+)", settings)[1]
 
 
 class JvmScenario(Scenario):
@@ -70,8 +82,34 @@ class JvmScenario(Scenario):
         inputs = [self.source, *self.source.parent.glob("_*/**/*")]
         if not stamp.exists() or stamp.stat().st_mtime < max(p.stat().st_mtime for p in inputs):
             shutil.rmtree(self.classes, ignore_errors=True)
-            self.compile([self.program, *self.home.glob("_support/*.java")])
+            self.compile([self.program, *self.generate(), *self.home.glob("_support/*.java")])
             stamp.touch()
+
+    def generate(self):
+        """Runs the code generators that the header names, and returns their Kotlin sources."""
+        output = self.home / "generated"
+        shutil.rmtree(output, ignore_errors=True)
+        if packages := self.header("sqldelight"):
+            folder = self.home / "_sqldelight"
+            java = [*JAVA, "-cp", class_path(resolve(packages))]
+            subprocess.check_call([*java, folder / "Generate.java", folder, output])
+        if processors := self.header("ksp"):
+            folders = ["project-base", "output-base", "caches"]
+            folders += [f"{kind}-output" for kind in ("class", "kotlin", "java", "resource")]
+            options = {
+                **{f"{name}-dir": output for name in folders},
+                "module-name": "main",
+                "source-roots": self.program,
+                "libraries": class_path(self.jars),
+                "jdk-home": java_home(),
+                "jvm-target": "17",
+                "language-version": "2.2",
+                "api-version": "2.2",
+            }
+            ksp = [*JAVA, "-cp", class_path(resolve([KSP])), KSP_MAIN]
+            flags = [f"-{name}={value}" for name, value in options.items()]
+            subprocess.check_call([*ksp, *flags, class_path(resolve(processors))])
+        return sorted(output.glob("**/*.kt"))
 
     def compile(self, sources):
         """Compiles the Java sources, and then the Kotlin sources, which may use them."""

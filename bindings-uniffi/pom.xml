@@ -38,11 +38,14 @@
 
   <modules>
     <module>jdbc</module>
+    <module>room</module>
+    <module>sqldelight</module>
   </modules>
 
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <maven.compiler.release>11</maven.compiler.release>
+    <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
     <quorumlite.url>https://quorumlite.example</quorumlite.url>
     <quorumlite.scm>https://quorumlite.example/quorumlite.git</quorumlite.scm>
     <!-- Each driver sets its own Java module name. -->
@@ -77,6 +80,33 @@
         </includes>
       </resource>
     </resources>
+    <pluginManagement>
+      <plugins>
+        <plugin>
+          <groupId>org.jetbrains.kotlin</groupId>
+          <artifactId>kotlin-maven-plugin</artifactId>
+          <version>2.4.21</version>
+          <configuration>
+            <jvmTarget>11</jvmTarget>
+            <languageVersion>2.1</languageVersion>
+            <apiVersion>2.1</apiVersion>
+            <args>
+              <arg>-Xsuppress-version-warnings</arg>
+              <arg>-Xjdk-release=11</arg>
+              <arg>-Werror</arg>
+            </args>
+          </configuration>
+          <executions>
+            <execution>
+              <goals>
+                <goal>compile</goal>
+                <goal>test-compile</goal>
+              </goals>
+            </execution>
+          </executions>
+        </plugin>
+      </plugins>
+    </pluginManagement>
     <plugins>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>

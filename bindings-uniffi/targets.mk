@@ -5,9 +5,11 @@ DRIVERS_POM := -f bindings-uniffi/pom.xml
 drivers-build: kotlin-build
 	$(MVN) $(DRIVERS_POM) compile
 
-# DRIVERS_TEST_FLAGS='-pl jdbc -Dquorumlite.seeds=1000' compares more call sequences with sqlite-jdbc.
-drivers-test: kotlin-build
-	$(filter-out -q,$(MVN)) --no-transfer-progress $(DRIVERS_POM) test $(DRIVERS_TEST_FLAGS)
+# DRIVERS_TEST_FLAGS='-Dquorumlite.seeds=1000' compares more call sequences with sqlite-jdbc.
+drivers-test: DRIVERS := jdbc
+kotlin-drivers-test: DRIVERS := room,sqldelight
+drivers-test kotlin-drivers-test: kotlin-build
+	$(filter-out -q,$(MVN)) --no-transfer-progress $(DRIVERS_POM) -pl $(DRIVERS) test $(DRIVERS_TEST_FLAGS)
 
 jvm-suites: drivers-build $(STAMPS)/venv
 	$(BIN)/python apps/run.py --libraries $(or $(APPS_LIBRARIES),$(TARGET)/debug) \

@@ -1,0 +1,175 @@
+package io.quorumlite.room
+
+import androidx.room3.InvalidationTracker
+import androidx.room3.Room
+import androidx.room3.RoomDatabase
+import androidx.room3.RoomOpenDelegate
+import androidx.room3.executeSQL
+import androidx.room3.migration.Migration
+import androidx.room3.useReaderConnection
+import androidx.room3.useWriterConnection
+import androidx.room3.withWriteTransaction
+import androidx.sqlite.SQLiteConnection
+import androidx.sqlite.SQLiteException
+import androidx.sqlite.execSQL
+import io.quorumlite.Config
+import io.quorumlite.Node
+import io.quorumlite.Quorumlite
+import io.quorumlite.Role
+import java.io.File
+import java.net.ServerSocket
+import kotlinx.coroutines.CoroutineScope
+import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.async
+import kotlinx.coroutines.awaitAll
+import kotlinx.coroutines.cancelChildren
+import kotlinx.coroutines.delay
+import kotlinx.coroutines.flow.produceIn
+import kotlinx.coroutines.runBlocking
+import kotlinx.coroutines.withTimeout
+import org.junit.jupiter.api.Assertions.assertEquals
+import org.junit.jupiter.api.Assertions.assertInstanceOf
+import org.junit.jupiter.api.Assertions.assertTrue
+import org.junit.jupiter.api.Test
+import org.junit.jupiter.api.io.TempDir
+
+/** Room's runtime on several nodes. apps/jvm/room.kt covers the code that its compiler generates. */
+class ClusterTest {
+    @TempDir lateinit var dir: File
+    private val address = "127.0.0.1:${freePort()}"
+    private val opened = ArrayList<AutoCloseable>()
+
+    private fun freePort() = ServerSocket(0).use { it.localPort }
+
+    private fun config(id: String) = Config("$dir/$id", nodeId = id, secret = "a secret for tests", join = listOf(address))
+
+    private suspend fun start(config: Config) = Quorumlite.open(config).also(opened::add)
+
+    private suspend fun follower() = start(config("n${opened.size}").copy(listen = "127.0.0.1:${freePort()}"))
+
+    private fun withLeader(body: suspend CoroutineScope.(Node) -> Unit) =
+        runBlocking(Dispatchers.IO) {
+            try {
+                withTimeout(60_000) {
+                    body(start(config("leader").copy(listen = address, join = emptyList())))
+                    coroutineContext.cancelChildren()
+                }
+            } finally {
+                opened.asReversed().forEach { it.close() }
+            }
+        }
+
+    /** Each instance has its own name, and thus its own lock file, as on separate machines. */
+    private fun room(node: Node, version: Int = 1): RoomDatabase {
+        val driver = QuorumliteDriver(node)
+        val builder = Room.databaseBuilder("$dir/room${opened.size}") { TestDatabase(version) }
+        val db = builder.setDriver(driver).addMigrations(AddRow).build()
+        driver.onWrite(db.invalidationTracker::refreshAsync)
+        opened.add(AutoCloseable(db::close))
+        return db
+    }
+
+    private suspend fun RoomDatabase.count() = useReaderConnection { reader ->
+        reader.usePrepared("SELECT count(*) FROM Item") {
+            it.step()
+            it.getInt(0)
+        }
+    }
+
+    @Test
+    fun `a flow reports the tables that any node writes`() = withLeader { leader ->
+        val db = room(follower())
+        val changes = db.invalidationTracker.createFlow("Item", "Search").produceIn(this)
+        changes.receive()
+        leader.execute("INSERT INTO Item VALUES (1)")
+        assertEquals(setOf("Item"), changes.receive())
+        assertEquals(1, db.count())
+        leader.execute("INSERT INTO Search VALUES ('word')")
+        assertEquals(setOf("Search"), changes.receive())
+        db.withWriteTransaction { executeSQL("DELETE FROM Item") }
+        assertEquals(setOf("Item"), changes.receive())
+    }
+
+    @Test
+    fun `a dial-out replica opens offline, and its flow continues when it connects`() = withLeader { leader ->
+        room(leader).count()
+        val device = start(config("device").copy(role = Role.LEARNER)).apply { suspend() }
+        leader.execute("INSERT INTO Item VALUES (1)")
+        val db = room(device)
+        val changes = db.invalidationTracker.createFlow("Item").produceIn(this)
+        withTimeout(5_000) { changes.receive() }
+        assertEquals(0, db.count())
+        device.resume()
+        changes.receive()
+        assertEquals(1, db.count())
+    }
+
+    @Test
+    fun `nodes that open at once create and migrate only once`() = withLeader { leader ->
+        val nodes = listOf(leader, follower(), follower())
+        for (version in 1..2) {
+            assertEquals(List(3) { version - 1 }, nodes.map { room(it, version) }.map { async { it.count() } }.awaitAll())
+        }
+    }
+
+    @Test
+    fun `a migration that began without the lock checks the version again`() = withLeader { leader ->
+        val holder = leader.session().apply { execute("BEGIN IMMEDIATE") }
+        QuorumliteDriver(leader).open("").use { connection ->
+            listOf("busy_timeout", "busy_timeout = 1", "journal_mode = WAL", "synchronous = NORMAL", "user_version")
+                .forEach { connection.execSQL("PRAGMA $it") }
+            holder.execute("PRAGMA user_version = 1")
+            holder.execute("COMMIT")
+            val error = runCatching { connection.execSQL("BEGIN EXCLUSIVE TRANSACTION") }
+            assertTrue("another node migrated" in "$error" && !connection.inTransaction(), "$error")
+        }
+    }
+
+    @Test
+    fun `a flow needs no write lock, and a transaction that misses it commits nothing`() = withLeader { leader ->
+        val db = room(leader)
+        db.useWriterConnection { it.executeSQL("PRAGMA busy_timeout = 1") }
+        val holder = leader.session().apply { execute("BEGIN IMMEDIATE") }
+        db.invalidationTracker.createFlow("Item").produceIn(this).receive()
+        val outcome = runCatching {
+            db.withWriteTransaction {
+                assertTrue(runCatching { executeSQL("INSERT INTO Item VALUES (1)") }.isFailure)
+                holder.execute("ROLLBACK")
+                runCatching { executeSQL("INSERT INTO Item VALUES (2)") }
+            }
+        }
+        assertInstanceOf(SQLiteException::class.java, outcome.exceptionOrNull())
+        db.withWriteTransaction { executeSQL("INSERT INTO Item VALUES (3)") }
+        assertEquals(1, db.count())
+    }
+}
+
+private object AddRow : Migration(1, 2) {
+    override suspend fun migrate(connection: SQLiteConnection) {
+        connection.execSQL("INSERT INTO Item VALUES (0)")
+        // Gives the other nodes time to read the old version.
+        delay(200)
+    }
+}
+
+class TestDatabase(private val schemaVersion: Int) : RoomDatabase() {
+    override fun createInvalidationTracker() =
+        InvalidationTracker(this, mapOf("Search" to "Search_content"), emptyMap(), "Item", "Search")
+
+    override fun createOpenDelegate(): RoomOpenDelegate =
+        object : RoomOpenDelegate(schemaVersion, "hash", "hash") {
+            override suspend fun createAllTables(connection: SQLiteConnection) {
+                connection.execSQL("CREATE TABLE Item(a)")
+                connection.execSQL("CREATE VIRTUAL TABLE Search USING FTS4(a)")
+            }
+
+            override suspend fun onOpen(connection: SQLiteConnection) = internalInitInvalidationTracker(connection)
+            override suspend fun onValidateSchema(connection: SQLiteConnection) = ValidationResult(true, null)
+            override suspend fun onCreate(connection: SQLiteConnection) {}
+            override suspend fun onPreMigrate(connection: SQLiteConnection) {}
+            override suspend fun onPostMigrate(connection: SQLiteConnection) {}
+            override suspend fun dropAllTables(connection: SQLiteConnection) {}
+        }
+
+    override suspend fun clearAllTables() {}
+}

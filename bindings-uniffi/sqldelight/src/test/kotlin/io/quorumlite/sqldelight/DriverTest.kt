@@ -1,0 +1,102 @@
+package io.quorumlite.sqldelight
+
+import app.cash.sqldelight.Query
+import app.cash.sqldelight.TransacterImpl
+import app.cash.sqldelight.db.AfterVersion
+import app.cash.sqldelight.db.QueryResult
+import app.cash.sqldelight.db.SqlDriver
+import app.cash.sqldelight.db.SqlSchema
+import io.quorumlite.Config
+import io.quorumlite.Quorumlite
+import io.quorumlite.QuorumliteException
+import java.io.File
+import java.net.ServerSocket
+import java.util.concurrent.LinkedBlockingQueue
+import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.launch
+import kotlinx.coroutines.runBlocking
+import org.junit.jupiter.api.Assertions.assertEquals
+import org.junit.jupiter.api.Assertions.assertNull
+import org.junit.jupiter.api.Test
+import org.junit.jupiter.api.Timeout
+import org.junit.jupiter.api.assertThrows
+import org.junit.jupiter.api.io.TempDir
+
+/** apps/jvm/sqldelight.kt covers the code that SQLDelight generates. */
+@Timeout(60)
+class DriverTest {
+    @TempDir lateinit var dir: File
+
+    private fun onTwoNodes(body: (QuorumliteSqlDriver, QuorumliteSqlDriver) -> Unit) = runBlocking {
+        fun config(id: String, vararg join: String) =
+            Config("$dir/$id", listen = "127.0.0.1:${ServerSocket(0).use { it.localPort }}", join = join.asList(), secret = "a test secret")
+        val first = config("a")
+        Quorumlite.open(first).use { a ->
+            Quorumlite.open(config("b", first.listen!!)).use { b ->
+                QuorumliteSqlDriver(a).use { leader -> QuorumliteSqlDriver(b).use { body(leader, it) } }
+            }
+        }
+    }
+
+    private fun concurrently(drivers: List<QuorumliteSqlDriver>, work: QuorumliteSqlDriver.() -> Unit) =
+        runBlocking(Dispatchers.IO) { drivers.forEach { launch { it.work() } } }
+
+    @Test
+    fun `listeners hear of their tables from another node`() = onTwoNodes { leader, follower ->
+        follower.migrate(Schema(1))
+        val heard = LinkedBlockingQueue<String>()
+        val listeners = listOf("Counter", "Child", "custom").associateWith { key -> Query.Listener { heard.add(key) } }
+        listeners.forEach { (key, listener) -> follower.addListener(key, listener = listener) }
+        follower.notifyListeners("custom")
+        assertEquals("custom", heard.poll())
+        leader.sql("INSERT INTO Child VALUES (1)")
+        assertEquals("Child", heard.take())
+        follower.removeListener("Child", listener = listeners.getValue("Child"))
+        leader.sql("DELETE FROM Child")
+        leader.sql("UPDATE Counter SET n = 5")
+        assertEquals("Counter", heard.take())
+        assertNull(heard.poll())
+    }
+
+    @Test
+    fun `migrations and transactions of several nodes are serialized`() = onTwoNodes { leader, follower ->
+        val drivers = listOf(leader, follower, leader, follower)
+        for (version in listOf(1L, 2, 1)) concurrently(drivers) { migrate(Schema(version)) }
+        concurrently(drivers) { repeat(5) { transaction { sql("UPDATE Counter SET n = ${long("SELECT n FROM Counter") + 1}") } } }
+        assertEquals(120, follower.long("SELECT n FROM Counter"))
+    }
+
+    @Test
+    fun `a setting reaches every connection, and a failed commit is rolled back`() {
+        val driver = QuorumliteSqlDriver("quorumlite::memory:")
+        driver.migrate(Schema(1))
+        driver.sql("INSERT INTO Child VALUES (7)")
+        // The query's connection is in use while the PRAGMA runs on another.
+        driver.executeQuery(null, "SELECT 1", { driver.sql("PRAGMA foreign_keys = ON") }, 0)
+        assertThrows<QuorumliteException.Constraint> { driver.transaction { driver.sql("INSERT INTO Child VALUES (8)") } }
+        assertNull(driver.currentTransaction())
+        assertEquals(1L, driver.sql("DELETE FROM Child").value)
+        driver.close()
+        assertThrows<QuorumliteException.Closed> { driver.sql("SELECT 1") }
+    }
+}
+
+private fun SqlDriver.sql(text: String) = execute(null, text, 0)
+
+private fun SqlDriver.long(query: String) = executeQuery(null, query, { QueryResult.Value(it.apply { next() }.getLong(0)!!) }, 0).value
+
+private fun SqlDriver.transaction(body: () -> Unit) = object : TransacterImpl(this) {}.transaction(false) { body() }
+
+private class Schema(override val version: Long) : SqlSchema<QueryResult.Value<Unit>> {
+    override fun create(driver: SqlDriver): QueryResult.Value<Unit> {
+        driver.sql("CREATE TABLE Counter(id INTEGER PRIMARY KEY, n)")
+        driver.sql("CREATE TABLE Child(parent REFERENCES Counter DEFERRABLE INITIALLY DEFERRED)")
+        driver.sql("INSERT INTO Counter VALUES (1, 0)")
+        return QueryResult.Unit
+    }
+
+    override fun migrate(driver: SqlDriver, oldVersion: Long, newVersion: Long, vararg callbacks: AfterVersion): QueryResult.Value<Unit> {
+        driver.sql("UPDATE Counter SET n = n + 100")
+        return QueryResult.Unit
+    }
+}
