@@ -40,6 +40,8 @@ if let binary {
     linking = [
         .unsafeFlags(["-L\(Context.packageDirectory)/\(bundle)/\(triple)"]),
         .linkedLibrary("quorumlite_uniffi"),
+        // Swift's Observation library refers to a symbol that its runtime does not export.
+        .unsafeFlags(["-Xlinker", "--allow-shlib-undefined"], .when(platforms: [.linux])),
     ]
 }
 linking += ["m", "dl", "pthread"].map { .linkedLibrary($0, .when(platforms: [.linux])) }

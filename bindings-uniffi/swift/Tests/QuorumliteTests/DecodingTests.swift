@@ -1,7 +1,10 @@
-import Observation
 import XCTest
 
 @testable import Quorumlite
+
+#if canImport(Darwin) || compiler(<6.2)
+    import Observation
+#endif
 
 private enum Level: String, Codable { case low, high }
 
@@ -72,29 +75,31 @@ final class DecodingTests: NodeTestCase {
         try await check("SELECT '{' home", [String: Place].self, "not the JSON of Place")
     }
 
-    @available(iOS 17, macOS 14, *)
-    func testALiveQueryNotifiesObserversOfAnotherNodesWrite() async throws {
-        let nodes = try await cluster(voters: 2)
-        try await nodes[1].execute("CREATE TABLE places(city)")
-        let places = await LiveQuery<Place>()
-        let replaced = Task { await places.observe(nodes[1], "SELECT 'Bern' city") }
-        while await places.isLoading { await Task.yield() }
-        let task = Task { await places.observe(nodes[1], "SELECT city FROM places") }
-        await replaced.value
-        while await places.isLoading { await Task.yield() }
+    #if canImport(Darwin) || compiler(<6.2)
+        @available(iOS 17, macOS 14, *)
+        func testALiveQueryNotifiesObserversOfAnotherNodesWrite() async throws {
+            let nodes = try await cluster(voters: 2)
+            try await nodes[1].execute("CREATE TABLE places(city)")
+            let places = await LiveQuery<Place>()
+            let replaced = Task { await places.observe(nodes[1], "SELECT 'Bern' city") }
+            while await places.isLoading { await Task.yield() }
+            let task = Task { await places.observe(nodes[1], "SELECT city FROM places") }
+            await replaced.value
+            while await places.isLoading { await Task.yield() }
 
-        let changed = expectation(description: "the view is told")
-        await MainActor.run {
-            XCTAssertEqual(
-                withObservationTracking({ places.rows }, onChange: { changed.fulfill() }), [])
+            let changed = expectation(description: "the view is told")
+            await MainActor.run {
+                XCTAssertEqual(
+                    withObservationTracking({ places.rows }, onChange: { changed.fulfill() }), [])
+            }
+            try await nodes[0].execute("INSERT INTO places VALUES ('Oslo')")
+            await fulfillment(of: [changed], timeout: 30)
+
+            try await nodes[0].execute("INSERT INTO places VALUES (NULL)")
+            await task.value
+            let (rows, error) = await (places.rows, places.error)
+            XCTAssertEqual(rows, [Place(city: "Oslo")])
+            XCTAssertTrue(error is DecodingError)
         }
-        try await nodes[0].execute("INSERT INTO places VALUES ('Oslo')")
-        await fulfillment(of: [changed], timeout: 30)
-
-        try await nodes[0].execute("INSERT INTO places VALUES (NULL)")
-        await task.value
-        let (rows, error) = await (places.rows, places.error)
-        XCTAssertEqual(rows, [Place(city: "Oslo")])
-        XCTAssertTrue(error is DecodingError)
-    }
+    #endif
 }
