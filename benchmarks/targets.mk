@@ -54,6 +54,19 @@ bench-http: $(BENCH_SHIM)
 bench-apply: cargo-nextest
 	cargo nextest run $(CARGO_FLAGS) --release --profile long --no-capture -p quorumlite-sqlite apply_cost
 
+# Compares the JDBC driver and Kotlin's API with sqlite-jdbc. LIBRARY names a libquorumlite_uniffi that is built already.
+bench-jvm: drivers-build
+	$(if $(LIBRARY),,cargo build $(CARGO_FLAGS) --release -p quorumlite-uniffi)
+	cd benchmarks/jvm && $(MVN) compile dependency:build-classpath -Dmdep.outputFile=target/class-path
+	cd benchmarks/jvm/target && rm -rf data && mkdir data && cd data && java -Xms256m -Xmx256m -XX:+AlwaysPreTouch \
+		-Dquorumlite.library=$(abspath $(or $(LIBRARY),$(TARGET)/release/$(notdir $(call library,quorumlite_uniffi)))) \
+		-cp "../classes:$(CURDIR)/bindings-uniffi/jdbc/target/classes:$$(cat ../class-path)" bench.Main $(BENCH_FLAGS)
+
+# Compares Swift's API with the C API of the system's SQLite.
+bench-swift: swift-build
+	$(SWIFT_RUN) swift run -c release --package-path benchmarks/swift-calls --scratch-path $(TARGET)/swift/benchmarks \
+		Calls $(TARGET)/swift $(BENCH_FLAGS)
+
 bench-python: python-release
 	$(PIP) aiosqlite
 	$(BIN)/python benchmarks/python_calls.py
