@@ -18,8 +18,10 @@ from statistics import median, quantiles
 import quorumlite
 from device_rig import SECRET, Network, Process, addresses, free_address, start_cluster
 
-# Idle threads exit within this many seconds, and the leader stops dialling absent members.
+# The leader stops dialling absent members within this many seconds.
 SETTLE = 15
+# The last timer of a new replica, for its first copy, ends within this many seconds.
+FIRST_COPY = 75
 
 
 def field(path, name):
@@ -63,7 +65,8 @@ def idle(home, servers, options):
     for name in ("replica", "suspended"):
         devices.append(Process(home / name, Network(), **replica_options(servers[0], name)))
     devices[2]("node.suspend(), node.outbox.add('INSERT INTO t VALUES (0)')")
-    time.sleep(SETTLE)
+    time.sleep(FIRST_COPY)
+    term = servers[0]("node.status().term")
     before = [(device.network.bytes, wake_ups(device)) for device in devices]
     time.sleep(options.idle_seconds)
     minutes, traffic, wakes = options.idle_seconds / 60, [], []
@@ -71,6 +74,7 @@ def idle(home, servers, options):
         traffic.append((device.network.bytes - sent) / minutes)
         wakes.append(sum(n - counts.get(t, 0) for t, n in wake_ups(device).items()) / minutes)
     assert devices[1]("node.status().connected")
+    assert servers[0]("node.status().term") == term, "an election disturbed the measurement"
     for unit, (learner, replica, suspended), share in (
         ("bytes", traffic, 100),
         ("wake-ups", wakes, 20),
