@@ -71,6 +71,7 @@ STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call 
 SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-test) \
 	instructions example-test django-test $(call with,NODE,node-example-test console-test) \
 	$(call with,KOTLIN,kotlin-slow-test kotlin-drivers-test kotlin-example-test $(call with,NODE,demo-mixed)) \
+	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,android-test)) \
 	$(call with,SWIFT,swift-lint swift-test swift-client-test swift-example-test swift-docs-test) \
 	python-release-test $(call with,NODE,node-release-test node-deployment-test) client-suites \
 	check-minimal check-unlocked check-dependencies check-proto bench-test sim-bugs
@@ -354,6 +355,7 @@ swift-test: swift-debug-build $(STAMPS)/wheel-tools
 swift-example-test: swift-debug-build
 	$(SWIFT_RUN) swift run --package-path examples/swift/hello --scratch-path $(TARGET)/swift/examples \
 		| diff - examples/hello.expected
+	$(SWIFT_RUN) swift test --package-path examples/swift/todo --scratch-path $(TARGET)/swift/todo --disable-swift-testing
 
 swift-docs-test: swift-debug-build
 	$(SWIFT)/Tests/fresh.sh $(TARGET)/swift/fresh

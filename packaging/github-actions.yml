@@ -1,5 +1,6 @@
 # To use GitHub's runners, copy this to .github/workflows/packages.yml. It runs the builds of `make
-# packages`, and builds and tests natively on macOS, Windows, ARM and Alpine. It passes actionlint
+# packages`, and builds and tests natively on macOS, Windows, ARM and Alpine. It builds the mobile
+# packages with the NDK and Xcode, and tests them on emulators and a simulator. It passes actionlint
 # but has never run. It publishes nothing.
 name: packages
 
@@ -83,10 +84,6 @@ jobs:
           mkdir out/${{ matrix.target }}
           find target/${{ matrix.target }}/dist -maxdepth 1 \( -name '*.so' -o -name '*.dylib' -o -name '*.dll' \) \
             -exec cp {} out/${{ matrix.target }} \;
-      - if: matrix.target == 'aarch64-apple-darwin'
-        run: |
-          bindings-uniffi/swift/xcframework.sh --locked
-          cp -R bindings-uniffi/swift/QuorumliteFFIFFI.xcframework out
       - uses: actions/upload-artifact@v4
         with: { name: "${{ matrix.target }}", path: out }
 
@@ -108,3 +105,81 @@ jobs:
           CIBW_TEST_COMMAND: pytest {project}/bindings-python/tests/test_conformance.py
       - uses: actions/upload-artifact@v4
         with: { name: "wheels-${{ matrix.os }}", path: out }
+
+  android:
+    runs-on: ubuntu-24.04
+    outputs:
+      fingerprint: ${{ steps.server.outputs.fingerprint }}
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUST" --profile minimal --component clippy,rust-src && rustup default "$RUST"
+      - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu qemu-user
+      - run: make mobile-check
+      - run: make android-package
+      - id: server
+        run: |
+          cc packaging/mobile/fingerprint.c -o target/fingerprint
+          fingerprint=$(target/fingerprint target/debug/libquorumlite_uniffi.so)
+          echo "fingerprint=$fingerprint" >>"$GITHUB_OUTPUT"
+      - uses: actions/upload-artifact@v4
+        with: { name: android, path: target/android }
+
+  android-emulator:
+    needs: android
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { api: 26, image: default }
+          - { api: 35, image: google_apis_ps16k }
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v4
+        with: { name: android, path: target/android }
+      - uses: gradle/actions/setup-gradle@v4
+        with: { gradle-version: "8.14" }
+      - run: sudo chmod a+rw /dev/kvm
+      - run: gradle -p examples/android assembleRelease
+      - uses: reactivecircus/android-emulator-runner@v2
+        with:
+          api-level: ${{ matrix.api }}
+          target: ${{ matrix.image }}
+          arch: x86_64
+          script: >-
+            gradle -p examples/android connectedCheck
+            -Pandroid.testInstrumentationRunnerArguments.fingerprint=${{ needs.android.outputs.fingerprint }}
+
+  ios:
+    needs: [android, everything-from-linux]
+    runs-on: macos-15
+    env:
+      SIMULATOR: platform=iOS Simulator,name=iPhone 16
+      # xcodebuild passes this to the tests, without the prefix.
+      TEST_RUNNER_SERVER_FINGERPRINT: ${{ needs.android.outputs.fingerprint }}
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.13" }
+      - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
+      - run: bindings-uniffi/swift/xcframework.sh
+      - working-directory: bindings-uniffi/swift
+        run: |
+          xcodebuild test -scheme Quorumlite -destination "$SIMULATOR" \
+            -only-testing:QuorumliteTests/{NodeLifecycle,Cancel,Session,Stream,Transaction,Value,Watch}Tests
+      - working-directory: examples/swift/todo
+        run: |
+          xcodebuild test -scheme TodoData -destination "$SIMULATOR"
+          brew install xcodegen && xcodegen
+          xcodebuild build -project Todo.xcodeproj -scheme Todo -destination generic/platform=iOS CODE_SIGNING_ALLOWED=NO
+      - uses: actions/download-artifact@v4
+        with: { name: dist, path: dist }
+      - name: Add the XCFramework to the Swift package
+        run: |
+          mkdir out
+          archive=$(basename dist/swift/*.tar.gz)
+          tar -xzf "dist/swift/$archive"
+          cp -R bindings-uniffi/swift/QuorumliteFFIFFI.xcframework quorumlite-swift
+          COPYFILE_DISABLE=1 tar -czf "out/$archive" quorumlite-swift
+      - uses: actions/upload-artifact@v4
+        with: { name: swift, path: out }

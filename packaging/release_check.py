@@ -26,6 +26,7 @@ PLACES = {
     "bindings-uniffi/*/pom.xml": IN_MAVEN,
     "bindings-uniffi/jdbc/src/**/QuorumliteDriver.java": f'VERSION = "{VERSION}"',
     "examples/kotlin/pom.xml": IN_MAVEN,
+    "examples/android/build.gradle.kts": rf"quorumlite-android:{VERSION}",
     "docs/getting-started-kotlin.md": IN_MAVEN,
 }
 # In any document: the name of a file of a release, or Gradle's coordinates.

@@ -34,6 +34,20 @@ release-check:
 release-version:
 	$(PYTHON) packaging/release_check.py --write
 
+# ---- Android and iOS
+
+# Needs the NDK, in ANDROID_NDK_HOME.
+android-package: $(PACKAGING)/stamp kotlin-build
+	$(PACKAGING)/bin/python packaging/android_package.py
+
+# Needs gcc-aarch64-linux-gnu and qemu-user. PARTS chooses among arm64-v8a, x86_64, ios and classes.
+mobile-check: $(PACKAGING)/stamp kotlin-build
+	$(PACKAGING)/bin/python packaging/mobile_check.py $(if $(PARTS),--parts $(PARTS))
+
+# The part that needs no cross-compilation.
+android-test:
+	$(MAKE) mobile-check PARTS=classes
+
 # ---- rqlite's clients (docs/moving-from-rqlite.md)
 
 CLIENTS := $(TARGET)/rqlite-clients

@@ -63,7 +63,9 @@ let package = Package(
             swiftSettings: [.swiftLanguageMode(.v5)],
             linkerSettings: linking
         ),
-        .target(name: "Quorumlite", dependencies: ["QuorumliteFFI"]),
+        .target(
+            name: "Quorumlite", dependencies: ["QuorumliteFFI"],
+            resources: [.copy("PrivacyInfo.xcprivacy")]),
         .testTarget(name: "QuorumliteTests", dependencies: ["Quorumlite", "QuorumliteFFI"]),
     ]
 )

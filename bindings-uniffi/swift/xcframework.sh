@@ -5,8 +5,6 @@
 # into the folder NATIVE of package.sh.
 #
 # NOT RUN ON LINUX, where there is no xcodebuild: nor by the tests of this repository.
-#
-#   xcframework.sh [options for cargo, such as --locked]
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cd "$here/../.."
@@ -28,15 +26,23 @@ triples=(
     aarch64-apple-ios-sim x86_64-apple-ios       # the simulator, on either kind of Mac
     aarch64-apple-darwin x86_64-apple-darwin     # macOS
 )
-rustup target add "${triples[@]}"
-built() { echo "$target/$1/release/libquorumlite_uniffi.a"; }
-for triple in "${triples[@]}"; do
-    # As in Package.swift: SQLite and ring are compiled for these too. Never both, of which clang would choose.
-    case $triple in
-        *-darwin) oldest=MACOSX_DEPLOYMENT_TARGET=10.15 ;;
-        *) oldest=IPHONEOS_DEPLOYMENT_TARGET=13.0 ;;
+rustup target add aarch64-apple-darwin x86_64-apple-darwin
+rustup component add rust-src
+built() {
+    case $1 in
+        *-darwin) echo "$target/$1/release/libquorumlite_uniffi.a" ;;
+        *) echo "$target/packaging/mobile/$1/mobile/libquorumlite_uniffi.a" ;;
     esac
-    env "$oldest" cargo rustc "$@" --release -p quorumlite-uniffi --lib --crate-type staticlib --target "$triple"
+}
+for triple in "${triples[@]}"; do
+    case $triple in
+        *-darwin)
+            # The version is that in Package.swift.
+            MACOSX_DEPLOYMENT_TARGET=10.15 \
+                cargo rustc --locked --release -p quorumlite-uniffi --lib --crate-type staticlib --target "$triple"
+            ;;
+        *) env -u MACOSX_DEPLOYMENT_TARGET python3 packaging/mobile_toolchain.py "$triple" ;;
+    esac
 done
 
 # The Swift and the header, which are the same for all.

@@ -1,0 +1,30 @@
+package io.quorumlite.android
+
+import io.quorumlite.LogLevel
+import io.quorumlite.Quorumlite
+import io.quorumlite.QuorumliteException
+import io.quorumlite.blocking.Connection
+import io.quorumlite.todo.TodoServer
+import java.util.concurrent.CountDownLatch
+import org.junit.Assert.assertEquals
+import org.junit.Assert.assertThrows
+import org.junit.Test
+
+/** Runs after R8, and covers what depends on the names of classes and methods. */
+class ShrinkingTest {
+    @Test
+    fun blockingCallsReturnRowsAndErrors() = Connection.open("quorumlite::memory:").use { connection ->
+        connection.execute("SELECT upper(?)", arrayOf("milk")).use { cursor ->
+            cursor.next()
+            assertEquals("MILK", cursor.getString(0))
+        }
+        assertEquals("Sql", assertThrows(QuorumliteException::class.java) { connection.execute("SELECT x") }.kind)
+    }
+
+    @Test(timeout = 60_000)
+    fun nativeCodeCallsBack() {
+        val logged = CountDownLatch(1)
+        Quorumlite.startLogging(LogLevel.INFO) { logged.countDown() }
+        TodoServer().use { logged.await() }
+    }
+}

@@ -1,0 +1,68 @@
+import Foundation
+import Quorumlite
+
+public struct Todo: Identifiable, Equatable, Sendable {
+    public let id: Int
+    public let text: String
+    public let done: Bool
+}
+
+public struct SyncState: Equatable, Sendable {
+    public let connected: Bool
+    /// The number of changes that the list does not show yet.
+    public let pending: Int
+    /// The reasons for changes that failed.
+    public let rejected: [String]
+}
+
+/// The data layer. Reads use the local replica and writes use the outbox, so both work offline.
+public struct TodoStore: Sendable {
+    public let node: Node
+
+    /// Only the first call needs the network. The servers create the table.
+    public init(directory: String, servers: [String], token: String) async throws {
+        node = try await Quorumlite.open(
+            Config(directory: directory, join: servers, role: .learner, token: token))
+    }
+
+    /// The list, now and after each change on any device.
+    public var todos: AsyncThrowingMapSequence<Watch, [Todo]> {
+        node.watch("SELECT id, text, done FROM todo ORDER BY id").map { rows in
+            try rows.map { try Todo(id: $0.get("id"), text: $0.get("text"), done: $0.get("done")) }
+        }
+    }
+
+    public var syncState: AsyncStream<SyncState> {
+        AsyncStream(bufferingPolicy: .bufferingNewest(1)) { states in
+            let task = Task {
+                defer { states.finish() }
+                // Subscribe before the first reading, to miss no change.
+                var events = try node.events().makeAsyncIterator()
+                repeat { states.yield(try await readSyncState()) } while await events.next() != nil
+            }
+            states.onTermination = { _ in task.cancel() }
+        }
+    }
+
+    public func add(_ text: String) async throws {
+        try await node.outbox.add("INSERT INTO todo(text) VALUES (?)", [text])
+    }
+
+    public func setDone(_ id: Int, _ done: Bool) async throws {
+        try await node.outbox.add("UPDATE todo SET done = ? WHERE id = ?", [done, id])
+    }
+
+    public func remove(_ id: Int) async throws {
+        try await node.outbox.add("DELETE FROM todo WHERE id = ?", [id])
+    }
+
+    public func dismissRejected() async throws {
+        for write in try await node.outbox.rejected() { try await node.outbox.dismiss(write.id) }
+    }
+
+    private func readSyncState() async throws -> SyncState {
+        try await SyncState(
+            connected: node.status().connected, pending: node.outbox.pending().count,
+            rejected: node.outbox.rejected().compactMap { $0.error?.localizedDescription })
+    }
+}

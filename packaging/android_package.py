@@ -1,0 +1,150 @@
+"""Builds the AAR with the NDK, as a Maven repository in target/android (make android-package).
+
+The AAR holds the classes of the jar instead of depending on it, because the jar would bring the
+native libraries of all desktop platforms into the application.
+"""
+
+import hashlib
+import os
+import re
+import time
+import zipfile
+from pathlib import Path
+
+import mobile_toolchain
+import notices
+import project
+from mobile_toolchain import ANDROID_ABIS, BUILD, LIBRARY
+from project import ROOT, TARGET, run, say
+from targets import Target
+
+ANDROID = ROOT / "bindings-uniffi/android"
+KOTLIN = ROOT / "bindings-uniffi/kotlin"
+JAR = KOTLIN / f"target/quorumlite-{project.version()}.jar"
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+
+
+def jar_setting(name):
+    """The content of the first such element in the jar's pom."""
+    return re.search(rf"<{name}>(.+?)</{name}>", (KOTLIN / "pom.xml").read_text(), re.S)[1]
+
+
+DEPENDENCIES = [
+    f"org.jetbrains.kotlin:kotlin-stdlib:{jar_setting('stdlib.version')}",
+    f"org.jetbrains.kotlinx:kotlinx-coroutines-android:{jar_setting('coroutines.version')}",
+    f"net.java.dev.jna:jna:{jar_setting('jna.version')}:aar",
+    "androidx.lifecycle:lifecycle-process:2.6.2:aar",
+]
+# The framework of the oldest supported Android, so that nothing newer compiles.
+FRAMEWORK = "org.robolectric:android-all:8.0.0_r4-robolectric-r1"
+# AndroidX and the build tools are not in Maven Central.
+REPOSITORIES = """<repositories>
+  <repository><id>google</id><url>https://maven.google.com</url></repository>
+</repositories>"""
+
+
+def pom(dependencies, extra):
+    """Each dependency is `group:artifact:version[:type[:classifier]]`."""
+    tags = ["groupId", "artifactId", "version", "type", "classifier"]
+    listed = ""
+    for dependency in dependencies:
+        parts = zip(tags, dependency.split(":"), strict=False)
+        listed += f"    <dependency>{''.join(f'<{t}>{v}</{t}>' for t, v in parts)}</dependency>\n"
+    return f"""<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>io.quorumlite</groupId>
+  <artifactId>quorumlite-android</artifactId>
+  <version>{project.version()}</version>
+  {extra}
+  <dependencies>
+{listed}  </dependencies>
+</project>
+"""
+
+
+def resolve(*dependencies):
+    """The files of Maven artifacts, followed by those that they depend on."""
+    folder = BUILD / "maven" / hashlib.sha256(repr(dependencies).encode()).hexdigest()[:16]
+    listing = folder / "files"
+    if not listing.exists():
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / "pom.xml").write_text(pom(dependencies, REPOSITORIES))
+        goal = ["dependency:build-classpath", f"-Dmdep.outputFile={listing}"]
+        run("mvn", "-q", "-B", *goal, cwd=folder)
+    return [Path(file) for file in listing.read_text().split(os.pathsep)]
+
+
+def extract(archive, name):
+    with zipfile.ZipFile(archive) as opened:
+        return Path(opened.extract(name, BUILD / "extracted" / archive.stem))
+
+
+def jars(files):
+    return [extract(file, "classes.jar") if file.suffix == ".aar" else file for file in files]
+
+
+def class_path(files):
+    return os.pathsep.join(map(str, jars(files)))
+
+
+def read_zip(path):
+    with zipfile.ZipFile(path) as archive:
+        return {name: archive.read(name) for name in archive.namelist() if not name.endswith("/")}
+
+
+def write_zip(path, files, compression=zipfile.ZIP_DEFLATED):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with zipfile.ZipFile(path, "w") as archive:
+        for name, content in sorted(files.items()):
+            entry = zipfile.ZipInfo(name, time.gmtime(project.epoch())[:6])
+            archive.writestr(entry, content, compression)
+    return path
+
+
+def compile_kotlin(name, sources, libraries):
+    """Returns the jar."""
+    say(f"compiling {name}")
+    out, oldest = BUILD / f"{name}.jar", jar_setting("kotlin.oldest")
+    compiler = resolve(f"org.jetbrains.kotlin:kotlin-compiler:{jar_setting('kotlin.version')}")
+    options = ["-no-stdlib", "-no-reflect", "-Xjdk-release=11", "-Xsuppress-version-warnings"]
+    options += ["-language-version", oldest, "-api-version", oldest, "-module-name", name]
+    options += ["-cp", class_path([*libraries, *resolve(FRAMEWORK)]), "-d", out]
+    main_class = "org.jetbrains.kotlin.cli.jvm.K2JVMCompiler"
+    run(*JAVA, "-cp", class_path(compiler), main_class, *options, *sources)
+    return out
+
+
+def assemble(libraries, repository):
+    """Writes the AAR and its pom, and returns the AAR. `libraries` maps ABIs to native code."""
+    needed = [JAR, *resolve(*DEPENDENCIES)]
+    hooks = compile_kotlin("quorumlite-android", [ANDROID / "src/main"], needed)
+    classes = {
+        name: content
+        for name, content in (read_zip(JAR) | read_zip(hooks)).items()
+        if name.endswith((".class", ".kotlin_module"))
+    }
+    copied = [ANDROID / "AndroidManifest.xml", ANDROID / "proguard.txt", *project.LICENSES]
+    copied.append(write_zip(BUILD / "classes.jar", classes))
+    files = {path.name: path.read_bytes() for path in copied}
+    files |= {f"jni/{abi}/{LIBRARY}.so": path.read_bytes() for abi, path in libraries.items()}
+    targets = [Target(triple, "android") for triple in ANDROID_ABIS.values()]
+    files |= {"R.txt": "", "THIRD-PARTY-LICENSES": notices.licenses(targets)}
+
+    folder = repository / "io/quorumlite/quorumlite-android" / project.version()
+    aar = write_zip(folder / f"quorumlite-android-{project.version()}.aar", files)
+    about = [f"<{tag}>{jar_setting(tag)}</{tag}>" for tag in ("description", "licenses")]
+    extra = "\n  ".join(["<packaging>aar</packaging>", *about])
+    aar.with_suffix(".pom").write_text(pom(DEPENDENCIES, extra))
+    return aar
+
+
+def main():
+    libraries = {
+        abi: mobile_toolchain.build(triple, "mobile", mobile_toolchain.ndk)
+        for abi, triple in ANDROID_ABIS.items()
+    }
+    say(f"made {assemble(libraries, TARGET / 'android')}")
+
+
+if __name__ == "__main__":
+    project.main(main)
