@@ -93,7 +93,7 @@ export const ErrorCode = {
    * work.
    */
   NOT_A_MEMBER: "NOT_A_MEMBER",
-  /** The call needs another node, and this node was suspended until its timeout. */
+  /** The call needs another node, and this node is suspended. */
   SUSPENDED: "SUSPENDED",
   /** No address in `join` reached a member in time. */
   JOIN_FAILED: "JOIN_FAILED",

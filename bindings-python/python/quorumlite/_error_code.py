@@ -81,7 +81,7 @@ class ErrorCode:
     """This node was removed from its cluster, or has not joined it yet; reads at ``none`` still
     work."""
     SUSPENDED: Final = "SUSPENDED"
-    """The call needs another node, and this node was suspended until its timeout."""
+    """The call needs another node, and this node is suspended."""
     JOIN_FAILED: Final = "JOIN_FAILED"
     """No address in ``join`` reached a member in time."""
     PEERS_MISSING: Final = "PEERS_MISSING"

@@ -75,7 +75,7 @@ public enum ErrorCode {
     /// This node was removed from its cluster, or has not joined it yet; reads at `none` still
     /// work.
     public static let `notAMember` = "NOT_A_MEMBER"
-    /// The call needs another node, and this node was suspended until its timeout.
+    /// The call needs another node, and this node is suspended.
     public static let `suspended` = "SUSPENDED"
     /// No address in `join` reached a member in time.
     public static let `joinFailed` = "JOIN_FAILED"

@@ -96,7 +96,7 @@ public object ErrorCode {
      * work.
      */
     public const val NOT_A_MEMBER: String = "NOT_A_MEMBER"
-    /** The call needs another node, and this node was suspended until its timeout. */
+    /** The call needs another node, and this node is suspended. */
     public const val SUSPENDED: String = "SUSPENDED"
     /** No address in `join` reached a member in time. */
     public const val JOIN_FAILED: String = "JOIN_FAILED"
