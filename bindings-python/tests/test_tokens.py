@@ -7,6 +7,7 @@ import json
 import subprocess
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import timedelta
 from pathlib import Path
@@ -214,3 +215,31 @@ def test_the_command_line(member: Node, tmp_path: Path) -> None:
     options = f"--role learner --join {member.status().address} --token-file token"
     assert run(f"shell till {options} .tables").split() == ["t"]
     assert run("tokens member revoke till") == ""
+
+
+@pytest.mark.parametrize("reads_first", [False, True])
+def test_the_transactions_of_one_device_do_not_conflict(
+    member: Node, tmp_path: Path, reads_first: bool
+) -> None:
+    member.execute("CREATE TABLE price AS SELECT 5 AS cents")
+    options = dial(member, member.issue_token("till", "write"))
+
+    def sell(_: int) -> int:
+        with closing(dbapi2.connect(tmp_path / "till", timeout=60, **options)) as db, db:
+            if reads_first:
+                db.execute("BEGIN")
+                assert db.execute("SELECT cents FROM price").fetchall() == [(5,)]
+            return db.execute(INSERT).lastrowid or 0
+
+    with quorumlite.open(tmp_path / "till", **options), ThreadPoolExecutor(4) as pool:
+        assert sorted(pool.map(sell, range(24))) == list(range(1, 25))
+
+
+def test_a_new_or_missing_token_is_not_ignored(member: Node, device: Node, tmp_path: Path) -> None:
+    options = dial(member, member.issue_token("till", "write"))
+    assert refusal(quorumlite.open, tmp_path / "till", **options) == "CONFIG_IN_USE"
+    device.close()
+    without = options | {"token": None}
+    assert refusal(quorumlite.open, tmp_path / "till", **without) == "CONFIG_TOKEN"
+    with quorumlite.open(tmp_path / "till", **options) as renewed:
+        renewed.execute(INSERT)

@@ -335,7 +335,7 @@ export const ErrorCode = {
   /**
    * The data directory is in use and cannot be shared: this call is `exclusive`, either side
    * has no `socket` or is a check or a recovery, or this process has it open with a different
-   * `node_id`, `listen`, HTTP option or `rqlite_defaults`.
+   * `node_id`, `listen`, HTTP option or `rqlite_defaults`; or it is open with another `token`.
    */
   CONFIG_IN_USE: "CONFIG_IN_USE",
   /**
@@ -389,8 +389,8 @@ export const ErrorCode = {
    */
   CONFIG_INSECURE: "CONFIG_INSECURE",
   /**
-   * A device token is malformed or does not fit the other options; or it cannot be issued with
-   * these arguments, or without TLS.
+   * A device token is missing, is malformed or does not fit the other options; or it cannot be
+   * issued with these arguments, or without TLS.
    */
   CONFIG_TOKEN: "CONFIG_TOKEN",
   /** There is no token with this name. */

@@ -268,7 +268,8 @@ class ErrorCode:
     CONFIG_IN_USE: Final = "CONFIG_IN_USE"
     """The data directory is in use and cannot be shared: this call is ``exclusive``, either
     side has no ``socket`` or is a check or a recovery, or this process has it open with a
-    different ``node_id``, ``listen``, HTTP option or ``rqlite_defaults``."""
+    different ``node_id``, ``listen``, HTTP option or ``rqlite_defaults``; or it is open with
+    another ``token``."""
     CONFIG_SQL_FUNCTIONS: Final = "CONFIG_SQL_FUNCTIONS"
     """The application or a library overrides SQLite's functions or collations on every
     connection (``sqlite3_auto_extension``)."""
@@ -312,8 +313,8 @@ class ErrorCode:
     """The node is reachable from other machines, but has no secret or certificates; or its HTTP
     server is, but has no users."""
     CONFIG_TOKEN: Final = "CONFIG_TOKEN"
-    """A device token is malformed or does not fit the other options; or it cannot be issued
-    with these arguments, or without TLS."""
+    """A device token is missing, is malformed or does not fit the other options; or it cannot
+    be issued with these arguments, or without TLS."""
     CONFIG_TOKEN_UNKNOWN: Final = "CONFIG_TOKEN_UNKNOWN"
     """There is no token with this name."""
     CONFIG_SECRET: Final = "CONFIG_SECRET"

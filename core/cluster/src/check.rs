@@ -174,7 +174,8 @@ fn add_identity(
         report.add(Severity::Error, "CONFIG_RECOVERY", text);
     }
     let member = report.members.iter().any(|m| m.node_id == identity.node_id);
-    if !member && !report.members.is_empty() {
+    let is_dial_out = directory.path().join(crate::directory::DIAL_OUT_MARKER).exists();
+    if !member && !is_dial_out && !report.members.is_empty() {
         let text = "this node is not a member of its cluster any more: it was removed";
         report.add(Severity::Note, "REMOVED_MEMBER", text);
     }

@@ -577,6 +577,23 @@ impl Config {
         Some(with_default_port(self.listen.as_ref()?, self.takeover.unwrap_or_default().cluster))
     }
 
+    /// For a node that is open with another token, which these options cannot replace.
+    ///
+    /// # Errors
+    /// `CONFIG_IN_USE` if they have a token.
+    #[doc(hidden)]
+    pub fn refuse_token(&self) -> Result<()> {
+        if self.token.is_none() || self.client_only {
+            return Ok(());
+        }
+        let message = format!(
+            "{} is open with another token: close all its nodes and connections first, also those \
+             in connection pools and other processes",
+            self.dir().display()
+        );
+        Err(Error::config("CONFIG_IN_USE", message))
+    }
+
     /// The address to bind for HTTP.
     #[doc(hidden)]
     pub fn http_bind_address(&self) -> Option<String> {

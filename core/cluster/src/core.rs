@@ -467,6 +467,10 @@ impl ClusterCore {
 
     /// A directory that is open in this process can be opened again only as the same node.
     pub fn check_same(&self, config: &Config) -> Result<()> {
+        let wanted = config.parsed_token()?.map(|token| token.credential.key_hash());
+        if wanted != self.replica.identity.token().map(|token| token.credential.key_hash()) {
+            config.refuse_token()?;
+        }
         let same_node = config.node_id.as_deref().is_none_or(|id| id == self.replica.node_id());
         let same_options = config.listen == self.listen
             && (!config.is_dial_out() || self.replica.is_dial_out())

@@ -23,6 +23,9 @@ pub(crate) const STAGING_DIR: &str = "quorumlite.load";
 
 /// Exists while the node replaces its damaged files.
 pub(crate) const REJOIN_MARKER: &str = "quorumlite.rejoining";
+/// Shows that damaged files are only a dial-out replica's, which the log can no longer tell.
+/// It contains `token` if the replica has one.
+pub(crate) const DIAL_OUT_MARKER: &str = "quorumlite.dial-out";
 
 const IDENTITY_FILE: &str = "node";
 const FORMAT: &str = "quorumlite 1";

@@ -11,11 +11,13 @@ use quorumlite_base::host::{disk, files};
 use quorumlite_base::sync::RwLock;
 use quorumlite_log::Log;
 use quorumlite_sqlite::{Database, FeatureVersions, engine, platform_fingerprint};
-use quorumlite_transport::{Build, ClusterId, Local, Peer, Token, Traffic};
+use quorumlite_transport::{Build, ClusterId, Local, Peer, Security, Token, Traffic};
 
 use crate::config::Config;
 use crate::consensus::{Addresses, DirectoryId};
-use crate::directory::{DataDirectory, REJOIN_MARKER, STAGING_DIR, StoredIdentity, hex};
+use crate::directory::{
+    DIAL_OUT_MARKER, DataDirectory, REJOIN_MARKER, STAGING_DIR, StoredIdentity, hex,
+};
 use crate::random::{random_id, random_node_id};
 
 /// Peers retry constantly, so a refusal that has not recurred for this long is obsolete.
@@ -407,5 +409,13 @@ pub(crate) fn load_identity(
     let mut identity = Identity::new(stored, Some(directory.clone()), build, instance);
     identity.engine = config.pretended_engine.unwrap_or(identity.engine);
     identity.token = config.parsed_token()?;
+    // The cluster would reject the writes that its outbox accepts meanwhile.
+    if config.is_dial_out()
+        && matches!(config.security()?, Security::Plain)
+        && std::fs::read(config.dir().join(DIAL_OUT_MARKER)).is_ok_and(|text| text == b"token")
+    {
+        let message = "this directory belongs to a device: pass its token, even an expired one";
+        return Err(Error::config("CONFIG_TOKEN", message));
+    }
     Ok(identity)
 }

@@ -53,6 +53,9 @@ async fn compare(config: &Config, owner: &Owner) -> Result<()> {
     }
     check_import_file(config).await?;
     let differing = differing_options(config, owner);
+    if differing.contains(&"token") {
+        config.refuse_token()?;
+    }
     if differing.contains(&"join") || differing.contains(&"peers") {
         check_same_cluster(config, &owner.cluster_id).await?;
     }

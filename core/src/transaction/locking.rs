@@ -49,6 +49,9 @@ impl Inner {
         boxed(async move {
             let core = self.node.core()?;
             let is_offline = core.replica.is_dial_out() && !core.replica.is_connected();
+            if core.replica.identity.token().is_some() && !is_offline {
+                return boxed(self.queue_on_device(progress)).await;
+            }
             if !core.writes.has_write_lock() || is_offline {
                 return Ok(());
             }
@@ -76,6 +79,37 @@ impl Inner {
             self.start_clock();
             Ok(())
         })
+    }
+
+    /// A device cannot take the lock, but its own transactions need not conflict with each other.
+    /// Waits for the earlier ones, and continues on the newest state if the reads so far allow it.
+    async fn queue_on_device(self: &Arc<Self>, progress: &mut Progress) -> Result<()> {
+        if progress.has_writes || std::mem::replace(&mut progress.has_queued, true) {
+            return Ok(());
+        }
+        let core = self.node.core()?;
+        let turn = async { Ok(core.writes.device_turn(self.limits()).await) };
+        progress.device_turn = self.cancel.unless(turn).await?;
+        self.start_clock();
+        let version = core.consensus.database().data_version();
+        let can_repeat = progress.recorded.iter().all(|r| r.validation == Validation::Anywhere);
+        if progress.snapshot.is_none() || progress.version == version || !can_repeat {
+            return Ok(());
+        }
+        let snapshot = self.take_snapshot(ReadKind::Snapshot, &self.cancel).await?;
+        let (call, old) = (self.call(snapshot.clone(), false), progress.take_record());
+        let rerun = self.work(false, move || Ok((call.rerun(&old, |_| false).is_ok(), old)));
+        let (is_unchanged, old) = rerun.await.inspect_err(|error| self.snapshot_ended(error))?;
+        // The commit validates these reads again, and reports the conflict if they have changed.
+        progress.record(old);
+        if is_unchanged {
+            if self.is_unlimited() {
+                snapshot.protect();
+            }
+            progress.release_snapshot();
+            (progress.snapshot, progress.version) = (Some(snapshot), version);
+        }
+        Ok(())
     }
 
     /// Repeats the transaction so far on the lock's snapshot, and continues there.

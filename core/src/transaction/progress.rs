@@ -36,6 +36,9 @@ pub(super) struct Progress {
     /// The data version at some time before the snapshot was taken.
     pub(super) version: u64,
     pub(super) lock: Option<WriteGuard>,
+    /// On a device: whether it has waited for its turn, and the turn if it came in time.
+    pub(super) has_queued: bool,
+    pub(super) device_turn: Option<tokio::sync::OwnedRwLockWriteGuard<()>>,
     /// The query that is still using the snapshot.
     pub(super) query: Option<RunningQuery>,
     /// The statements not yet sent, and their size.

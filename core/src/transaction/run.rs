@@ -224,7 +224,7 @@ impl Inner {
     }
 
     /// Whether the size of the database and of the WAL must not end the transaction.
-    fn is_unlimited(&self) -> bool {
+    pub(super) fn is_unlimited(&self) -> bool {
         self.options.long_running || self.busy_timeout.lock().is_some()
     }
 

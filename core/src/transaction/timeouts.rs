@@ -114,7 +114,7 @@ impl Inner {
             }
             None => {
                 // Ending the snapshot waits until an open cursor has spooled its rows.
-                progress.query = None;
+                (progress.query, progress.device_turn) = (None, None);
                 let snapshot = progress.snapshot.clone()?;
                 _ = blocking::run(move || snapshot.end(too_long(did, limit))).await;
             }

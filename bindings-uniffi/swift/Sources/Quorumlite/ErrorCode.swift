@@ -258,7 +258,8 @@ public enum ErrorCode {
     public static let `configCommand` = "CONFIG_COMMAND"
     /// The data directory is in use and cannot be shared: this call is `exclusive`, either side
     /// has no `socket` or is a check or a recovery, or this process has it open with a
-    /// different `node_id`, `listen`, HTTP option or `rqlite_defaults`.
+    /// different `node_id`, `listen`, HTTP option or `rqlite_defaults`; or it is open with
+    /// another `token`.
     public static let `configInUse` = "CONFIG_IN_USE"
     /// The application or a library overrides SQLite's functions or collations on every
     /// connection (`sqlite3_auto_extension`).
@@ -299,8 +300,8 @@ public enum ErrorCode {
     /// The node is reachable from other machines, but has no secret or certificates; or its
     /// HTTP server is, but has no users.
     public static let `configInsecure` = "CONFIG_INSECURE"
-    /// A device token is malformed or does not fit the other options; or it cannot be issued
-    /// with these arguments, or without TLS.
+    /// A device token is missing, is malformed or does not fit the other options; or it cannot
+    /// be issued with these arguments, or without TLS.
     public static let `configToken` = "CONFIG_TOKEN"
     /// There is no token with this name.
     public static let `configTokenUnknown` = "CONFIG_TOKEN_UNKNOWN"

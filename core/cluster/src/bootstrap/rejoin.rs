@@ -20,15 +20,13 @@ use quorumlite_transport::{Client, Lane, Local, machines, resolve_service};
 
 use crate::config::Config;
 use crate::consensus::{Consensus, DirectoryId, MemberEntry, codec};
-use crate::directory::{REJOIN_MARKER, directory_error, hex, unhex};
+use crate::directory::{DIAL_OUT_MARKER, REJOIN_MARKER, directory_error, hex, unhex};
 use crate::identity::Identity;
 use crate::proto::{self, Method};
 use crate::random::random_id;
 
 /// The other members' addresses, one per line. It is only a hint, and so is not synced.
 const MEMBERS_FILE: &str = "quorumlite.members";
-/// Shows that damaged files are only a dial-out replica's, which the log can no longer tell.
-const DIAL_OUT_MARKER: &str = "quorumlite.dial-out";
 /// Holds [`PARTS`] until the node has joined.
 const DAMAGED_DIR: &str = "damaged";
 const PARTS: [&str; 4] = ["state", "log", "applying", "incoming"];
@@ -109,7 +107,10 @@ impl Rejoin {
         {
             tracing::warn!(%error, "the damaged files stay until the next start");
         }
-        let mark = |this: &Rejoin| this.identity.save_file(DIAL_OUT_MARKER, "", false);
+        let mark = |this: &Rejoin| {
+            let text = this.identity.token().map_or("", |_| "token");
+            this.identity.save_file(DIAL_OUT_MARKER, text, false)
+        };
         if consensus.leadership.is_dial_out()
             && !self.is_dial_out
             && let Err(error) = self.blocking(mark).await

@@ -33,6 +33,8 @@ pub(crate) struct Holder {
 pub(crate) struct LockQueue {
     replica: Arc<Replica>,
     order: Arc<RwLock<()>>,
+    /// Orders the transactions of a device, whose commits share `order`.
+    pub(super) device_order: Arc<RwLock<()>>,
     /// The number of writers that wait for `order`.
     pub(super) waiting: watch::Sender<usize>,
     pub(super) state: Mutex<QueueState>,
@@ -57,6 +59,7 @@ impl LockQueue {
         LockQueue {
             replica: replica.clone(),
             order: Arc::default(),
+            device_order: Arc::default(),
             waiting: watch::Sender::default(),
             state: Mutex::default(),
         }

@@ -52,6 +52,13 @@ impl Writes {
         active >= WRITE_LOCK_FEATURE_VERSION && self.replica.identity.token().is_none()
     }
 
+    /// On a device with a token, waits for its earlier transactions. `None` after the busy timeout
+    /// or the deadline: the caller may continue, because its commit is validated in any case.
+    pub async fn device_turn(&self, limits: WaitLimits) -> Option<OwnedRwLockWriteGuard<()>> {
+        let deadline = limits.busy_timeout.map_or(limits.deadline, |timeout| env::now() + timeout);
+        env::timeout_at(deadline, self.arbiter.queue.device_order.clone().write_owned()).await.ok()
+    }
+
     /// Whether a transaction is known to hold the write lock.
     pub fn is_locked(&self) -> bool {
         self.arbiter.holder().is_some()

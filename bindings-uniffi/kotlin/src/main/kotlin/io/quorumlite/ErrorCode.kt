@@ -342,7 +342,8 @@ public object ErrorCode {
     /**
      * The data directory is in use and cannot be shared: this call is `exclusive`, either side
      * has no `socket` or is a check or a recovery, or this process has it open with a different
-     * `node_id`, `listen`, HTTP option or `rqlite_defaults`.
+     * `node_id`, `listen`, HTTP option or `rqlite_defaults`; or it is open with another
+     * `token`.
      */
     public const val CONFIG_IN_USE: String = "CONFIG_IN_USE"
     /**
@@ -400,8 +401,8 @@ public object ErrorCode {
      */
     public const val CONFIG_INSECURE: String = "CONFIG_INSECURE"
     /**
-     * A device token is malformed or does not fit the other options; or it cannot be issued
-     * with these arguments, or without TLS.
+     * A device token is missing, is malformed or does not fit the other options; or it cannot
+     * be issued with these arguments, or without TLS.
      */
     public const val CONFIG_TOKEN: String = "CONFIG_TOKEN"
     /** There is no token with this name. */
