@@ -35,7 +35,9 @@ internal object Host {
                 ?.associate { it.substringBefore(':') to it.substringAfter(':').trim() }
         }
 
-    private fun libraryThreads() = threads().filter { it.getValue("Name").startsWith("quorumlite") }
+    /** The native threads. The JVM starts "quorumlite-replies" and sets its signal mask. */
+    private fun libraryThreads() =
+        threads().filter { it.getValue("Name").startsWith("quorumlite") && it["Name"] != "quorumlite-repl" }
 
     @JvmStatic
     fun main(args: Array<String>) = runBlocking {
