@@ -11,6 +11,8 @@
 #ifdef BIONIC
 int *__errno(void) { return &errno; }
 int __system_property_get(const char *name, char *value) { return *value = 0; }
+void __assert2(void) { _exit(1); }
+int pthread_atfork(void *prepare, void *parent, void *child) { return 0; }
 /* 39 and 40 ask for the page size. */
 long sysconf(int name) { return name == 39 || name == 40 ? getpagesize() : -1; }
 /* glibc's mutexes are larger. */
