@@ -17,10 +17,6 @@ KOTLIN = re.search("<kotlin.version>(.+)<", POM)[1]
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "--enable-native-access=ALL-UNNAMED"]
 KSP = "com.google.devtools.ksp:symbol-processing-aa-embeddable:2.3.14"
 KSP_MAIN = "com.google.devtools.ksp.cmdline.KSPJvmMain"
-# androidx is in Google's repository, which the Room driver's build names.
-REPOSITORIES = re.search(
-    "(?s)<repositories>.*</repositories>", (BINDINGS / "room/pom.xml").read_text()
-)[0]
 DEPENDENCY = "<groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version>"
 
 
@@ -35,7 +31,7 @@ def resolve(coordinates):
     listed = (f"<dependency>{DEPENDENCY.format(*c.split(':'))}</dependency>" for c in coordinates)
     (folder / "pom.xml").write_text(
         f"<project><modelVersion>4.0.0</modelVersion>{DEPENDENCY.format('apps', 'scenario', 1)}"
-        f"<dependencies>{''.join(listed)}</dependencies>{REPOSITORIES}</project>"
+        f"<dependencies>{''.join(listed)}</dependencies></project>"
     )
     goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"
     subprocess.check_call(["mvn", "-q", "-B", goal, f"-Dmdep.outputFile={listing}"], cwd=folder)

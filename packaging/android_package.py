@@ -37,10 +37,6 @@ DEPENDENCIES = [
 ]
 # The framework of the oldest supported Android, so that nothing newer compiles.
 FRAMEWORK = "org.robolectric:android-all:8.0.0_r4-robolectric-r1"
-# AndroidX and the build tools are not in Maven Central.
-REPOSITORIES = """<repositories>
-  <repository><id>google</id><url>https://maven.google.com</url></repository>
-</repositories>"""
 
 
 def pom(dependencies, extra):
@@ -68,7 +64,7 @@ def resolve(*dependencies):
     listing = folder / "files"
     if not listing.exists():
         folder.mkdir(parents=True, exist_ok=True)
-        (folder / "pom.xml").write_text(pom(dependencies, REPOSITORIES))
+        (folder / "pom.xml").write_text(pom(dependencies, ""))
         goal = ["dependency:build-classpath", f"-Dmdep.outputFile={listing}"]
         run("mvn", "-q", "-B", *goal, cwd=folder)
     return [Path(file) for file in listing.read_text().split(os.pathsep)]
