@@ -1,7 +1,8 @@
 # To use GitHub's runners, copy this to .github/workflows/packages.yml. It runs the builds of `make
 # packages`, and builds and tests natively on macOS, Windows, ARM and Alpine. It builds the mobile
 # packages with the NDK and Xcode, and tests them on emulators and a simulator. It passes actionlint
-# but has never run. It publishes nothing.
+# but has never run. It publishes nothing. Set the variable MAVEN_SETTINGS to a settings.xml that
+# provides AndroidX (docs/testing.md).
 name: packages
 
 on:
@@ -41,6 +42,9 @@ jobs:
       - run: |
           sudo apt-get update
           sudo apt-get install -y debian-archive-keyring gcc-mingw-w64-x86-64 maven mmdebstrap qemu-user-static wine
+      - run: mkdir -p ~/.m2 && printenv MAVEN_SETTINGS >~/.m2/settings.xml
+        env:
+          MAVEN_SETTINGS: ${{ vars.MAVEN_SETTINGS }}
       - run: make packages
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make install-test
       - if: github.ref_type == 'tag'
@@ -114,6 +118,9 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUST" --profile minimal --component clippy,rust-src && rustup default "$RUST"
       - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu qemu-user
+      - run: mkdir -p ~/.m2 && printenv MAVEN_SETTINGS >~/.m2/settings.xml
+        env:
+          MAVEN_SETTINGS: ${{ vars.MAVEN_SETTINGS }}
       - run: make mobile-check
       - run: make android-package
       - id: server

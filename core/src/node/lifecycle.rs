@@ -10,7 +10,7 @@ impl Node {
     /// two seconds. Idempotent.
     ///
     /// Local reads and live queries keep working, and so do the writes of a cluster's only voter.
-    /// Calls that need another node wait until their timeout, and then fail with `SUSPENDED`. This
+    /// Calls that need another node fail with `SUSPENDED`, on a member after their timeout. This
     /// affects all handles in all processes, and ends when the node's owner closes it.
     ///
     /// # Errors
