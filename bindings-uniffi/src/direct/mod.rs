@@ -1,4 +1,4 @@
-//! The JVM's path for frequent calls. UniFFI reaches Rust through JNA, where a call takes tens of
+//! The JVM's path for frequent calls. UniFFI reaches Rust through JNA, where a call takes several
 //! microseconds and an asynchronous method needs about ten calls. Here, one JNI call carries one
 //! buffer each way, and UniFFI still generates the code that reads and writes the buffers.
 
