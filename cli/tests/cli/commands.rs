@@ -159,11 +159,11 @@ fn every_command_has_help() {
         );
         count += 1;
     }
-    assert_eq!(count, 22 + usize::from(cfg!(feature = "http")));
+    assert_eq!(count, 23 + usize::from(cfg!(feature = "http")));
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
-    // The program itself and the three actions of `feeds` also have pages.
-    assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 4);
+    // The program itself and the five actions of `feeds` and `tokens` also have pages.
+    assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 6);
     assert!(outcome(&run(quorumlite("man"), "")).1.contains("Exit status"));
     let (status, _, err) = outcome(&run(quorumlite("status --json"), ""));
     let error: Value = serde_json::from_str(&err).expect("JSON");
