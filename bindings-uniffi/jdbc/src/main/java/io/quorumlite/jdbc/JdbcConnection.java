@@ -157,10 +157,14 @@ public final class JdbcConnection extends JdbcWrapper implements Connection {
     @Override
     public synchronized void setAutoCommit(boolean enabled) throws SQLException {
         if (enabled == getAutoCommit()) return;
-        if (enabled && !beginPending) commit();
-        autoCommit = enabled;
-        beginPending = !enabled && !session.inTransaction();
-        failedCommit = null;
+        try {
+            if (enabled && !beginPending) commit();
+        } finally {
+            // Callers restore auto-commit once, even if that fails. Nobody would commit their later writes.
+            autoCommit = enabled && !session.inTransaction();
+            beginPending = !enabled && !session.inTransaction();
+            failedCommit = null;
+        }
     }
 
     @Override

@@ -119,6 +119,17 @@ class DriverTest {
     }
 
     @Test
+    void autoCommitResumesAfterALostTransaction() throws SQLException {
+        db.setAutoCommit(false);
+        fails(SQLException.class, "23505", db, "INSERT OR ROLLBACK INTO t(a) VALUES (1), (1)");
+        assertThrows(SQLTransactionRollbackException.class, () -> db.setAutoCommit(true));
+        statement.execute("INSERT INTO t(a) VALUES (2)");
+        try (Connection other = DriverManager.getConnection(url)) {
+            assertEquals(1, count(other));
+        }
+    }
+
+    @Test
     void aDeferredViolationKeepsTheTransaction() throws SQLException {
         statement.execute("PRAGMA foreign_keys = ON");
         db.setAutoCommit(false);
