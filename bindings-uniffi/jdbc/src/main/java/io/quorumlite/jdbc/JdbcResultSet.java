@@ -69,6 +69,7 @@ public final class JdbcResultSet extends ReadOnlyResultSet {
                 statement.connection.checkOpen();
                 hasRow = row != maxRows && rows.next();
             } catch (QuorumliteException e) {
+                hasRow = false;
                 throw Errors.of(e);
             }
         }
