@@ -206,7 +206,7 @@ test("random arguments never crash the native addon", async (t) => {
   const methods = Object.getOwnPropertyNames(Object.getPrototypeOf(node)).filter(
     (name) => !["constructor", "close"].includes(name),
   );
-  assert.equal(methods.length, 23);
+  assert.equal(methods.length, 24);
   const some = () => Array.from({ length: below(7) }, () => any());
   for (let i = 0; i < ROUNDS; i++) {
     try {
