@@ -142,7 +142,12 @@ pub async fn create_schema(client: &Client) -> Option<()> {
 pub async fn probe(machine: usize, node: Node) -> Option<()> {
     let client = Client::new(machine, node);
     create_schema(&client).await?;
-    client.write("REPLACE INTO ballast VALUES (0, random())").await.ok()?;
+    // On slow links, a turn of every node at the write lock outlasts an ordinary timeout, and a
+    // retry starts at the end of the queue.
+    let timeout = Some(client::timeout() + world().plan.latency * 40);
+    let options = quorumlite::WriteOptions { timeout, key: None };
+    let sql = "REPLACE INTO ballast VALUES (0, random())";
+    client.call(sql, client.node.execute_with(sql.into(), options)).await.ok()?;
     client.numbers("SELECT 1", Consistency::Linearizable).await.map(drop)
 }
 
