@@ -21,17 +21,17 @@ PLACES = {
     "Cargo.toml": rf'path = "core[a-z/]*", version = "={VERSION}"',
     "Cargo.lock": rf'name = "{OURS}"\nversion = "{VERSION}"',
     "benchmarks/Cargo.lock": rf'name = "{OURS}"\nversion = "{VERSION}"',
+    "benchmarks/jvm/pom.xml": IN_MAVEN,
     "bindings-node/package*.json": rf'"name": "quorumlite",\s*"version": "{VERSION}"',
     "bindings-uniffi/pom.xml": IN_MAVEN,
     "bindings-uniffi/*/pom.xml": IN_MAVEN,
     "bindings-uniffi/jdbc/src/**/QuorumliteDriver.java": f'VERSION = "{VERSION}"',
     "examples/kotlin/pom.xml": IN_MAVEN,
     "examples/android/build.gradle.kts": rf"quorumlite-android:{VERSION}",
-    "docs/getting-started-kotlin.md": IN_MAVEN,
 }
-# In any document: the name of a file of a release, or Gradle's coordinates.
-DOCUMENTS = ["README.md", "docs/*.md", "*/README.md", "bindings-uniffi/*/README.md"]
-IN_DOCUMENTS = rf"quorumlite(?:-[a-z][a-z0-9]*)*[-_:]{VERSION}"
+# In any document: the name of a file of a release, or Gradle's or Maven's coordinates.
+DOCUMENTS = ["README.md", "docs/**/*.md", "*/README.md", "bindings-uniffi/*/README.md"]
+IN_DOCUMENTS = rf"quorumlite(?:-[a-z][a-z0-9]*)*(?:[-_:]|</artifactId>\s*<version>){VERSION}"
 
 
 def mentions(root):

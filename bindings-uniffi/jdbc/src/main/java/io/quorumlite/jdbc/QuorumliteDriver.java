@@ -18,7 +18,7 @@ import java.util.stream.Stream;
  * can also be passed as properties, which take precedence. See docs/jvm.md.
  */
 public final class QuorumliteDriver implements Driver {
-    static final String VERSION = "0.1.0";
+    static final String VERSION = "0.2.0";
 
     static {
         try {
