@@ -24,7 +24,7 @@ NEXTEST := $(LINTED) cargo nextest run $(CARGO_FLAGS) --workspace
 MVN := mvn -q -B -Dstyle.color=never
 KOTLIN := bindings-uniffi/kotlin
 SWIFT := bindings-uniffi/swift
-PYTHON_FOLDERS := apps bindings-python examples/python examples/mixed conformance core/codegen benchmarks packaging
+PYTHON_FOLDERS := apps bindings-python examples/python examples/mixed conformance core/codegen benchmarks docs/site packaging
 
 library = $(TARGET)/debug/lib$(1).$(if $(filter Darwin,$(shell uname)),dylib,so)
 sources = $(shell find $(1) -name __pycache__ -prune -o -type f -print)
@@ -85,7 +85,7 @@ test-full: $(STAMPS)/venv
 test-client: $(STAMPS)/venv
 	@MAKE=$(MAKE) .ci/stages client-test $(call with,SWIFT,swift-client-test) client-suites
 
-lint: rust-lint bindings-lint $(call with,NODE,console-check)
+lint: rust-lint bindings-lint docs-links $(call with,NODE,console-check)
 
 generate: $(STAMPS)/python-tools
 	$(BIN)/python core/codegen
@@ -109,7 +109,7 @@ fmt: tools
 
 tools: cargo-nextest $(STAMPS)/python-tools $(call with,NODE,$(STAMPS)/node-tools)
 
-cargo-nextest cargo-deny rclone weed:
+cargo-nextest cargo-deny mdbook mdbook-mermaid rclone weed:
 	@.ci/install-tool $@ $(TARGET)/tools
 
 missing-%:
@@ -228,7 +228,7 @@ python-lint: $(STAMPS)/python-tools
 
 python-test: python-build
 	$(PYTEST) -m 'not release and not slow'
-	$(BIN)/python -m pytest --quiet packaging core/codegen conformance/test_api_surface.py
+	$(BIN)/python -m pytest --quiet packaging docs/site core/codegen conformance/test_api_surface.py
 	$(BIN)/python conformance/check_with_sqlite3.py
 
 # Django 6 needs Python 3.12+. python-test covers Django 5.2.
@@ -386,4 +386,4 @@ client-suites: $(call with,NODE,node-release)
 		$(patsubst %,test/%.test.mjs,conformance compat sqlite kysely drizzle))
 	$(if $(HAVE_NODE),node bindings-node/suites/run.mjs $(CLIENT_NODE_SUITES))
 
-include apps/targets.mk bindings-uniffi/targets.mk core/targets.mk core/http/targets.mk benchmarks/targets.mk packaging/targets.mk
+include apps/targets.mk bindings-uniffi/targets.mk core/targets.mk core/http/targets.mk benchmarks/targets.mk docs/targets.mk packaging/targets.mk
