@@ -4,37 +4,22 @@ import json
 import time
 from pathlib import Path
 
-BASELINE = "rusqlite-full"
 NAMES = {
-    "rusqlite-full": "rusqlite, FULL (the baseline)",
-    "rusqlite-normal": "rusqlite, NORMAL ¹",
-    "rusqlite-grouped": "rusqlite, FULL, grouped",
+    "rusqlite-full": "SQLite",
+    "rusqlite-grouped": "SQLite, group commit",
     "quorumlite-1": "**Quorumlite, 1 node**",
-    "quorumlite-3": "**Quorumlite, 3 nodes**",
     "quorumlite-3-apart": "**Quorumlite, 3 processes**",
-    "hiqlite-1-fsync": "hiqlite, 1 node, fsync",
-    "hiqlite-3-fsync": "hiqlite, 3 nodes, fsync",
-    "hiqlite-1-default": "hiqlite, 1 node, default ¹",
-    "hiqlite-3-default": "hiqlite, 3 nodes, default ¹",
+    "hiqlite-1-fsync": "hiqlite, 1 node",
+    "hiqlite-3-fsync": "hiqlite, 3 nodes",
+    "hiqlite-3-default": "hiqlite, 3 nodes, before fsync",
     "rqlite-1": "rqlite, 1 node",
     "rqlite-3": "rqlite, 3 nodes",
-    "rqlite-1-gathered": "rqlite, 1 node, gathered",
-    "rqlite-3-gathered": "rqlite, 3 nodes, gathered",
-    "rqlite-1-queued": "rqlite, 1 node, queued ¹",
-    "rqlite-3-queued": "rqlite, 3 nodes, queued ¹",
+    "rqlite-3-gathered": "rqlite, 3 nodes, batched",
     "dqlite-1": "dqlite, 1 node",
     "dqlite-3": "dqlite, 3 nodes",
 }
 TIMES = "\u00d7"
 NOT_MEASURED = "not measured"
-COSTS = {
-    "per_second": "a second",
-    "cpu_us": "µs of CPU",
-    "system_us": "of which system",
-    "wakeups": "wake-ups",
-    "preemptions": "preemptions",
-    "allocations": "allocations",
-}
 
 
 def number(value):
@@ -67,20 +52,13 @@ class Results:
                 return m
         return {}
 
-    def systems(self, measure):
-        present = {m["system"] for m in self.of(measure)}
-        return [name for name in NAMES if name in present]
-
     def values(self, measure, key):
         return sorted({m[key] for m in self.of(measure) if key in m})
 
     def disk(self):
-        """Which disk the run had."""
-        machine = self.all["machine"]
-        name = "slowed disk" if machine.get("sync_delay_us") else "disk"
-        if "sync_us" not in machine:
-            return name
-        return f"{name}, {number(machine['sync_us'] / 1000)} ms a sync"
+        """Describes the disk by its sync time."""
+        micros = self.all["machine"].get("sync_us")
+        return f"{number(micros / 1000)} ms fsync" if micros else "unknown disk"
 
     def environment(self):
         """When, where and how it was measured."""

@@ -18,8 +18,8 @@ LINES = [
     ("hiqlite-3-fsync", "hiqlite, 3 nodes", RED, DASHED),
     ("rqlite-1", "rqlite, 1 node", BLUE, ""),
     ("rqlite-3", "rqlite, 3 nodes", BLUE, DASHED),
-    ("rqlite-1-gathered", "rqlite, 1 node, gathered", "#1f8ac0", ""),
-    ("rqlite-3-gathered", "rqlite, 3 nodes, gathered", "#1f8ac0", DASHED),
+    ("rqlite-1-gathered", "rqlite, 1 node, batched", "#1f8ac0", ""),
+    ("rqlite-3-gathered", "rqlite, 3 nodes, batched", "#1f8ac0", DASHED),
     ("dqlite-1", "dqlite, 1 node", GREY, ""),
     ("dqlite-3", "dqlite, 3 nodes", GREY, DASHED),
 ]
@@ -92,24 +92,7 @@ def over_callers(results):
         points = [(math.log2(c), m.get("per_second_ratio")) for c, m in found.items()]
         if points := [point for point in points if point[1]]:
             curves.append(Curve(f"{label}: {number(points[-1][1])}{TIMES}", color, dash, points))
-    title = "Writes a second, as a multiple of plain SQLite (FULL, one thread)"
+    title = "Writes per second, as a multiple of plain SQLite (FULL, one thread)"
     marks = {math.log2(c): c for c in callers}
-    caption = "callers, each waiting for its answer"
+    caption = "concurrent callers"
     return "\n".join(chart(title, curves, marks, caption, TIMES)) if curves else ""
-
-
-def over_time(results):
-    """Latency over time, for the long run's round with the median p99."""
-    curves, seconds = [], 0
-    for system, label, _, _ in LINES:
-        rounds = [m for m in results.all["all"] if m["system"] == system and "timeline" in m]
-        if not rounds:
-            continue
-        middle = sorted(rounds, key=lambda m: m["p99_us"] or math.inf)[len(rounds) // 2]
-        seconds, dash = middle["seconds"], DASHED if curves else ""
-        for column, name, color in ((2, "p50", GREEN), (3, "p99", ORANGE), (4, "p99.9", RED)):
-            if points := [(s[0], s[column] / 1000) for s in middle["timeline"] if s[column]]:
-                curves.append(Curve(f"{label}: {name}", color, dash, points))
-    marks = {seconds * n / 6: f"{seconds * n / 6:.3g}" for n in range(7)}
-    title = "Latency of writes at 64 callers, in milliseconds"
-    return "\n".join(chart(title, curves, marks, "seconds")) if curves else ""

@@ -33,12 +33,11 @@ bench: bench-build
 # Measures how cost grows with data, callers, rows and nodes.
 bench-growth: bench-build
 	$(BENCH_ENV) $(BENCH) growth --dir $(TARGET)/benchmarks --json benchmarks/growth.json $(BENCH_FLAGS)
-	$(PYTHON) benchmarks/report.py growth benchmarks/growth.json
+	$(PYTHON) benchmarks/report.py tables benchmarks/growth.json
 
-# Writes the results of both into docs/performance.md.
+# Writes the results of `make bench` into docs/performance.md.
 bench-report:
 	$(PYTHON) benchmarks/report.py write docs benchmarks/results.json $(sort $(wildcard benchmarks/results-*.json))
-	$(PYTHON) benchmarks/report.py growth benchmarks/growth.json docs
 
 # Measures feeds, webhooks and live queries. Compares with the programs that RQLITED and PREVIOUS name.
 bench-changes: bench-build
