@@ -38,6 +38,7 @@ bench-growth: bench-build
 # Writes the results of `make bench` into docs/performance.md.
 bench-report:
 	$(PYTHON) benchmarks/report.py write docs benchmarks/results.json $(sort $(wildcard benchmarks/results-*.json))
+	$(PYTHON) benchmarks/readme_chart.py benchmarks/results.json >docs/images/benchmark.svg
 
 # Measures feeds, webhooks and live queries. Compares with the programs that RQLITED and PREVIOUS name.
 bench-changes: bench-build

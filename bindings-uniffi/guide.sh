@@ -1,5 +1,8 @@
-# For the scripts that run a getting-started page, the file $guide. Needs only sh, awk and the core utilities.
+# For the scripts that run a tutorial, the file $guide, and the language page that continues it.
+# Needs only sh, awk and the core utilities.
 # The word after the language of a block says what is done with it: ```kotlin cluster
+
+language_page=${guide%/*}/${guide##*getting-started-}
 
 fail() {
     echo "$guide: $1" >&2
@@ -11,14 +14,14 @@ blocks() {
     awk -v mark="$1" '
         /^ *```/ { open = !open; wanted = open && $2 == mark; found += wanted; next }
         wanted
-        END { exit !found }' "$guide" || fail "no block is marked $1"
+        END { exit !found }' "$guide" "$language_page" || fail "no block is marked $1"
 }
 
 # only_marks MARK...: no block is left out because nobody has thought of it.
 only_marks() {
     awk -v marks=" $* " '
-        /^ *```/ && (open = !open) && (NF != 2 || !index(marks, " " $2 " ")) { print "line " NR ": " $0; bad = 1 }
-        END { exit bad }' "$guide" >&2 || fail "each block needs one of these marks: $*"
+        /^ *```/ && (open = !open) && (NF != 2 || !index(marks, " " $2 " ")) { print FILENAME ":" FNR ": " $0; bad = 1 }
+        END { exit bad }' "$guide" "$language_page" >&2 || fail "each block needs one of these marks: $*"
 }
 
 # prints LINE... -- COMMAND...: the command succeeds, and prints just these lines.

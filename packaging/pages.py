@@ -12,7 +12,6 @@ import re
 import shlex
 import sys
 import tempfile
-import textwrap
 import threading
 import time
 from pathlib import Path
@@ -27,10 +26,23 @@ WROTE_AND_READ = re.compile(
 )
 
 
+def blocks(path):
+    return re.findall(r"^```(.+)\n((?:.*\n)*?)```$", path.read_text(), re.M)
+
+
+def code(language, mark):
+    """All blocks with this mark in a language's tutorial and in the page that continues it."""
+    paths = [ROOT / "docs" / f"{prefix}{language}.md" for prefix in ("getting-started-", "")]
+    found = [text for path in paths for other, text in blocks(path) if other == mark]
+    if not found:
+        raise PackagingError(f"no block for {language} begins with ```{mark}")
+    return "".join(found)
+
+
 class Page:
     def __init__(self, language):
         self.path = ROOT / "docs" / f"getting-started-{language}.md"
-        self.unused = re.findall(r"^```(.+)\n((?:.*\n)*?)```$", self.path.read_text(), re.M)
+        self.unused = blocks(self.path)
 
     def take(self, mark):
         """The text of the next block, which must have this mark."""
@@ -89,28 +101,17 @@ def cluster(machine, command):
 
 
 def python(machine):
-    """Returns the duration of the slowest install, in seconds."""
+    """Returns the duration of the install, in seconds."""
     page, app = Page("python"), machine.home / "my-app"
     machine.run(page.take("sh project"))
     enter = "cd my-app && . .venv/bin/activate\n"
     seconds = install(machine, enter, page.take("sh release"))
-    machine.run(f"{enter}pip uninstall --yes quorumlite")
-    index = "export PIP_NO_INDEX=1 PIP_FIND_LINKS=../dist/python\n"
-    seconds = max(seconds, install(machine, enter + index, page.take("sh registry")))
 
     (app / "hello.py").write_text(page.take("python node"))
     prints(machine, f"{enter}python hello.py", "1 ann\n")
+    prints(machine, enter + page.take("sh shell"), "ann\n")
     (app / "member.py").write_text(page.take("python cluster"))
     cluster(machine, f"{enter}exec python -u member.py")
-    awaited = textwrap.indent(page.take("python awaited"), "    ")
-    (app / "awaited.py").write_text(
-        f"import asyncio\nasync def main():\n{awaited}asyncio.run(main())"
-    )
-    prints(machine, f"{enter}python awaited.py", "ann\nbob\n")
-    opened = 'import quorumlite\nwith quorumlite.open("data/n1") as node:\n'
-    (app / "error.py").write_text(opened + textwrap.indent(page.take("python fragment"), "    "))
-    prints(machine, f"{enter}python error.py", "SQLITE_CONSTRAINT_PRIMARYKEY\n")
-    prints(machine, f"{enter}quorumlite shell data/n1 'SELECT count(*) FROM t'", "2\n")
     page.finish()
     return seconds
 
@@ -128,7 +129,7 @@ def node(machine):
     page, app = Page("node"), machine.home / "my-app"
     machine.env["npm_config_cache"] = f"{machine.inside}/.npm"
     begin, enter = page.take("sh project"), "cd my-app\n"
-    installs = [page.take("sh release"), page.take("sh registry")]
+    installs = [page.take("sh release"), "npm install quorumlite"]
     hello = page.take("js node")
     platform = machine.run("node -p 'process.platform + \"-\" + process.arch'").strip()
     seconds = 0
@@ -147,13 +148,11 @@ def node(machine):
             (app / "hello.mjs").write_text(hello)
             prints(machine, f"{enter}node hello.mjs", "1 ann\n")
 
+    prints(machine, enter + page.take("sh shell"), "ann\n")
     (app / "member.mjs").write_text(page.take("js cluster"))
     cluster(machine, f"{enter}exec node member.mjs")
-    fragments = "".join(page.take("js fragment") for _ in range(len(page.unused)))
-    (app / "fragments.mjs").write_text(NODE_FRAGMENTS.format(fragments))
-    prints(machine, f"{enter}NO_COLOR=1 node fragments.mjs", "2 1 false\n70\n")
-    count = "npx --no quorumlite shell data/n1 'SELECT count(*) FROM t'"
-    prints(machine, f"{enter}{count}", "2\n")
+    (app / "fragments.mjs").write_text(NODE_FRAGMENTS.format(code("node", "js fragment")))
+    prints(machine, f"{enter}NO_COLOR=1 node fragments.mjs", "2 1 false\n2 people\ninsert bob\n70\n")
     page.finish()
     return seconds
 
@@ -166,7 +165,7 @@ def rust(machine, compile_main=None):
     build, command = compile_main or "cargo build", "./main" if compile_main else "cargo run -q --"
     hello, member = page.take("rust,no_run"), page.take("rust,no_run")
     (app / "src/main.rs").write_text(hello + "#[allow(unused)]\nmod more;")
-    (app / "src/more.rs").write_text(page.take("rust"))
+    (app / "src/more.rs").write_text(code("rust", "rust"))
     machine.run(f"cd my-app && {build}", seconds=3600)
     prints(machine, f"cd my-app && {command}", 'Some(1) Some(Text("ann"))\n')
     (app / "src/main.rs").write_text(member)

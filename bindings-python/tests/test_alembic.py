@@ -84,7 +84,7 @@ def test_guide_examples(template: str, tmp_path: Path) -> None:
 def follow_the_guide(directory: Path) -> str:
     """Write into both files what the guide says; give what an application does."""
     chapter = GUIDE.read_text("utf-8").partition("## Alembic")[2].partition("\n## ")[0]
-    blocks = re.findall(r"^```(?:ini|python)\n(.*?)\n```$", chapter, re.M | re.S)
+    blocks = re.findall(r"^```(?:ini|python).*?\n(.*?)\n```$", chapter, re.M | re.S)
     url, metadata, batch, from_within = blocks
     for name, old, new in (
         ("alembic.ini", r"^sqlalchemy\.url = .*$", url),

@@ -1,64 +1,49 @@
-"""Runs the examples of the top-level README."""
+"""Runs the programs of the top-level README."""
 
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, cast
-
-import pytest
-import quorumlite
-from conftest import until
 
 README = Path(__file__).resolve().parents[2] / "README.md"
 
 
-def blocks() -> tuple[str, str, str, str]:
-    """The quick start, opening three nodes, using any of them, and a transaction."""
-    first, opens, calls, transaction = re.findall(
-        r"^```python\n(.*?)^```$", README.read_text("utf-8"), re.M | re.S
-    )
-    return first, opens, calls, transaction
+def programs() -> list[str]:
+    return re.findall(r"^```python\n(.*?)^```$", README.read_text("utf-8"), re.M | re.S)
 
 
-def test_quick_start(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    names: dict[str, object] = {}
-    exec(blocks()[0] + "node.close()", names)
-    assert capsys.readouterr().out == "1\n"
+def test_first_program(tmp_path: Path) -> None:
+    first, _ = programs()
+    printed = subprocess.check_output([sys.executable, "-c", first], cwd=tmp_path, text=True)
+    assert printed == "ann\n"
 
 
-def test_cluster(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free_port: Callable[[], int]
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    _, opens, calls, transaction = blocks()
-    for port in ("7001", "7002", "7003"):
-        opens = opens.replace(port, str(free_port()))
+def test_cluster_survives_a_kill(tmp_path: Path, free_port: Callable[[], int]) -> None:
+    program = re.sub(r":700\d", lambda _: f":{free_port()}", programs()[1])
+    messages: list[str] = []
 
-    def start(i: int) -> quorumlite.Node:
-        names: dict[str, Any] = {"i": i}
-        exec(opens, names)
-        return cast("quorumlite.Node", names["node"])
+    def start(i: int) -> subprocess.Popen[str]:
+        command, pipe = [sys.executable, "-uc", program, str(i)], subprocess.PIPE
+        member = subprocess.Popen(command, cwd=tmp_path, stdin=pipe, stdout=pipe, text=True)
+        stack.enter_context(member)
+        stack.callback(member.kill)
+        return member
 
-    # Open concurrently: each waits for the others.
-    with ThreadPoolExecutor(3) as pool:
-        nodes = list(pool.map(start, (1, 2, 3)))
-    try:
-        for count, node in enumerate(nodes, start=1):
-            exec(calls, {"node": node})
-            rows = node.query("SELECT name FROM t ORDER BY id", consistency="linearizable")
-            assert [name for (name,) in rows] == ["bob", "eve"] * count
-        exec(transaction, {"node": nodes[1]})
-        rows = nodes[1].query("SELECT name FROM t ORDER BY id")
-        assert [name for (name,) in rows] == ["one of 3", "eve"] * 3
-        # Mostly n1, but a pause of the process is reason enough for an election.
-        agreed = [{"n1"}, {"n2"}, {"n3"}]
-        until(lambda: {node.wait_for_leader() for node in nodes} in agreed)
-    finally:
-        for node in nodes:
-            node.close()
+    def type_into(member: subprocess.Popen[str]) -> None:
+        messages.append(f"message {len(messages)}")
+        print(messages[-1], file=member.stdin, flush=True)
+        assert member.stdout
+        assert member.stdout.readline() == f"> {messages}\n"
+
+    with ExitStack() as stack:
+        members = [start(i) for i in range(3)]
+        for member in members:
+            type_into(member)
+        members[0].kill()
+        members[0].wait()
+        type_into(members[1])
+        type_into(start(0))

@@ -8,7 +8,7 @@ packages=$(cd "$1" && pwd)
 here=$(cd "$(dirname "$0")" && pwd)
 guide=$here/../../../docs/getting-started-kotlin.md
 . "$here/../../guide.sh"
-only_marks pom node run cluster fragment app run-java untested
+only_marks project pom node run cluster fragment app run-java untested
 
 # Maven keeps what it has fetched or installed once, so that has to stand aside.
 kept=$HOME/.m2/repository
@@ -27,8 +27,10 @@ trap restore EXIT
 trap 'exit 1' INT TERM
 
 cd "$project"
-ln -s "$packages" repository
-mkdir -p src/main/kotlin src/main/java
+mkdir dist
+ln -s "$packages" dist/maven
+eval "$(blocks project)"
+mkdir src/main/java
 blocks pom >pom.xml
 blocks node >src/main/kotlin/Main.kt
 blocks cluster >src/main/kotlin/Cluster.kt
