@@ -152,7 +152,9 @@ def node(machine):
     (app / "member.mjs").write_text(page.take("js cluster"))
     cluster(machine, f"{enter}exec node member.mjs")
     (app / "fragments.mjs").write_text(NODE_FRAGMENTS.format(code("node", "js fragment")))
-    prints(machine, f"{enter}NO_COLOR=1 node fragments.mjs", "2 1 false\n2 people\ninsert bob\n70\n")
+    prints(
+        machine, f"{enter}NO_COLOR=1 node fragments.mjs", "2 1 false\n2 people\ninsert bob\n70\n"
+    )
     page.finish()
     return seconds
 

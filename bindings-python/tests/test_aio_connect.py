@@ -12,20 +12,7 @@ import quorumlite
 from conftest import HANG, RunPython, check
 from quorumlite import aio, dbapi2
 
-GUIDE = Path(__file__).resolve().parents[2] / "docs" / "python.md"
 ENDLESS = "WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s) SELECT count(*) FROM s"
-
-
-def test_guide_examples(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    with dbapi2.connect("data/app") as connection:
-        connection.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT)")
-    connection.close()
-    section = GUIDE.read_text("utf-8").partition("## asyncio")[2]
-    exec(section.partition("```python\n")[2].partition("```")[0], {})
-    assert capsys.readouterr().out == "cleo\n"
 
 
 def test_module_replaces_aiosqlite() -> None:

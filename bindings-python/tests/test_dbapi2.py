@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import sqlite3
 import sys
 import threading
@@ -18,35 +17,12 @@ import quorumlite
 from conftest import RunPython, check
 from quorumlite import dbapi2
 
-GUIDE = Path(__file__).resolve().parents[2] / "docs" / "python.md"
-
 
 @pytest.fixture
 def connection(node: quorumlite.Node) -> Iterator[dbapi2.Connection]:
     connection = dbapi2.connect(node)
     yield connection
     connection.close()
-
-
-def test_guide_examples(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    first, load, back, *_ = re.findall(
-        r"^```python\n(.*?)^```$", GUIDE.read_text("utf-8"), re.M | re.S
-    )
-    exec(first, {})
-    assert capsys.readouterr().out == "1 ann\n"
-    old = sqlite3.connect(":memory:")
-    old.executescript("CREATE TABLE pet(name); INSERT INTO pet VALUES ('rex');")
-    Path("old.sql").write_text("\n".join(old.iterdump()))
-    old.close()
-    exec(load, {})
-    with quorumlite.open("data/app") as node:
-        assert node.query("SELECT name FROM pet")[0][0] == "rex"
-    exec(back, {})
-    with contextlib.closing(sqlite3.connect("copy.db")) as copy:
-        assert copy.execute("SELECT name FROM pet").fetchall() == [("rex",)]
 
 
 def test_the_module_has_the_names_of_sqlite3() -> None:

@@ -44,6 +44,8 @@ class Sources:
         name = path.relative_to(ROOT)
         if path in self.pages:
             return name
+        if path == ROOT / NAVIGATION:
+            return Path("toc.html")
         if name.is_relative_to(API):
             if not (self.folder / name).exists():
                 print(f"WARNING: {name} was not generated, so the links to it are broken")
