@@ -151,9 +151,9 @@ async fn cluster_of_three() {
 fn every_exception_has_its_reason_in_compat_md() {
     let compat = Path::new(env!("CARGO_MANIFEST_DIR")).join("../COMPAT.md");
     let compat = std::fs::read_to_string(compat).expect("COMPAT.md");
+    let anchors = compat.to_lowercase().replace(' ', "-");
     for ((file, case), section) in Outcome::load().exceptions {
-        let heading = format!("### {section}");
-        let found = compat.lines().any(|line| line == heading);
-        assert!(found, "{file} {case}: COMPAT.md has no section {heading:?}");
+        let found = anchors.lines().any(|line| line.strip_prefix("###-") == Some(section.as_str()));
+        assert!(found, "{file} {case}: COMPAT.md has no section {section:?}");
     }
 }
