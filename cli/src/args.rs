@@ -190,7 +190,7 @@ Examples:
     /// Start a new cluster from this directory after the old one has permanently lost its majority.
     ///
     /// Writes that only the lost nodes had are lost. A damaged directory is refused. Read
-    /// docs/operations.md first.
+    /// docs/runbooks/lost-quorum.md first.
     #[command(after_help = "Example:\n  quorumlite recover data/n3")]
     Recover {
         /// The most up-to-date data directory, according to `quorumlite check`.

@@ -50,7 +50,7 @@ pub struct Sample {
     pub(super) value: Value,
 }
 
-/// Collects all metrics of a node, as listed in `docs/operations.md`.
+/// Collects all metrics of a node. `docs/monitoring.md` says which to watch.
 pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     let mut all = Vec::with_capacity(64);
     let node = || vec![("node", status.node_id.clone())];

@@ -143,7 +143,7 @@ fn empty_disk() {
 }
 
 /// Raft assumes that members keep acknowledged data, so no other fault may occur until this one has
-/// caught up. That case is described in `docs/operations.md` and not simulated.
+/// caught up. That case is described in `docs/runbooks/lost-member.md` and not simulated.
 fn old_disk() {
     let machine = victim();
     let mut copy = Default::default();

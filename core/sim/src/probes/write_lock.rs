@@ -1,5 +1,5 @@
 //! On a healthy cluster every IMMEDIATE transaction gets the write lock and commits, and a holder
-//! that is unreachable loses the lock within 3 s (`docs/sessions.md`).
+//! that is unreachable loses the lock within 3 s (`docs/transactions.md`).
 
 use std::thread::scope;
 use std::time::Duration;
