@@ -1,11 +1,4 @@
-# make demo        three processes load real data while their leader is killed
-# make test        lint and tests, for every change; `make -k test` continues after a failed stage
-# make test-full   the same, then the slow stages
-# make generate    updates the @generated files (docs/contributing.md)
-# make fmt         formats all sources
-#
-# docs/testing.md describes the stages. The targets.mk files in apps/, core/, benchmarks/ and packaging/ have the
-# targets for real applications, long test runs, benchmarks and releases.
+# `make help` lists the main targets. docs/testing.md describes the test stages.
 #
 # Requires Rust, a C compiler and Python 3.10+ (PYTHON=python3.12 chooses one before .venv exists). The other
 # packages are tested if their tools are installed: Node.js 20+; a JDK 17+ and Maven; Swift 6.
@@ -54,8 +47,12 @@ MAKEFLAGS += --no-print-directory
 
 # ---- Entry points
 
+help: ## List the main targets
+	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { \
+		if (FILENAME != file) print "\n" (file = FILENAME); printf "  %-23s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
 # Only a demo on a terminal offers the console, so only that one compiles the HTTP server.
-demo:
+demo: ## Load real data into three processes while their leader is killed
 	@echo "== Compiling without optimization or optional features, to start sooner. A release build runs several times faster."
 	@$(MAKE) -j2 demo-build $(STAMPS)/demo-data DEMO_FEATURES=$$(test -t 0 && echo --features=http)
 	$(INSTALL_WHEEL)
@@ -76,30 +73,30 @@ SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-
 	python-release-test $(call with,NODE,node-release-test node-deployment-test) client-suites \
 	check-minimal check-unlocked check-dependencies check-proto bench-test sim-bugs
 
-test: $(STAMPS)/venv
+test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after a failure
 	@MAKE=$(MAKE) .ci/stages $(STAGES)
 
-test-full: $(STAMPS)/venv
+test-full: $(STAMPS)/venv ## Run make test and then the slow stages
 	@MAKE=$(MAKE) .ci/stages $(STAGES) $(SLOW_STAGES)
 
 test-client: $(STAMPS)/venv
 	@MAKE=$(MAKE) .ci/stages client-test $(call with,SWIFT,swift-client-test) client-suites
 
-lint: rust-lint bindings-lint docs-links $(call with,NODE,console-check)
+lint: rust-lint bindings-lint docs-links $(call with,NODE,console-check) ## Check formatting, lints, types, links and generated files
 
-generate: $(STAMPS)/python-tools
+generate: $(STAMPS)/python-tools ## Update the files marked @generated
 	$(BIN)/python core/codegen
 	$(BIN)/python bindings-python/scripts/generate_sync.py
 
 PROTOGEN = cargo run --locked --manifest-path core/protogen/Cargo.toml --target-dir $(TARGET)/protogen --
 
-proto:
+proto: ## Update the Rust code for the .proto files
 	$(PROTOGEN)
 
 check-proto:
 	$(PROTOGEN) --check
 
-fmt: tools
+fmt: tools ## Format the sources
 	for dir in . core/protogen benchmarks benchmarks/hiqlite; do (cd $$dir && cargo fmt --all) || exit; done
 	$(BIN)/ruff check --fix $(PYTHON_FOLDERS)
 	$(BIN)/ruff format $(PYTHON_FOLDERS)
@@ -156,13 +153,13 @@ rust-lint: rust-build
 	cd benchmarks && cargo fmt --check -p quorumlite-benchmarks -p load && cd hiqlite && cargo fmt --check
 	output=$$($(BUILD) --color never 2>&1) && echo "$$output" && ! echo "$$output" | grep -q '^warning'
 
-rust-test: rust-build cargo-nextest
+rust-test: rust-build cargo-nextest ## Run the Rust tests (NEXTEST_FLAGS=snapshot)
 	$(NEXTEST) $(NEXTEST_FLAGS)
 
-rust-slow-test: rust-build cargo-nextest rclone weed
+rust-slow-test: rust-build cargo-nextest rclone weed ## Run the slow Rust tests, after a change to storage or consensus
 	$(NEXTEST) --ignore-default-filter -E 'not default()' $(NEXTEST_FLAGS)
 
-upgrade-fixtures: rust-build cargo-nextest
+upgrade-fixtures: rust-build cargo-nextest ## Write this version's compatibility fixtures
 	$(NEXTEST) --run-ignored only -E 'test(fixtures::write)'
 
 # No optional features, and no pre-update hook.
@@ -184,7 +181,7 @@ bindings-build: python-build $(call with,NODE,node-build) $(call with,KOTLIN,kot
 bindings-lint: python-lint $(call with,NODE,node-lint)
 
 # One page at a time: they all use ports 7001 to 7003.
-docs-test: bindings-build
+docs-test: bindings-build ## Run the doctests and the tutorials
 	$(LINTED) cargo test $(CARGO_FLAGS) --workspace --doc
 	$(LINTED) $(BIN)/python packaging/pages.py rust
 	$(BIN)/python packaging/pages.py python --wheels .venv/wheels
@@ -199,7 +196,7 @@ example-test: python-build $(STAMPS)/demo-data
 	NOTES_DATA=:memory: $(BIN)/python examples/python/django_notes/manage.py makemigrations --check
 	$(BIN)/python examples/python/django_notes/manage.py test notes
 
-demo-mixed: python-build node-build kotlin-examples
+demo-mixed: python-build node-build kotlin-examples ## Run one cluster of a Python, a Node.js and a JVM process
 	cd examples/mixed && npm install --silent --ignore-scripts --no-package-lock
 	$(BIN)/python examples/mixed/mixed.py --kills $(or $(KILLS),1) --class-path $(KOTLIN_CLASS_PATH)
 
@@ -226,7 +223,7 @@ python-lint: $(STAMPS)/python-tools
 	$(BIN)/python bindings-python/scripts/generate_sync.py --check
 	$(BIN)/python core/codegen --check
 
-python-test: python-build
+python-test: python-build ## Test the Python package (PYTEST_FLAGS='-k fork')
 	$(PYTEST) -m 'not release and not slow'
 	$(BIN)/python -m pytest --quiet packaging docs/site core/codegen conformance/test_api_surface.py
 	$(BIN)/python conformance/check_with_sqlite3.py
@@ -246,7 +243,7 @@ python-release-test: python-release
 python-leak-test: python-release
 	$(BIN)/python bindings-python/tests/leaks.py 10000 100000
 
-python-suites: python-release
+python-suites: python-release ## Run the test suites of Python drivers and ORMs
 	$(PIP) aiosqlite dbapi-compliance dirty-equals httpx hypothesis sqlite-utils==4.4
 	$(BIN)/python bindings-python/suites/run.py $(SUITES)
 
@@ -273,7 +270,7 @@ node-release: $(STAMPS)/node
 node-lint: $(STAMPS)/node
 	cd bindings-node && npm run --silent lint
 
-node-test: node-build
+node-test: node-build ## Test the Node.js package
 	cd bindings-node && QUORUMLITE_SKIP_SLOW=1 npm test --silent
 
 node-release-test: node-release
@@ -289,7 +286,7 @@ node-deployment-test:
 node-leak-test: node-release
 	cd bindings-node && node --expose-gc test/leaks.mjs 10000 100000
 
-node-suites: node-release
+node-suites: node-release ## Run the test suites of Node.js drivers and ORMs
 	$(if $(SUITES_NODE),npx --yes --package node@$(SUITES_NODE) --) node bindings-node/suites/run.mjs $(SUITES)
 
 # ---- Kotlin
@@ -309,7 +306,7 @@ $(KOTLIN)/target/stamp: $(call library,quorumlite_uniffi) $(KOTLIN)/pom.xml $(ca
 
 SUREFIRE = cd $(KOTLIN) && $(filter-out -q,$(MVN)) --no-transfer-progress surefire:test -DfailIfNoTests $(KOTLIN_TEST_FLAGS)
 
-kotlin-test: kotlin-build
+kotlin-test: kotlin-build ## Test the Kotlin package (KOTLIN_TEST_FLAGS=-Dtest=LockTest)
 	$(SUREFIRE) -DexcludedGroups=slow
 
 kotlin-slow-test: kotlin-build
@@ -346,7 +343,7 @@ swift-lint:
 	$(SWIFT_RUN) swift format lint --strict --recursive --configuration $(SWIFT)/.swift-format \
 		$(SWIFT)/Package.swift $(SWIFT)/Sources $(SWIFT)/Tests examples/swift
 
-swift-test: swift-debug-build $(STAMPS)/wheel-tools
+swift-test: swift-debug-build $(STAMPS)/wheel-tools ## Test the Swift package
 	mkdir -p $(TARGET)/swift
 	$(BIN)/python $(SWIFT)/Tests/cases.py $(TARGET)/swift/cases.json
 	$(SWIFT_RUN) env QUORUMLITE_CASES=$(TARGET)/swift/cases.json $(SWIFT_TEST_ENV) swift test \

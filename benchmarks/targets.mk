@@ -24,28 +24,26 @@ bench-build: $(BENCH_SHIM)
 	cargo build --release $(BENCH_CARGO) benchmarks/Cargo.toml
 
 # Compares with SQLite and hiqlite, and with the programs that RQLITED and DQLITE_DEMO name. See BENCH_FLAGS=--help.
-bench: bench-build
+bench: bench-build ## Compare with SQLite, hiqlite, rqlite and dqlite (BENCH_FLAGS=--help)
 	$(if $(HIQLITE),LIBSQLITE3_FLAGS= cargo build --release $(BENCH_CARGO) benchmarks/hiqlite/Cargo.toml)
 	$(BENCH_ENV) $(BENCH) --dir $(TARGET)/benchmarks --json $(BENCH_RESULTS) \
 		$(if $(HIQLITE),--hiqlite $(TARGET)/release/hiqlite-subject) $(BENCH_FLAGS)
 	$(PYTHON) benchmarks/report.py targets $(BENCH_RESULTS)
 
-# Measures how cost grows with data, callers, rows and nodes.
-bench-growth: bench-build
+bench-growth: bench-build ## Measure how cost grows with data, callers, rows and nodes
 	$(BENCH_ENV) $(BENCH) growth --dir $(TARGET)/benchmarks --json benchmarks/growth.json $(BENCH_FLAGS)
 	$(PYTHON) benchmarks/report.py tables benchmarks/growth.json
 
-# Writes the results of `make bench` into docs/performance.md.
-bench-report:
+bench-report: ## Write the results of make bench into docs/performance.md
 	$(PYTHON) benchmarks/report.py write docs benchmarks/results.json $(sort $(wildcard benchmarks/results-*.json))
 	$(PYTHON) benchmarks/readme_chart.py benchmarks/results.json >docs/images/benchmark.svg
 
 # Measures feeds, webhooks and live queries. Compares with the programs that RQLITED and PREVIOUS name.
-bench-changes: bench-build
+bench-changes: bench-build ## Measure feeds, webhooks and live queries
 	$(BENCH_ENV) $(BENCH) changes --dir $(TARGET)/benchmarks $(if $(PREVIOUS),--previous $(PREVIOUS)) $(BENCH_FLAGS)
 
 # Compares the HTTP API with RQLITED's. Needs wrk. PROGRAM names a quorumlite program instead of a release build.
-bench-http: $(BENCH_SHIM)
+bench-http: $(BENCH_SHIM) ## Compare the HTTP API with rqlite's
 	$(if $(RQLITED),,$(error Set RQLITED to the path of rqlited))
 	$(if $(PROGRAM),mkdir -p $(TARGET),cargo build $(CARGO_FLAGS) --release -p quorumlite-cli)
 	$(BENCH_ENV) PYTHONPATH=conformance $(PYTHON) benchmarks/http_api.py --dir $(TARGET) \
@@ -55,7 +53,7 @@ bench-apply: cargo-nextest
 	cargo nextest run $(CARGO_FLAGS) --release --profile long --no-capture -p quorumlite-sqlite apply_cost
 
 # Compares the JDBC driver and Kotlin's API with sqlite-jdbc. LIBRARY names a libquorumlite_uniffi that is built already.
-bench-jvm: drivers-build
+bench-jvm: drivers-build ## Compare the JDBC driver and the Kotlin API with sqlite-jdbc
 	$(if $(LIBRARY),,cargo build $(CARGO_FLAGS) --release -p quorumlite-uniffi)
 	cd benchmarks/jvm && $(MVN) compile dependency:build-classpath -Dmdep.outputFile=target/class-path
 	cd benchmarks/jvm/target && rm -rf data && mkdir data && cd data && java -Xms256m -Xmx256m -XX:+AlwaysPreTouch \
@@ -67,18 +65,15 @@ bench-swift: swift-build
 	$(SWIFT_RUN) swift run -c release --package-path benchmarks/swift-calls --scratch-path $(TARGET)/swift/benchmarks \
 		Calls $(TARGET)/swift $(BENCH_FLAGS)
 
-bench-python: python-release
+bench-python: python-release ## Compare Python calls with sqlite3 and aiosqlite
 	$(PIP) aiosqlite
 	$(BIN)/python benchmarks/python_calls.py
 
-# Compares the CPU time of ORM calls and of a vector search with sqlite3's. See BENCH_FLAGS=--help.
-.PHONY: bench-orm
-bench-orm: python-release
+bench-orm: python-release ## Compare the CPU time of ORM calls and a vector search with sqlite3's
 	$(PIP) peewee sqlite-vec 'pysqlite3-binary; sys_platform == "linux" and platform_machine == "x86_64"'
 	$(BIN)/python benchmarks/orm.py --dir $(TARGET) $(BENCH_FLAGS)
 
-# Compares PEP 249 transactions with sqlite3 and Debian's PostgreSQL. See BENCH_FLAGS=--help.
-bench-transactions: python-release $(TARGET)/slow_disk.so
+bench-transactions: python-release $(TARGET)/slow_disk.so ## Compare transactions with sqlite3 and Debian's PostgreSQL
 	$(PIP) psycopg2-binary
 	$(BIN)/python benchmarks/transactions --dir $(TARGET) --slow-disk $(TARGET)/slow_disk.so $(BENCH_FLAGS)
 
@@ -93,20 +88,27 @@ bench-backups: python-release
 bench-load: python-release
 	$(BIN)/python benchmarks/loading.py --megabytes $(MEGABYTES) --dir $(TARGET)
 
-.PHONY: bench-vacuum
 bench-vacuum: python-release
 	$(BIN)/python benchmarks/vacuum.py --dir $(TARGET)
 
 # Measures dial-out replicas and absent learners. Needs Linux and iproute2. See BENCH_FLAGS=--help.
-.PHONY: bench-devices
 bench-devices: python-release
 	PYTHONPATH=bindings-python/tests unshare --map-root-user --net \
 		$(BIN)/python benchmarks/devices.py --dir $(TARGET) $(BENCH_FLAGS)
 
+# WHEEL is measured, and compared with the wheel BASELINE if that is set.
+bench-idle: WHEEL ?= dist/python/*abi3-manylinux*_$(shell uname -m).whl
+bench-idle: $(STAMPS)/venv ## Report the idle memory and threads of the wheel in dist/
+	$(BIN)/python benchmarks/idle.py $(WHEEL) $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
+
+# The baseline is a release build without the optional Cargo features.
+bench-idle-features: minimal-wheel ## Measure the idle cost of features that are switched off
+	$(MAKE) bench-idle BASELINE='$(MINIMAL_WHEEL)/*.whl'
+
 bench-restore: python-release
 	$(BIN)/python benchmarks/backups_lost.py
 
-bench-node: node-release
+bench-node: node-release ## Compare Node.js calls with better-sqlite3
 	cd benchmarks/node && npm install --silent --no-package-lock --ignore-scripts && npm rebuild --silent better-sqlite3
 	node benchmarks/node/calls.mjs
 

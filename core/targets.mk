@@ -5,43 +5,36 @@ FIRST ?= 0
 SIM_PROFILE ?= sim
 SIM = cargo run $(CARGO_FLAGS) --profile $(SIM_PROFILE) -p quorumlite-sim --
 
-# Simulates a cluster under faults, once for each seed.
-sim:
+sim: ## Simulate a cluster under faults, once for each seed (SEEDS, FIRST)
 	$(SIM) run --seeds $(SEEDS) --first $(FIRST) $(if $(TWICE),--twice) $(if $(BUG),--bug $(BUG))
 
-# Prints the trace of one seed; LOG=info adds the nodes' logs.
-sim-replay:
+sim-replay: ## Print the trace of one SEED; LOG=info adds the nodes' logs
 	$(SIM) replay $(or $(SEED),$(error name a seed: make sim-replay SEED=7)) \
 		$(if $(LOG),--log $(LOG)) $(if $(BUG),--bug $(BUG))
 
-# Fails unless the simulation finds every injected bug.
-sim-bugs:
+sim-bugs: ## Check that the simulation finds every injected bug
 	$(SIM) bugs --seeds $(SEEDS) $(BUG)
 
-# Compares replicas while they apply generated statements.
-fuzz-determinism:
+fuzz-determinism: ## Compare replicas while they apply generated statements (SECONDS)
 	QUORUMLITE_FUZZ_SECONDS=$(or $(SECONDS),3600) QUORUMLITE_FUZZ_STATEMENTS=$(or $(STATEMENTS),100000) \
 		cargo test $(CARGO_FLAGS) --profile fuzz -p quorumlite --test determinism -- --nocapture --skip slow::
 
-# Sends generated and mutated SQL to a node.
-fuzz-sql:
+fuzz-sql: ## Send generated and mutated SQL to a node (SECONDS)
 	QUORUMLITE_FUZZ_SQL_SECONDS=$(or $(SECONDS),600) \
 		cargo test $(CARGO_FLAGS) --profile fuzz -p quorumlite --test hostile_sql -- --nocapture
 
 LONG_RUN = $(NEXTEST) --profile long --ignore-default-filter --no-capture
 
-# Measures how long calls wait when the leader is killed, closed or suspended.
-failover-test: rust-build cargo-nextest
+failover-test: rust-build cargo-nextest ## Measure how long calls wait when the leader is killed, closed or suspended
 	QUORUMLITE_FAILOVERS=$(or $(FAILOVERS),20) $(LONG_RUN) --test availability failover::
 
-# Measures writes while 2,000 unauthenticated connections are held open.
-connection-flood-test: rust-build cargo-nextest
+connection-flood-test: rust-build cargo-nextest ## Measure writes while 2,000 unauthenticated connections are open
 	QUORUMLITE_FLOOD_SECONDS=$(or $(SECONDS),60) $(LONG_RUN) --test availability unauthenticated::
 
 # Rolling upgrades from revision REV and back, in every order. REV is built with this revision's test.
 REV ?= HEAD~1
 OLD := $(TARGET)/upgrade
-upgrade-test: rust-build cargo-nextest
+upgrade-test: rust-build cargo-nextest ## Test rolling upgrades from the revision REV and back
 	rm -rf $(OLD)/tree && mkdir -p $(OLD)/tree
 	git archive '$(REV)' | tar -xm -C $(OLD)/tree
 	cp core/tests/upgrade.rs $(OLD)/tree/core/tests/
@@ -60,7 +53,7 @@ VALGRIND := valgrind --quiet --leak-check=full --show-leak-kinds=definite \
 VALGRIND_TEST = cargo test $(CARGO_FLAGS) --config 'target."cfg(unix)".runner="$(VALGRIND)"' --lib
 MIRI_TESTS ?= recovery::a_frame recovery::a_newer durability::a_failed durability::callbacks \
 	basics::a_new basics::appends basics::truncation
-memory-check:
+memory-check: ## Run the log's and SQLite's tests under Valgrind, and some under Miri
 	PROPTEST_CASES=20 $(VALGRIND_TEST) -p quorumlite-log -- --test-threads=2
 	PROPTEST_CASES=2 $(VALGRIND_TEST) -p quorumlite-sqlite -- --test-threads=2 --skip endless
 	if cargo +nightly miri --version >/dev/null 2>&1; then \

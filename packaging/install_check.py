@@ -14,6 +14,7 @@ import time
 import zipfile
 from pathlib import Path
 
+import feature_check
 import native
 import npm_registry
 import pages
@@ -207,11 +208,24 @@ def maven(dist):
         return installed(seconds)
 
 
+JDBC = """\
+public class Jdbc {
+    public static void main(String[] arguments) throws Exception {
+        try (var connection = java.sql.DriverManager.getConnection("jdbc:quorumlite:jdbc-data");
+                var rows = connection.createStatement().executeQuery("SELECT 6 * 7")) {
+            while (rows.next()) System.out.println(rows.getInt(1));
+        }
+    }
+}
+"""
+
+
 def java(dist, root, command):
-    """The page's program in Java: compiled here, and run in `root` by `command(arguments)`."""
+    """Compiles the tutorial's program and JDBC, and runs them in `root` with `command`."""
     with Machine(dist) as here, Machine(dist, root) as there:
         (here.home / "pom.xml").write_text(pages.code("kotlin", "xml pom"))
         (here.home / "App.java").write_text(pages.code("kotlin", "java app"))
+        (here.home / "Jdbc.java").write_text(JDBC)
         # Use this release's jar, even if Maven has cached an earlier one.
         others = "-DexcludeGroupIds=io.quorumlite -DoutputDirectory=app"
         kept = WORK / "m2"
@@ -219,13 +233,14 @@ def java(dist, root, command):
         here.run(
             "ln -s dist/maven repository\n"
             f"mvn -q -B -Dmaven.repo.local={kept} dependency:copy-dependencies {others}\n"
-            f"cp repository/io/quorumlite/quorumlite/*/quorumlite-{project.version()}.jar app\n"
-            "javac --release 11 -cp 'app/*' App.java && jar cf app/app.jar App*.class"
+            f"cp repository/io/quorumlite/*/*/*-{project.version()}.jar app\n"
+            "javac --release 11 -cp 'app/*' *.java && jar cf app/app.jar *.class"
         )
         shutil.copytree(here.home / "app", there.home / "app")
         expected = "70 left\nann 70\nSQLITE_CONSTRAINT_PRIMARYKEY\n"
         pages.prints(there, command("-cp 'app/*' App"), expected)
-    return "the program in Java runs"
+        pages.prints(there, command("-cp 'app/*' Jdbc"), "42\n")
+    return "the Java API and the JDBC driver work"
 
 
 def java_on_arm(dist):
@@ -254,7 +269,7 @@ def swift(dist, suite=None):
     if suite and version < (6, 2):
         raise PackagingError(f"a binary target needs Swift 6.2, and on the PATH is {said}")
     run("bindings-uniffi/swift/Tests/fresh.sh", WORK / f"{name}-built", tarball, env=env)
-    return "the page holds"
+    return "the tutorial works"
 
 
 def crates(dist):
@@ -291,9 +306,10 @@ def deb(dist):
     with Machine(dist, roots.debian("dpkg", ["dpkg", "diffutils", "libc-bin"])) as machine:
         machine.run("PATH=$PATH:/usr/sbin dpkg --install dist/tool/*_amd64.deb")
         pages.prints(machine, "quorumlite shell data 'SELECT 6 * 7'", "42\n")
+        feature_check.console(machine, "quorumlite")
         machine.run("test -s /usr/share/man/man1/quorumlite-shell.1.gz")
         machine.run("PATH=$PATH:/usr/sbin dpkg --purge quorumlite; test ! -e /usr/bin/quorumlite")
-    return "installs, runs, and goes"
+    return "installs, runs, serves the console and uninstalls"
 
 
 # SQL whose results might differ between processors or C libraries.
@@ -356,12 +372,14 @@ def java_on_musl(dist):
 
 CASES = {
     "python": lambda dist: python(dist, roots.debian("python", ["python3-venv"])),
+    "python-features": feature_check.python,
     "python-old-glibc": lambda dist: python(dist, roots.old_glibc("python", "python=3.10")),
     "python-musl": python_on_musl,
     "python-arm": lambda dist: on_arm(python, dist, "python", "python3-venv"),
     "python-windows": python_under_wine,
     "python-free-threaded": free_threaded,
     "node": lambda dist: node(dist, roots.debian("node", ["npm"])),
+    "node-features": feature_check.node,
     "node-old-glibc": lambda dist: node(dist, roots.old_glibc("node", "nodejs=20")),
     "node-musl": lambda dist: node(dist, roots.musl_node()),
     "node-managers": node_managers,
@@ -369,6 +387,7 @@ CASES = {
     "node-arm": lambda dist: on_arm(node, dist, "node", "npm"),
     "node-windows": node_under_wine,
     "maven": maven,
+    "java": lambda dist: java(dist, None, lambda arguments: f"java {arguments}"),
     "java-musl": java_on_musl,
     "java-arm": java_on_arm,
     "java-windows": java_under_wine,

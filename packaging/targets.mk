@@ -8,40 +8,43 @@ $(PACKAGING)/stamp: packaging/requirements.txt
 	$(PACKAGING)/bin/python -m pip install --quiet --requirement $<
 	touch $@
 
-# Builds the packages for all platforms into dist/.
-packages: $(PACKAGING)/stamp $(STAMPS)/node-tools
+packages: $(PACKAGING)/stamp $(STAMPS)/node-tools ## Build the packages into dist/ (TARGETS, KINDS, JOBS)
 	$(PACKAGING)/bin/python packaging/build.py $(PACKAGE_FLAGS)
 
-# Builds them again in another folder and compares the bytes.
-check-reproducible: $(PACKAGING)/stamp
+# This machine's wheel without the optional Cargo features. It reuses what `make packages` has compiled.
+MINIMAL_WHEEL := $(TARGET)/packaging/minimal
+minimal-wheel: $(PACKAGING)/stamp
+	rm -rf $(MINIMAL_WHEEL)
+	cd bindings-python && env -u PYO3_PYTHON PATH="$(PACKAGING)/bin:$$PATH" CARGO=$(CURDIR)/packaging/cargo_for_targets.py \
+		CARGO_TARGET_DIR=$(TARGET)/packaging/job-0 maturin build --locked --no-default-features \
+		--profile $(or $(DIST_PROFILE),dist) --target $$(rustc --print host-tuple) --out $(MINIMAL_WHEEL)
+
+check-reproducible: $(PACKAGING)/stamp ## Build the packages again in another folder and compare the bytes
 	packaging/reproduce.sh $(PACKAGING)/bin/python dist $(PACKAGE_FLAGS)
 
-# Installs them in minimal systems without a compiler and follows the getting-started pages.
-install-test: $(PACKAGING)/stamp
+install-test: $(PACKAGING)/stamp ## Install the packages as a new user would and follow the tutorials (CASES)
 	$(PACKAGING)/bin/python packaging/install_check.py $(if $(CASES),--cases $(CASES))
 
 # Runs the core's tests under wine, where the standalone SQL logic tests would take over half an hour.
 TESTS ?= --lib --test sql --test cluster --test storage -- --skip sql_logic::standalone
-test-windows:
+test-windows: ## Run the core's tests under Wine
 	$(PYTHON) packaging/cargo_for_targets.py test --locked --no-fail-fast --profile dist-quick \
 		--target x86_64-pc-windows-gnu -p quorumlite $(foreach c,base log transport sqlite cluster,-p quorumlite-$(c)) $(TESTS)
 
-# Fails if the documents, packages and versions disagree.
-release-check:
+release-check: ## Check that the documents, packages and versions agree
 	$(PYTHON) packaging/release_check.py --dist dist
 
-# Copies the version in Cargo.toml to every file that repeats it.
-release-version:
+release-version: ## Copy the version in Cargo.toml to every file that repeats it
 	$(PYTHON) packaging/release_check.py --write
 
 # ---- Android and iOS
 
 # Needs the NDK, in ANDROID_NDK_HOME.
-android-package: $(PACKAGING)/stamp kotlin-build
+android-package: $(PACKAGING)/stamp kotlin-build ## Build the Android library
 	$(PACKAGING)/bin/python packaging/android_package.py
 
 # Needs gcc-aarch64-linux-gnu and qemu-user. PARTS chooses among arm64-v8a, x86_64, ios and classes.
-mobile-check: $(PACKAGING)/stamp kotlin-build
+mobile-check: $(PACKAGING)/stamp kotlin-build ## Check the mobile builds without the NDK or Xcode
 	$(PACKAGING)/bin/python packaging/mobile_check.py $(if $(PARTS),--parts $(PARTS))
 
 # The part that needs no cross-compilation.
@@ -66,7 +69,7 @@ $(CLIENTS)/gorqlite: $(CLIENT_SOURCES)/client.go $(CLIENT_SOURCES)/go.mod
 	cd $(CLIENT_SOURCES) && go build -buildvcs=false -o $@
 
 # Needs Node.js and Go. PROGRAM names a quorumlite program to test instead of the debug build.
-http-clients-test: $(CLIENTS)/stamp $(CLIENTS)/gorqlite $(CLIENT_SOURCES)/node_modules $(if $(PROGRAM),,rust-build)
+http-clients-test: $(CLIENTS)/stamp $(CLIENTS)/gorqlite $(CLIENT_SOURCES)/node_modules $(if $(PROGRAM),,rust-build) ## Run rqlite's client libraries against the HTTP API
 	PYTHONPATH=conformance $(CLIENTS)/bin/python $(CLIENT_SOURCES)/run.py \
 		$(or $(PROGRAM),$(TARGET)/debug/quorumlite) $(CLIENTS) $(CLIENTS_FLAGS)
 
@@ -81,11 +84,11 @@ $(IMAGE_TOOLS)/stamp: packaging/container/requirements.txt
 	touch $@
 
 # Needs buildah. PROGRAM names a static quorumlite program to use instead of a release build.
-image: $(PACKAGING)/stamp
+image: $(PACKAGING)/stamp ## Build the container image
 	$(PACKAGING)/bin/python packaging/image.py $(IMAGE) $(PROGRAM)
 
 # Also needs root, iproute2 and procps.
-image-test: image $(IMAGE_TOOLS)/stamp
+image-test: image $(IMAGE_TOOLS)/stamp ## Test the container image
 	$(IMAGE_TOOLS)/bin/check-jsonschema --builtin-schema compose-spec packaging/container/compose.yaml
 	$(IMAGE_TOOLS)/bin/kubernetes-validate --strict packaging/container/kubernetes.yaml
 	PYTHONPATH=conformance unshare --net --pid --kill-child --mount-proc \

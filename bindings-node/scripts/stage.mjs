@@ -23,7 +23,8 @@ export function stageRust(stage) {
     cpSync(join(PACKAGE, name), join(stage, "bindings-node", name), { recursive: true });
   }
   // Cargo reads the manifest of core/sim/disk, although only tests depend on it.
-  const unneeded = /^(core|core.http|cli).tests$|^core.sim.(?!disk)|^core.http.console.(?!dist)/;
+  const unneeded =
+    /^(core|core.http|cli).tests$|^core.(codegen|protogen)$|^core.sim.(?!disk)|^core.http.console.(?!dist)/;
   const filter = (path) => !unneeded.test(relative(ROOT, path));
   for (const name of [".cargo", "cli", "core", "patches"]) {
     cpSync(join(ROOT, name), join(stage, name), { recursive: true, dereference: true, filter });

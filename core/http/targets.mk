@@ -6,12 +6,12 @@ CONSOLE_TOOLS := $(CONSOLE)/node_modules/.package-lock.json
 $(CONSOLE_TOOLS): $(CONSOLE)/package-lock.json
 	cd $(CONSOLE) && npm ci --silent --ignore-scripts
 
-console: $(CONSOLE_TOOLS)
+console: $(CONSOLE_TOOLS) ## Rebuild the web console
 	cd $(CONSOLE) && npm run --silent format && npm run --silent build
 
 console-check: $(CONSOLE_TOOLS)
 	cd $(CONSOLE) && npm run --silent check
 
 # Needs `chromium` on PATH.
-console-test: $(CONSOLE_TOOLS) rust-build
+console-test: $(CONSOLE_TOOLS) rust-build ## Test the web console in Chromium
 	cd $(CONSOLE) && CARGO_TARGET_DIR=$(TARGET) npm test --silent
