@@ -558,7 +558,8 @@ class Connection:
         self._check()
         if not isinstance(target, (Connection, sqlite3.Connection)):
             raise TypeError(f"the target must be a connection, not {type(target).__name__}")
-        _image.backup(self, target, pages, progress, name, sleep)
+        to_node = isinstance(target, Connection)
+        _image.backup(self, target, pages, progress, name, sleep, to_node=to_node)
 
     def _unsupported(self, what: str, advice: str) -> errors.NotSupportedError:
         self._check()

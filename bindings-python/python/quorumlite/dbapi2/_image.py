@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Any
 from .._errors import DatabaseError, Error, OperationalError
 from .._sync.backup import write_backup
 from . import _constants as codes
-from ._connection import Connection
 from ._errors import translated, unsupported
 
 if TYPE_CHECKING:
     from .._quorumlite import Rows
+    from ._connection import Connection
 
 # A dump omits these values, but applications rely on them.
 _NUMBERS = ("user_version", "application_id")
@@ -103,6 +103,8 @@ def backup(
     progress: Callable[[int, int, int], object] | None,
     name: str,
     sleep: float,
+    *,
+    to_node: bool,
 ) -> None:
     """Replace the contents of ``target`` with those of ``source``."""
     if progress is not None and not callable(progress):
@@ -111,7 +113,7 @@ def backup(
         raise OperationalError(f"unknown database {name}")
     if name == "temp":
         raise unsupported("a backup of temporary tables", "read their rows, and insert those")
-    if not isinstance(target, Connection):
+    if not to_node:
         with _copied(source) as path, closing(sqlite3.connect(path)) as copy:
             copy.backup(target, pages=pages, progress=progress, sleep=sleep)
         return
