@@ -1,7 +1,7 @@
 //! [`Config`]: the options of `Node::open` and their validation.
 //!
 //! Each method in the "Options" block is an option in every language and in the command line tool.
-//! Run `make generate` after changing one (see `docs/contributing.md`).
+//! Run `make generate` after changing one (see `CONTRIBUTING.md`).
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

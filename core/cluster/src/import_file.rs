@@ -4,6 +4,8 @@
 //! The import stores the file's content hash in the database, so every replica has it. A file is
 //! accepted if it is empty or has that hash. Hashing reads every row, so each directory records the
 //! size and time of the file that it last accepted.
+//!
+//! A node with any other file does not open, and the leader checks this before it adds a member.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,7 @@
 //! [`recover_lost_quorum`]: makes one data directory the start of a new cluster.
+//!
+//! It writes a new cluster ID and a marker, appends a membership of one, and then removes the
+//! marker. At no point can the node be mistaken for a member of the old cluster.
 
 use std::path::Path;
 

@@ -1,4 +1,7 @@
 //! Crash recovery: scans the segments, discards a torn tail and reports corruption.
+//!
+//! The log has no gaps, and recovery never adds a record. Damage before the last synced record is
+//! `CORRUPTION_LOG`. Only a tail that was never acknowledged is truncated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

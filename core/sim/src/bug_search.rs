@@ -9,7 +9,7 @@ use crate::campaign::{self, Campaign};
 use crate::plan::{Fault, MemberFault, Plan, Workload};
 use crate::trace::FAILED;
 
-/// Prints the table in `docs/testing.md` row by row, for `only` or else all bugs. Returns whether
+/// Prints a table of results row by row, for `only` or else all bugs. Returns whether
 /// each was found within `limit` runs, and no seed was seen to fail without its bug.
 pub fn find_bugs(limit: usize, only: &[InjectedBug]) -> bool {
     println!("| bug | what it is | seeds run | seed | found by |\n|---|---|---:|---:|---|");

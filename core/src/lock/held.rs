@@ -1,4 +1,7 @@
 //! [`Lock`]: a held lock. [`LeaseState`]: the time until which the holder can rely on it.
+//!
+//! By its own clock, the holder treats the lock as lost before it expires in the log. A guarded
+//! write does not depend on that clock.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! [`Statements`]: the statements of one migration, including its bookkeeping.
+//!
+//! The guard, the history row and the change commit atomically. The history is a user table,
+//! because it must stay with the schema in backups and loads.
 
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;

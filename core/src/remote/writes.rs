@@ -1,4 +1,8 @@
 //! A client's writes. The client creates their request IDs, so a new owner applies none twice.
+//!
+//! After a takeover, a plain write is resent with its ID. A commit or a session's write cannot be
+//! rebuilt, so the new owner proposes a command with the same ID that always fails. Deduplication
+//! then either returns the original's result or prevents it from ever being applied.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,4 +1,7 @@
 //! The handshake of each connection, and a client's main connection from start to end.
+//!
+//! A client's locks are released early only when it closes an established main connection. A client
+//! that intends to reconnect asks the owner to close the connection instead.
 
 use std::collections::HashMap;
 use std::io;

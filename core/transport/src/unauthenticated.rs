@@ -1,4 +1,8 @@
 //! [`Unauthenticated`]: limits the connections that have not completed the handshake.
+//!
+//! A connection flood must not lock members out. At the limit, a new connection evicts an older one
+//! from the source that has the most. A peer with a pre-authentication token leaves the pool at
+//! once.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;

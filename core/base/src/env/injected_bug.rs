@@ -14,7 +14,7 @@ static ACTIVE: AtomicU8 = AtomicU8::new(NONE);
 macro_rules! bugs {
     ($(#[doc = $what:literal] $name:ident,)*) => {
         /// A deliberate bug. Each is one `if` next to the correct code, and is constant `false` in
-        /// production builds. `docs/testing.md` lists how many seeds it takes to find each.
+        /// production builds. `make sim-bugs` prints how many seeds it takes to find each.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum InjectedBug {
             $(#[doc = $what] $name,)*

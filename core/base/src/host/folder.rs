@@ -3,6 +3,10 @@
 //! The application may change its working directory, retarget a symbolic link or rename a
 //! directory, so that a path points to another node's data. Names are therefore resolved relative
 //! to the open directory, and [`Folder::check`] verifies that the path still refers to it.
+//!
+//! An unlinked file is not durable, so the log checks its paths before it purges or starts a
+//! segment. If an older segment was unlinked, the log is purged to its end, so that a restart does
+//! not need it.
 
 #[cfg(windows)]
 #[path = "windows/folder.rs"]

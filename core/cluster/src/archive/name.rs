@@ -1,4 +1,8 @@
 //! Object names ([`Name`]) and positions in a cluster's history ([`Point`]).
+//!
+//! A restore returns a state that the cluster had, or an error: objects are chained only if they
+//! agree on an index and on the hash of the last write. A leader that cannot find the end of the
+//! archive in its log starts a new base.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,5 +1,10 @@
 //! [`Compaction`]: the background task that checkpoints SQLite and purges the log. It also tracks
 //! member addresses and stops Raft after a storage failure.
+//!
+//! The log is purged by size, because entry sizes vary too much for openraft's count-based
+//! policies. A purge never passes the index up to which SQLite's WAL is synced, or a snapshot that
+//! is being sent or has just arrived. A lagging member or backup store delays it until the log
+//! reaches eight times its limit.
 
 use std::io;
 use std::sync::Arc;

@@ -1,5 +1,8 @@
 //! [`Failure`]: the single record of why a node stopped, whether because of the disk, SQLite,
 //! openraft or a bug.
+//!
+//! A node fails as a whole: every call checks this record, and a failed node transfers leadership
+//! and stops participating.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;

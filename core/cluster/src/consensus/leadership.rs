@@ -1,4 +1,7 @@
 //! [`Leadership`]: leader tracking, elections and leadership transfer.
+//!
+//! A node that is catching up must not campaign under an old membership, in which its name may
+//! refer to the member that it replaced.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! [`Reporter`]: status and metrics, collected without network or disk I/O.
+//!
+//! Monitoring must never block the node. It takes no lock that is held during disk I/O, metrics are
+//! atomic counters, and the queues of events and log records drop items when they are full.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,5 +1,7 @@
 //! [`ApplyRecovery`]: voids a command that no node can apply, and moves leadership away from a
 //! node that is halted or out of space.
+//!
+//! A node that has already applied a voided entry stops.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,5 +1,8 @@
 //! [`VersionUpgrade`]: the leader raises the cluster feature version once all members support it.
 //! After that, no member can be downgraded.
+//!
+//! An increase is valid for one membership and term, and excludes older builds once it is
+//! committed.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! [`Outbox`]: writes that wait on this node's disk until the cluster has applied or rejected them.
+//!
+//! Only the log decides a write's outcome, so its file stays until that entry is applied locally.
 
 mod sender;
 mod store;

@@ -1,4 +1,7 @@
 //! [`Failover`]: replaces a leader whose process has exited, without waiting for its lease.
+//!
+//! If the connection closes and nothing listens at the leader's address, the voters campaign in
+//! turn. Pre-vote makes a false alarm harmless, because the other voters still honor the lease.
 
 use std::io;
 use std::sync::Arc;

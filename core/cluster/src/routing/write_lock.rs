@@ -6,6 +6,9 @@
 //! The lock passes on as soon as a commit is queued. The next holder continues on the same
 //! speculative snapshot, so many commits share one sync, and it depends on the outcome of its
 //! predecessors (Graefe et al., "Controlled Lock Violation", SIGMOD 2013).
+//!
+//! A holder that sends no commit waits for its predecessors' outcome, because it may have read
+//! their uncommitted writes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,5 +1,5 @@
 //! Replicas that have applied the same log index have the same content (Schneider, "Implementing Fault-Tolerant Services
-//! Using the State Machine Approach", 1990; `ARCHITECTURE.md`, "Replicas are equal").
+//! Using the State Machine Approach", 1990; `ARCHITECTURE.md`, "Determinism").
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,8 @@
 //! [`Command`]: the atomic unit of a write, and its execution inside the writer's transaction.
+//!
+//! Memory use and step counts depend slightly on the connection's caches. A command near a limit is
+//! therefore rolled back and run again with empty caches, which gives the same outcome on every
+//! node.
 
 use std::cell::Cell;
 use std::sync::Arc;

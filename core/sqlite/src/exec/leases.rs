@@ -2,6 +2,8 @@
 //!
 //! Leases change through pseudo-pragmas in ordinary commands, so each change is applied once. Users
 //! cannot write these rows, backups omit them, and a load keeps them.
+//!
+//! A lock has one holder in the log: expiry uses log time, and the fencing token is the log index.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};

@@ -2,6 +2,9 @@
 //!
 //! A connection keeps its configuration until a statement needs another, because a change discards
 //! all compiled statements. Internal statements must therefore work under any configuration.
+//!
+//! Settings belong to the statement, because a PRAGMA can change them within a transaction. The
+//! writer applies them before a command's budget starts.
 
 use std::cell::Cell;
 use std::ffi::CStr;

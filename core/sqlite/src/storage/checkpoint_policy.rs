@@ -1,4 +1,8 @@
 //! [`CheckpointPolicy`]: when to checkpoint, and in which mode.
+//!
+//! Idle readers must not make the WAL grow without bound. Reads and streams that block its
+//! truncation are interrupted once it reaches 128 MiB. Sessions and holders of the write lock are
+//! exempt, as in SQLite.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

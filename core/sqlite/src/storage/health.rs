@@ -1,4 +1,8 @@
 //! [`Health`]: recoverable conditions of this replica, during which Raft keeps running.
+//!
+//! A full disk or a damaged replica pauses applying, and never becomes a command's result. A
+//! damaged replica also refuses reads. An entry that no member has room for is voided through the
+//! log.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

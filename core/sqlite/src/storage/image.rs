@@ -1,5 +1,9 @@
 //! [`Image`]: the database's pages at one log position, for snapshot transfers; and verification of
 //! received images.
+//!
+//! The sender suspends checkpoints and reads the live database through SQLite's `xRead`. It
+//! abandons the image once the WAL exceeds both the database's size and 1 GiB. A received image
+//! replaces the database only after all connections are closed.
 
 use std::fmt::Write as _;
 use std::io::Read;

@@ -1,4 +1,7 @@
 //! [`Addresses`]: the current address of each member.
+//!
+//! A majority that has moved cannot commit its new addresses until its members find each other. The
+//! address in a handshake therefore applies until the membership has a newer one.
 
 use std::collections::HashMap;
 use std::sync::Arc;

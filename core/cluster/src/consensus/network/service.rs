@@ -1,4 +1,6 @@
 //! [`RaftService`]: answers Raft's messages from other nodes.
+//!
+//! A joining node answers none until the leader has removed any earlier member with its name.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
