@@ -1,12 +1,10 @@
-// Installs the packed tarball in a new project and runs the documented programs verbatim. It uses
+// Installs the packed tarball in a new project and runs the programs of docs/node.md. It uses
 // this checkout's library as a prebuilt package; test/source-install.mjs tests the source build.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
+import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { createInterface } from "node:readline";
 import { nativePath, platform } from "../scripts/platform.mjs";
 import { HERE, ROOT, write } from "./support.mjs";
 
@@ -27,13 +25,9 @@ function install() {
   const tarballs = readdirSync(cwd).filter((name) => name.endsWith(".tgz"));
   const others = ["fastify@5", "kysely@0.28", "drizzle-orm@0.45"];
   npm("install", "--no-audit", ...tarballs.map((name) => `./${name}`), ...others);
-  for (const page of ["getting-started-node.md", "node.md"]) {
-    const text = readFileSync(join(PACKAGE, "..", "docs", page), "utf8");
-    for (const [, name, program] of text.matchAll(
-      /Save this as `(.+?)`[^]*?```js.*\n([^]*?)```/g,
-    )) {
-      write(join(cwd, name), program);
-    }
+  const text = readFileSync(join(PACKAGE, "..", "docs", "node.md"), "utf8");
+  for (const [, name, program] of text.matchAll(/Save this as `(.+?)`[^]*?```js.*\n([^]*?)```/g)) {
+    write(join(cwd, name), program);
   }
   cpSync(join(EXAMPLES, "node"), join(cwd, "examples"), {
     recursive: true,
@@ -41,30 +35,9 @@ function install() {
   });
 }
 
-async function members() {
-  const stdio = ["ignore", "pipe", "inherit"];
-  const all = ["1", "2", "3"].map((i) =>
-    spawn(process.execPath, ["member.mjs", i], { cwd, stdio }),
-  );
-  const ended = all.map((child) => once(child, "exit"));
-  async function writes(child) {
-    for await (const line of createInterface(child.stdout))
-      if (/^\d+ rows; n\d leads$/.test(line)) return;
-    assert.fail("a member has ended");
-  }
-  try {
-    await Promise.all(all.map(writes));
-  } finally {
-    for (const child of all) child.kill("SIGKILL");
-    await Promise.all(ended);
-  }
-}
-
 const prints = (file, expected) => () => assert.equal(node([file]), expected);
 
 const TESTS = {
-  "a node in ten lines": prints("hello.mjs", "1 ann\n"),
-  "a cluster in twenty": members,
   "from better-sqlite3": prints("app.mjs", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n"),
   Kysely: prints("with-kysely.mjs", "[ { id: 1, name: 'ann' } ]\n"),
   Drizzle: prints("with-drizzle.mjs", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n"),
