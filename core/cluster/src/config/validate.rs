@@ -1,0 +1,300 @@
+//! Checks the options of a [`Config`], each by itself and against the others.
+
+use quorumlite_base::address::{split_address, validate_node_id};
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::role::Role;
+use quorumlite_base::voter_policy::VoterPolicy;
+use quorumlite_transport::local_network::is_local_network;
+use quorumlite_transport::srv::is_service;
+use quorumlite_transport::{Security, Token};
+
+use super::Config;
+use crate::archive::Restore;
+use crate::webhook;
+
+/// The longest accepted `timeout`, in seconds (a day).
+const MAX_TIMEOUT_SECONDS: f64 = 86_400.0;
+
+/// The longest label of a failure domain, in bytes.
+const MAX_LABEL: usize = 64;
+
+impl Config {
+    /// How connections are protected.
+    ///
+    /// # Errors
+    /// `CONFIG_CERTIFICATES` if `ca`, `cert` and `key` are incomplete or combined with a secret.
+    pub(crate) fn security(&self) -> Result<Security> {
+        let message = match (&self.security, self.ca.clone(), self.cert.clone(), self.key.clone()) {
+            (Security::Secret(secret, _), None, None, None) => {
+                return Ok(Security::Secret(secret.clone(), self.accepted_secrets.0.clone()));
+            }
+            (security, None, None, None) => {
+                return Ok(self.token.as_ref().unwrap_or(security).clone());
+            }
+            (Security::Secret(..), ..) => {
+                "secret and ca, cert, key exclude each other; give one or the other"
+            }
+            (_, Some(ca), Some(cert), Some(key)) => {
+                return Ok(Security::Certificates { ca, cert, key });
+            }
+            _ => "ca, cert and key belong together; give all three, or a secret instead",
+        };
+        Err(Error::config("CONFIG_CERTIFICATES", message))
+    }
+
+    /// # Errors
+    /// `CONFIG_TOKEN` if the token is malformed or does not fit the other options.
+    pub(crate) fn parsed_token(&self) -> Result<Option<Token>> {
+        let Some(Security::Token(token)) = &self.token else { return Ok(None) };
+        let message = if self.security != Security::Plain || self.ca.is_some() {
+            "token replaces secret and certificates, which a device must not have: leave them out"
+        } else if self.listen.is_some() || self.join.is_empty() || self.role != Role::Learner {
+            "token is for a device that dials out: give it role=\"learner\" and join, and no listen"
+        } else {
+            return token.parse().map(Some);
+        };
+        Err(Error::config("CONFIG_TOKEN", message))
+    }
+
+    /// Checks every option by itself and against the others.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`](quorumlite_base::error::ErrorKind::Config) with a message that says how to fix it.
+    pub fn validate(&self) -> Result<()> {
+        self.parsed_token()?;
+        let security = self.security()?;
+        if self.dir.as_os_str().is_empty() {
+            return Err(Error::config(
+                "CONFIG_DIRECTORY",
+                "the data directory is empty; name a directory such as \"data/n1\"",
+            ));
+        }
+        if let Some(id) = &self.node_id {
+            validate_node_id(id)?;
+        }
+        if self.timeout.is_zero() || self.timeout.as_secs_f64() > MAX_TIMEOUT_SECONDS {
+            return Err(Error::config(
+                "CONFIG_TIMEOUT",
+                format!(
+                    "timeout must be more than 0 and at most {MAX_TIMEOUT_SECONDS} seconds, not {}",
+                    self.timeout.as_secs_f64()
+                ),
+            ));
+        }
+        if !(1.0..=MAX_TIMEOUT_SECONDS).contains(&self.check_interval.as_secs_f64()) {
+            return Err(Error::config(
+                "CONFIG_LIMIT",
+                format!("check_interval must be 1 to {MAX_TIMEOUT_SECONDS} seconds"),
+            ));
+        }
+        if self.max_log_bytes < 1024 * 1024 {
+            return Err(Error::config(
+                "CONFIG_LIMIT",
+                format!("max_log_bytes must be at least 1048576, not {}", self.max_log_bytes),
+            ));
+        }
+        match &security {
+            Security::Secret(s, accepted)
+                if s.is_empty() || accepted.iter().any(String::is_empty) =>
+            {
+                return Err(Error::config(
+                    "CONFIG_SECRET",
+                    "the secret is empty; use a long random text, the same on every node",
+                ));
+            }
+            Security::Plain | Security::Certificates { .. } | Security::Token(_)
+                if !self.accepted_secrets.0.is_empty() =>
+            {
+                return Err(Error::config("CONFIG_SECRET", "accepted_secrets needs a secret too"));
+            }
+            _ => {}
+        }
+        if self.boot.is_some()
+            && (!self.join.is_empty() || !self.peers.is_empty() || self.role == Role::Learner)
+        {
+            return Err(Error::config(
+                "CONFIG_BOOT",
+                "boot is for the first node of a new cluster only: leave out join, peers and \
+                 role, and let the others join it",
+            ));
+        }
+        webhook::validate_options(&self.webhooks)?;
+        self.http.validate()?;
+        self.http.address.iter().try_for_each(|address| validate_address("http", address, true))?;
+        self.backups.iter().try_for_each(|backups| backups.validate(&self.dir))?;
+        self.restore.iter().try_for_each(Restore::validate)?;
+        let is_first = self.join.is_empty() && self.role == Role::Voter;
+        if self.restore.is_some() && (self.boot.is_some() || !is_first) {
+            return Err(Error::config(
+                "CONFIG_RESTORE",
+                "restore creates a new cluster: leave out boot, join and role, and either use \
+                 peers or let the others join this node",
+            ));
+        }
+        if let Some(count) = self.voters {
+            VoterPolicy::new(count).validate()?;
+        }
+        if self.failure_domain.len() > MAX_LABEL {
+            return Err(Error::config(
+                "CONFIG_LIMIT",
+                format!("failure_domain is a label of at most {MAX_LABEL} bytes"),
+            ));
+        }
+        self.validate_network(security)
+    }
+
+    /// Checks the options that connect the node to a cluster.
+    fn validate_network(&self, security: Security) -> Result<()> {
+        let has_others = self.listen.is_some() || !self.join.is_empty() || !self.peers.is_empty();
+        if has_others && MemoryFolder::is_named(&self.dir) {
+            return Err(Error::config(
+                "CONFIG_MEMORY",
+                "a node in memory must be standalone, because cluster members need durable storage: \
+                 leave out listen, join and peers, or name a directory (for a test, a temporary one)",
+            ));
+        }
+        let Some(listen) = &self.listen else {
+            let is_standalone = !self.is_dial_out();
+            for (given, name) in [
+                (self.advertise.is_some(), "advertise"),
+                (is_standalone && !self.join.is_empty(), "join"),
+                (!self.peers.is_empty(), "peers"),
+                (is_standalone && security != Security::Plain, "secret or certificates"),
+                (is_standalone && self.insecure, "insecure"),
+                (self.announce, "announce"),
+                (is_standalone && self.role == Role::Learner, "role=\"learner\""),
+                (!self.failure_domain.is_empty(), "failure_domain"),
+                (self.voters.is_some(), "voters"),
+            ] {
+                if given {
+                    return Err(Error::config(
+                        "CONFIG_NEEDS_LISTEN",
+                        format!(
+                            "{name} was given without listen; add listen=\"127.0.0.1:7001\" (an \
+                             address of this machine) to take part in a cluster"
+                        ),
+                    ));
+                }
+            }
+            return self
+                .join
+                .iter()
+                .try_for_each(|address| self.validate_dialled(address, &security));
+        };
+        validate_address("listen", listen, true)?;
+        if let Some(advertise) = &self.advertise {
+            validate_address("advertise", advertise, false)?;
+            if split_address(advertise).is_some_and(|(host, _)| is_wildcard(host)) {
+                return Err(Error::config(
+                    "CONFIG_ADVERTISE",
+                    format!(
+                        "advertise={advertise:?} is a wildcard address, which other nodes cannot \
+                         dial; give the one at which they reach this node"
+                    ),
+                ));
+            }
+        }
+        for (option, addresses) in [("join", &self.join), ("peers", &self.peers)] {
+            for address in addresses {
+                match is_service(address) {
+                    false => validate_address(option, address, false)?,
+                    true if option == "join" => {}
+                    true => {
+                        return Err(Error::config(
+                            "CONFIG_PEERS",
+                            format!(
+                                "{address} resolves to several nodes, and DNS may give each a different \
+                                 answer: peers needs one address for each node; use service names only in join"
+                            ),
+                        ));
+                    }
+                }
+            }
+        }
+        if self.role == Role::Learner && !self.peers.is_empty() {
+            return Err(Error::config(
+                "CONFIG_PEERS",
+                "a learner can only join an existing cluster: give it join instead of peers, and \
+                 leave its address out of the peers of the others",
+            ));
+        }
+        if !self.join.is_empty() && !self.peers.is_empty() {
+            return Err(Error::config(
+                "CONFIG_PEERS",
+                "join and peers exclude each other: give peers, the same on each, to nodes that \
+                 bootstrap a cluster, and join to nodes added later",
+            ));
+        }
+        let local_network = self.announce || self.join.iter().any(|a| is_local_network(a));
+        if local_network && security == Security::Plain {
+            return Err(Error::config(
+                "CONFIG_INSECURE",
+                "any host can answer on the local network: to announce this node there, or to look for \
+                 members, add secret=\"a long random text\" (the same on every node) or ca, cert and key",
+            ));
+        }
+        let host = split_address(listen).map(|(host, _)| host).unwrap_or_default();
+        if self.advertise.is_none() && is_wildcard(host) {
+            return Err(Error::config(
+                "CONFIG_ADVERTISE",
+                format!(
+                    "listen={listen:?} is every address of this machine, which other nodes cannot \
+                     dial; add advertise=\"host:port\" with the address at which they reach it"
+                ),
+            ));
+        }
+        if security == Security::Plain && !self.insecure && !is_loopback(host) {
+            return Err(Error::config(
+                "CONFIG_INSECURE",
+                format!(
+                    "listen={listen:?} is reachable from other machines but nothing protects it; \
+                     add secret=\"a long random text\" (the same on every node) or ca, cert and \
+                     key, or set insecure=True if the network itself is trusted"
+                ),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks an address in the `join` of a dial-out replica.
+    fn validate_dialled(&self, address: &str, security: &Security) -> Result<()> {
+        if !is_service(address) {
+            validate_address("join", address, false)?;
+        }
+        let is_trusted = (self.insecure && !is_local_network(address))
+            || split_address(address).is_some_and(|(host, _)| is_loopback(host));
+        if *security == Security::Plain && !is_trusted {
+            return Err(Error::config(
+                "CONFIG_INSECURE",
+                format!(
+                    "nothing protects the connection to {address}; add the credentials for that \
+                     cluster, or set insecure=True if the network itself is trusted"
+                ),
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn validate_address(option: &str, address: &str, allow_port_zero: bool) -> Result<()> {
+    match split_address(address) {
+        Some((_, 0)) if !allow_port_zero => {}
+        Some(_) => return Ok(()),
+        None => {}
+    }
+    Err(Error::config(
+        "CONFIG_ADDRESS",
+        format!("{option}={address:?} is not host:port, such as \"127.0.0.1:7001\""),
+    ))
+}
+
+fn is_wildcard(host: &str) -> bool {
+    // "0" is short for 0.0.0.0.
+    host.starts_with('0') && host.bytes().all(|b| matches!(b, b'0' | b'.' | b'x'))
+        || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.to_canonical().is_unspecified())
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
