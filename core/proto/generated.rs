@@ -674,9 +674,6 @@ pub struct SessionCounters {
 pub struct SessionSettings {
     #[prost(message, repeated, tag = "1")]
     pub values: ::prost::alloc::vec::Vec<Setting>,
-    /// Repeats a part of `connection` for older versions.
-    #[prost(bool, optional, tag = "2")]
-    pub foreign_keys: ::core::option::Option<bool>,
     #[prost(bool, tag = "3")]
     pub defer_foreign_keys: bool,
     /// As `Statement.settings`.

@@ -14,6 +14,7 @@ use quorumlite_base::host::fork::{CloseOnFork, OpenDirectory};
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::host::{ballast, disk, files, fork, private, system};
 use quorumlite_transport::ClusterId;
+pub use quorumlite_transport::hex;
 
 use crate::consensus::DirectoryId;
 use crate::lock_file::{LOCK_FILE, LockFile};
@@ -299,11 +300,6 @@ fn parse_identity(text: &str) -> Option<StoredIdentity> {
         }
     }
     validate_node_id(&identity.node_id).is_ok().then_some(identity)
-}
-
-/// 32 hexadecimal digits.
-pub fn hex(id: &ClusterId) -> String {
-    id.iter().map(|b| format!("{b:02x}")).collect()
 }
 
 pub(crate) fn unhex(text: &str) -> Option<ClusterId> {

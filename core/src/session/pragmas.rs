@@ -181,7 +181,6 @@ impl Settings {
         let values = self.values.iter().map(|(&name, &value)| Setting { name: name.into(), value });
         SessionSettings {
             values: values.collect(),
-            foreign_keys: self.foreign_keys(),
             connection: self.connection.to_bits(),
             defer_foreign_keys: self.defer_foreign_keys,
         }
@@ -319,7 +318,6 @@ impl Settings {
 impl SessionSettings {
     pub(super) fn connection(&self) -> ConnectionSettings {
         ConnectionSettings::from_bits(self.connection)
-            .with(ConnectionSetting::ForeignKeys, self.foreign_keys)
     }
 }
 

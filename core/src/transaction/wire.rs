@@ -6,6 +6,7 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_cluster::consensus::codec::{statement_from_proto, statement_to_proto};
 use quorumlite_cluster::{MAX_COMMAND_BYTES, proto};
+use quorumlite_sqlite::location;
 
 use super::options::TransactionOptions;
 use crate::protocol::{self, Batch, from_micros, to_micros};
@@ -77,10 +78,8 @@ impl Parts {
 
 /// Numbers the statement that failed in a part of `len` statements, which had others `before` it.
 pub(crate) fn renumber(error: Error, before: usize, len: usize) -> Error {
-    let numbered = error.message().strip_prefix("statement ").and_then(|rest| {
-        let (number, rest) = rest.split_once(": ")?;
-        Some(format!("statement {}: {rest}", before + number.parse::<usize>().ok()?))
-    });
+    let numbered =
+        location(&error).map(|(number, rest)| format!("statement {}: {rest}", before + number));
     match numbered {
         Some(message) => error.with_message(message),
         None if len == 1 => error.context(format_args!("statement {}", before + 1)),

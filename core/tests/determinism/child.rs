@@ -2,10 +2,10 @@
 //!
 //! It is this executable running [`child_node`], which reads commands from standard input.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::Receiver;
 
 use quorumlite::{Consistency, Node};
 
@@ -67,15 +67,7 @@ impl Process {
             .spawn()
             .expect("a child process");
         let stdin = child.stdin.take().expect("its input");
-        let stdout = child.stdout.take().expect("its output");
-        let (send, lines) = channel();
-        std::thread::spawn(move || {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                if send.send(line).is_err() {
-                    break;
-                }
-            }
-        });
+        let lines = support::process::read_lines(child.stdout.take().expect("its output"));
         let process = Process { child, stdin, lines };
         process.wait("open");
         process

@@ -20,8 +20,9 @@ use std::time::{Duration, Instant};
 
 use adverse::Kind;
 use child::Process;
-use generator::{Command, Generator, Random};
+use generator::{Command, Generator};
 use quorumlite::{Config, Consistency, ErrorKind, FeedOptions, Node, Role};
+use quorumlite_base::testing::fuzz::Random;
 use support::{TEST_TIMEOUT, eventually, free_address, member};
 
 /// Callers that write at the same time, so that entries hold several commands.

@@ -3,10 +3,10 @@
 //! It is this executable running [`child_nodes`], a two-node cluster that reads commands from standard input.
 //! The second node applies each entry in its own transaction and is reopened periodically.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use quorumlite::{Config, Consistency, Node, ReadOptions, Role, WriteOptions};
@@ -168,15 +168,7 @@ impl Process {
             .spawn()
             .expect("a child process");
         let stdin = child.stdin.take().expect("its input");
-        let stdout = child.stdout.take().expect("its output");
-        let (send, lines) = channel();
-        std::thread::spawn(move || {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                if send.send(line).is_err() {
-                    break;
-                }
-            }
-        });
+        let lines = support::process::read_lines(child.stdout.take().expect("its output"));
         let mut process = Process { child, stdin, lines, panic: None };
         let answer = process.answer();
         (process, answer)

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use quorumlite::Statement;
+use quorumlite_base::testing::fuzz::Random;
 
 use crate::call::{Call, Kind};
-use crate::random::Random;
 use crate::seeds::{SCHEMA, Seeds};
 use crate::{mutate, nest, split};
 

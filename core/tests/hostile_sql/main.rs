@@ -13,7 +13,6 @@ mod generator;
 mod minimize;
 mod mutate;
 mod nest;
-mod random;
 mod seeds;
 #[path = "../sql/sql_logic/split.rs"]
 mod split;

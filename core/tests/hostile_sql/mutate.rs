@@ -1,7 +1,8 @@
 //! Mutates SQL at the token and character level.
 
+use quorumlite_base::testing::fuzz::Random;
+
 use crate::nest;
-use crate::random::Random;
 
 /// Splits SQL losslessly into whitespace, words, numbers, strings and single characters.
 fn tokens(sql: &str) -> Vec<String> {

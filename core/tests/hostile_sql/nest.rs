@@ -1,9 +1,9 @@
 //! Deep, long or wide statements of random size.
 
 use quorumlite::{Statement, Value};
+use quorumlite_base::testing::fuzz::Random;
 
 use crate::call::{Call, Kind};
-use crate::random::Random;
 
 /// Sizes around SQLite's documented limits. Shapes without such a limit are kept small, so that no
 /// statement harms plain SQLite. The unit tests reach our own limits by lowering them.

@@ -6,6 +6,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorumlite::Config;
@@ -37,6 +38,15 @@ pub fn serve(mut handle_command: impl FnMut(&[&str]) -> String) {
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
         println!("= {}", handle_command(&line.split_whitespace().collect::<Vec<_>>()));
     }
+}
+
+/// Reads a child's output on a thread, so that the caller can wait for a line with a timeout.
+pub fn read_lines(stdout: ChildStdout) -> Receiver<String> {
+    let (sender, lines) = channel();
+    std::thread::spawn(move || {
+        BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+    });
+    lines
 }
 
 pub struct Process {

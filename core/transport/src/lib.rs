@@ -208,7 +208,8 @@ fn same_cluster(ours: Option<ClusterId>, peer: &Peer) -> Result<()> {
     }
 }
 
-fn hex(id: &ClusterId) -> String {
+/// Formats an ID as 32 hexadecimal digits.
+pub fn hex(id: &ClusterId) -> String {
     id.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -25,7 +25,7 @@ pub mod threads;
 pub use injected_bug::InjectedBug;
 pub use park::{ParkError, park_until};
 pub use task_group::TaskGroup;
-pub use tasks::{Spawner, spawn, spawn_in, spawn_tracked};
+pub use tasks::{Spawner, spawn, spawn_tracked};
 
 pub use crate::clock::{
     Elapsed, FOREVER, block_for, coalesced_delay, interval, now, since, sleep, sleep_until,

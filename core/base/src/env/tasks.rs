@@ -1,7 +1,7 @@
 //! Starting tasks.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
 /// Starts `task` on the runtime of the caller.
@@ -17,12 +17,6 @@ pub fn spawn_tracked<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
     tracker.spawn(task)
-}
-
-/// Like [`spawn`], but dropping `set` aborts the task.
-#[inline]
-pub fn spawn_in(set: &mut JoinSet<()>, task: impl Future<Output = ()> + Send + 'static) {
-    set.spawn(task);
 }
 
 /// A handle to a node's runtime, for callers outside any runtime.

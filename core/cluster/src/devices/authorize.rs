@@ -48,11 +48,7 @@ pub(super) fn authorize(
             let proto::BarrierRequest { timeout_ms } = decode(body, "a read")?;
             Ok(encode(&proto::BarrierRequest { timeout_ms }))
         }
-        Method::Execute | Method::ExecuteGroup if rights != Rights::Write => Err(Error::new(
-            ErrorKind::Forbidden,
-            "FORBIDDEN_RIGHTS",
-            "this device's token only allows reading: issue it with rights=\"write\"",
-        )),
+        Method::Execute | Method::ExecuteGroup if rights != Rights::Write => Err(read_only_token()),
         Method::Execute => {
             let proto::ExecuteRequest { command, timeout_ms } = decode_writes(body)?;
             let command = command.map(stamp).transpose()?;
@@ -181,6 +177,12 @@ fn decode_writes<M: Message + Default>(body: Bytes) -> Result<M> {
         return Err(denied("a write of this size"));
     }
     decode(body, "a write")
+}
+
+/// The error for a write with a token that only allows reading.
+pub(crate) fn read_only_token() -> Error {
+    let message = "this device's token only allows reading: issue it with rights=\"write\"";
+    Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message)
 }
 
 fn denied(what: &str) -> Error {

@@ -137,7 +137,7 @@ impl BackupWriter {
         if !self.options.is_continuous() {
             return Ok(());
         }
-        let tip = if tip.is_some() { tip } else { self.find_tip().await? };
+        let tip = if tip.is_some() { tip } else { self.prepare_flush().await? };
         let Some(mut from) = tip else { return Ok(()) };
         let consensus = self.backups.consensus.clone();
         let last = consensus.database().applied_index();
@@ -156,8 +156,9 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// The end of the cluster's folder, if this member can continue from it.
-    async fn find_tip(&mut self) -> Result<Option<Point>> {
+    /// Selects the cluster's folder and an epoch, and uploads a base if the folder has none.
+    /// Returns the folder's last position, if this member can continue from it.
+    async fn prepare_flush(&mut self) -> Result<Option<Point>> {
         self.timeline = self.backups.replica.identity.cluster_hex();
         let catalog = self.archive.catalog(&self.timeline).await?;
         // Members that close together must not write to the same name.

@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::consensus::codec;
+use crate::devices::read_only_token;
 use crate::proto::OutboxRecord;
 use crate::replica::Replica;
 use crate::routing::writes::{Writes, check_size};
@@ -93,8 +94,7 @@ impl Outbox {
         }
         let token = self.replica.identity.token();
         if token.is_some_and(|token| token.rights != Rights::Write) {
-            let message = "this device's token only allows reading: issue it with rights=\"write\"";
-            return Err(Error::new(ErrorKind::Forbidden, "FORBIDDEN_RIGHTS", message));
+            return Err(read_only_token());
         }
         let device = token.map_or(0, |token| token.device_id);
         let version = self.replica.consensus.database().feature_version().load(Ordering::Acquire);

@@ -9,26 +9,7 @@ use rusqlite::{Connection, OptionalExtension};
 
 use crate::policy::schema;
 use crate::runtime::internal;
-use crate::sql::{first_keyword, shadow_tables};
-
-/// The suffix of every shadow table contains one of these.
-const SUFFIXES: [&str; 15] = [
-    "_auxiliary",
-    "_chunks",
-    "_config",
-    "_content",
-    "_data",
-    "_docsize",
-    "_idx",
-    "_info",
-    "_metadata",
-    "_node",
-    "_parent",
-    "_rowid",
-    "_segdir",
-    "_segments",
-    "_stat",
-];
+use crate::sql::{first_keyword, shadow_suffixes, shadow_tables};
 
 /// Finds virtual tables whose shadow tables would have reserved names.
 const TAKEN: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0
@@ -44,7 +25,7 @@ pub(crate) fn may_affect(sql: &str) -> bool {
     }
     let sql = sql.to_ascii_lowercase();
     let names = |word: &str| memmem::find(sql.as_bytes(), word.as_bytes()).is_some();
-    SUFFIXES.into_iter().chain(["virtual", "rename"]).any(names)
+    shadow_suffixes().chain(["virtual", "rename"]).any(names)
 }
 
 /// Checks the schema after a change.

@@ -61,8 +61,8 @@ pub(crate) fn run(
             break;
         }
         if !callbacks.is_deterministic(&name) {
-            let version = meta::integer(conn, "level").map_err(Failure::Node)?;
-            if version < Some(COMPATIBILITY_FEATURE_VERSION.into()) {
+            let version = meta::load_feature_version(conn).map_err(Failure::Node)?;
+            if version < COMPATIBILITY_FEATURE_VERSION {
                 CallbackScope::refuse(needs_upgrade(&name));
                 break;
             }

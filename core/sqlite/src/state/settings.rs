@@ -222,10 +222,10 @@ pub(crate) fn run_in_write(conn: &Connection, request: Request) -> Result<Rows, 
         Err(Failure::Statement(Denial("FORBIDDEN_PRAGMA", message).into_error()))
     };
     // The entry that raises the version this far ends its transaction, so the stored one is current.
-    let version = || meta::integer(conn, "level").map_err(Failure::Node);
+    let version = || meta::load_feature_version(conn).map_err(Failure::Node);
     match request {
         Request::NextAutoVacuum => refuse("read it with query()"),
-        Request::Storage(..) if version()? < Some(i64::from(MAINTENANCE_FEATURE_VERSION)) => {
+        Request::Storage(..) if version()? < MAINTENANCE_FEATURE_VERSION => {
             refuse("upgrade all members")
         }
         _ => run(conn, request).map_err(Failure::Node),
