@@ -123,8 +123,8 @@ pub(crate) fn failure<'e>(env: &'e Env, f: &Failure) -> Result<Object<'e>> {
         Failure::Panic => (
             "Internal",
             "INTERNAL_PANIC",
-            "an internal error (a panic) ended this call; whether a write was applied is unknown. \
-             Please report it with the lines on standard error"
+            "this call failed with an internal error (a panic); whether a write was applied is \
+             unknown. Please report it, with the output on standard error"
                 .to_owned(),
         ),
     };

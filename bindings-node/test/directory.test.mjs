@@ -44,7 +44,7 @@ test("damage is reported with advice", async (t) => {
   assert.equal(report.ok, false);
   assert.equal(report.findings[0].severity, "error");
   assert.equal(report.findings[0].code, "CORRUPTION_LOG");
-  assert.match(report.findings[0].message, /rejoins by itself/);
+  assert.match(report.findings[0].message, /rejoins automatically/);
   await assert.rejects(recoverLostQuorum(dir), { kind: "Corruption" });
 });
 

@@ -135,11 +135,11 @@ test("unknown and wrong options are errors, and nothing is opened", async (t) =>
     [{ announce: true }, "QuorumliteError", /announce/, "CONFIG_NEEDS_LISTEN"],
     [{ listen: "nowhere" }, "QuorumliteError", /listen/, "CONFIG_ADDRESS"],
     [{ listen: "0.0.0.0:0", advertise: "a:1" }, "QuorumliteError", /secret/, "CONFIG_INSECURE"],
-    [{ ca: "a" }, "QuorumliteError", /belong together/, "CONFIG_CERTIFICATES"],
+    [{ ca: "a" }, "QuorumliteError", /set together/, "CONFIG_CERTIFICATES"],
     [
       { secret: "s", ca: "a", cert: "b", key: "c" },
       "QuorumliteError",
-      /exclude each other/,
+      /cannot be combined/,
       "CONFIG_CERTIFICATES",
     ],
   ];
@@ -152,7 +152,7 @@ test("unknown and wrong options are errors, and nothing is opened", async (t) =>
     await assert.rejects(open(wrong), { name: "TypeError" }, String(wrong));
   }
   assert.equal(existsSync(dir), false);
-  assert.throws(() => new Node(), { name: "TypeError", message: /made by open/ });
+  assert.throws(() => new Node(), { name: "TypeError", message: /use open/ });
 });
 
 test("three nodes: writes on each, reads on each, leadership, members", async (t) => {

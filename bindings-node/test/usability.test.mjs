@@ -85,7 +85,7 @@ test("a platform's package that is missing, or of another version, is named", as
   assert.match(missing, /\[cause\]: Error: Cannot find module '@quorumlite\//);
   put(`@quorumlite/${platform}/index.js`, "exports.shutdown = () => {};");
   put(`@quorumlite/${platform}/package.json`, '{ "version": "1.0.0" }');
-  assert.match(await load(), /quorumlite 2\.0\.0 has found @quorumlite\/\S+ 1\.0\.0/);
+  assert.match(await load(), /quorumlite 2\.0\.0 does not match @quorumlite\/\S+ 1\.0\.0/);
   put(`@quorumlite/${platform}/package.json`, '{ "version": "2.0.0" }');
   assert.equal(await load(), "");
 });

@@ -143,7 +143,7 @@ export function statement(
   if (!isWhole(sql)) return [text(sql, "sql"), params(given, dates)];
   if (given !== undefined && given !== null) {
     throw new TypeError(
-      "this statement has its parameters already: pass null as params, then the options",
+      "this statement already has parameters: pass null as params, then the options",
     );
   }
   return [text(sql.sql, "sql"), params(sql.params, dates)];

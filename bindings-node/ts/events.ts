@@ -25,7 +25,7 @@ export class EventStream implements AsyncIterableIterator<Event, undefined, unde
 
   private constructor(token: symbol, from: NativeEvents) {
     if (token !== MADE_BY_EVENTS) {
-      throw new TypeError("an EventStream is made by: node.events()");
+      throw new TypeError("EventStream has no public constructor: use node.events()");
     }
     this.#native = from;
   }

@@ -68,7 +68,7 @@ export async function migrate(
   const functions = new Map<number, Run>();
   const [folder, list] = Array.isArray(migrations)
     ? [undefined, migrations.map((migration) => checked(migration, functions))]
-    : [check.path(migrations, "migrations that are no array"), []];
+    : [check.path(migrations, "migrations, if not an array,"), []];
   const migrator = unwrap(native.migrator(node, folder, list, dryRun, timeout));
   try {
     for (;;) {

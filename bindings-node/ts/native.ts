@@ -496,7 +496,7 @@ function checkVersion(platform: string): void {
   const [ours, theirs] = [version(".."), version(`@quorumlite/${platform}`)];
   if (ours === theirs) return;
   throw new Error(
-    `quorumlite ${ours} has found @quorumlite/${platform} ${theirs}: install the same version of both`,
+    `quorumlite ${ours} does not match @quorumlite/${platform} ${theirs}: install the same version of both`,
   );
 }
 

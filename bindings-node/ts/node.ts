@@ -153,7 +153,7 @@ export class Node {
 
   private constructor(token: symbol, opened: NativeNode, dates: Dates | undefined) {
     if (token !== MADE_BY_OPEN) {
-      throw new TypeError("a Node is made by open(dir, options)");
+      throw new TypeError("Node has no public constructor: use open(dir, options)");
     }
     this.#native = opened;
     this.#dates = dates;

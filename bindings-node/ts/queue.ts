@@ -22,7 +22,7 @@ export class QueuedWrite {
 
   private constructor(token: symbol, from: NativeQueuedWrite) {
     if (token !== MADE_BY_NODE) {
-      throw new TypeError("a QueuedWrite is made by: await node.enqueue(sql)");
+      throw new TypeError("QueuedWrite has no public constructor: use await node.enqueue(sql)");
     }
     this.#native = from;
   }

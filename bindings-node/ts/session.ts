@@ -75,7 +75,7 @@ export class Session {
 
   private constructor(token: symbol, from: NativeSession, dates: Dates | undefined) {
     if (token !== MADE_BY_NODE) {
-      throw new TypeError("a Session is made by: node.session()");
+      throw new TypeError("Session has no public constructor: use node.session()");
     }
     this.#native = from;
     this.#dates = dates;

@@ -52,7 +52,7 @@ export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, u
 
   private constructor(token: symbol, from: NativeStream, signal: AbortSignal | undefined) {
     if (token !== MADE_BY_QUERY) {
-      throw new TypeError("a RowStream is made by: await node.queryStream(sql)");
+      throw new TypeError("RowStream has no public constructor: use await node.queryStream(sql)");
     }
     this.#native = from;
     this.#signal = signal;

@@ -45,7 +45,7 @@ export class Transaction {
   ) {
     if (token !== MADE_BY_NODE) {
       throw new TypeError(
-        "a Transaction is made by: await node.transaction(async (tx) => { ... })",
+        "Transaction has no public constructor: use await node.transaction(async (tx) => { ... })",
       );
     }
     this.#native = native;

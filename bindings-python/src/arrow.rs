@@ -23,8 +23,8 @@ pub(crate) fn stream(rows: &Rows) -> Result<FFI_ArrowArrayStream, String> {
     for (i, name) in rows.columns().iter().enumerate() {
         let column = column(rows.values(), i).map_err(|what| {
             format!(
-                "column {name:?} holds {what}, and a column of a data frame has one type: give it one in the query, \
-                 with CAST({name} AS TEXT) for example"
+                "column {name:?} holds {what}, but a data frame column must have one type: \
+                 convert it in the query, for example with CAST({name} AS TEXT)"
             )
         })?;
         fields.push(Field::new(name, column.data_type().clone(), true));

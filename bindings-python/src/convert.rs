@@ -202,7 +202,7 @@ fn named(items: &Bound<'_, PyList>, statement: Option<usize>) -> PyResult<Params
         let (key, v): (Bound<'_, PyAny>, Bound<'_, PyAny>) = item.extract()?;
         let key = key.cast::<PyString>().map_err(|_| {
             PyTypeError::new_err(format!(
-                "the names of parameters must be str, not {}; for parameters by position pass a \
+                "the names of parameters must be str, not {}; for positional parameters, pass a \
                  list",
                 type_name(&key)
             ))

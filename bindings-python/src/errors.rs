@@ -43,8 +43,8 @@ impl Failure {
                 py,
                 "Internal",
                 "INTERNAL_PANIC",
-                "an internal error (a panic) ended this call; whether a write was applied is \
-                 unknown. Please report it with the lines on standard error",
+                "this call failed with an internal error (a panic); whether a write was applied \
+                 is unknown. Please report it, with the output on standard error",
                 false,
                 None,
                 None,
@@ -64,10 +64,10 @@ impl Failure {
                 py,
                 "Internal",
                 "INTERNAL_DESCRIPTORS",
-                "something in this process has closed the descriptors of quorumlite \
+                "other code in this process closed Quorumlite's file descriptors \
                  (os.closerange(), or code that turns a process into a daemon); whether a write \
-                 was applied is unknown. Start the process again, and close descriptors before \
-                 the first open()",
+                 was applied is unknown. Restart the process, and close descriptors before the \
+                 first open()",
                 false,
                 None,
                 None,

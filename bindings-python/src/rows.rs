@@ -292,7 +292,7 @@ impl Rows {
         }
         let Ok(at) = position(index, len) else {
             return Err(PyTypeError::new_err(format!(
-                "rows are indexed by int or slice, not {}; a column is looked up in a row: \
+                "rows are indexed by int or slice, not {}; to get a column, index a row: \
                  rows[0]['name']",
                 index.get_type().name()?
             )));

@@ -40,7 +40,7 @@ def test_connections_share_a_node_that_is_open(tmp_path: Path) -> None:
                 await first.commit()
                 assert await second.execute_fetchall("SELECT a FROM t") == [(7,)]
             assert not node.closed
-            with pytest.raises(TypeError, match="the node is open"):
+            with pytest.raises(TypeError, match="already open"):
                 await aio.connect(node, node_id="n2")
 
     asyncio.run(main())

@@ -348,7 +348,7 @@ def test_an_aggregate_overrides_the_built_in_median(tmp_path: Any) -> None:
         assert own.execute("SELECT median(n), percentile(n, 50) FROM t").fetchall() == [(420, 5)]
         own.commit()
         own.isolation_level = None
-        with pytest.raises(dbapi2.Error, match="known to this connection only"):
+        with pytest.raises(dbapi2.Error, match="only on this connection"):
             own.execute("INSERT INTO t SELECT median(n) FROM t")
 
 

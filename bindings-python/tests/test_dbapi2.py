@@ -52,7 +52,7 @@ def test_a_url_names_a_directory_and_its_options(tmp_path: Path) -> None:
     with quorumlite.open(tmp_path / "a b") as node:
         assert node.status().node_id == "n7"
     for wrong, message in (
-        ("quorumlite://host/data", "a directory of this machine"),
+        ("quorumlite://host/data", "a local directory"),
         ("quorumlite:///data?secret=hidden&voters=x", "voters in the URL must be a number"),
         ("quorumlite:///data?secret=hidden&lisen=a:1", "no option lisen"),
         ("quorumlite:///data?secret=hidden&secret=b", "more than once"),
@@ -67,7 +67,7 @@ def test_a_url_names_a_directory_and_its_options(tmp_path: Path) -> None:
 def test_a_borrowed_node_stays_open(node: quorumlite.Node) -> None:
     dbapi2.connect(node).close()
     assert not node.closed
-    with pytest.raises(TypeError, match="it does not take listen"):
+    with pytest.raises(TypeError, match="omit listen"):
         dbapi2.connect(node, listen="127.0.0.1:1")
 
 

@@ -32,7 +32,7 @@ def test_damage_is_reported_with_advice(tmp_path):
     assert not report.ok
     (finding,) = report.findings
     assert (finding.severity, finding.code) == ("error", "CORRUPTION_LOG")
-    assert "rejoins by itself" in finding.message
+    assert "rejoins automatically" in finding.message
     with pytest.raises(quorumlite.CorruptionError):
         quorumlite.recover_lost_quorum(path)
 

@@ -225,7 +225,7 @@ def test_restore_survives_network_failures(s3: Child) -> None:
 def test_a_web_page_is_not_an_empty_store(s3: Child) -> None:
     with between(s3.first["endpoint"], lambda _, body: b"<html></html>".ljust(len(body))) as page:
         restore = Restore("s3://any/app", options=s3.first | {"endpoint": page}, or_empty=True)
-        with pytest.raises(quorumlite.UnavailableError, match="does not behave like a store"):
+        with pytest.raises(quorumlite.UnavailableError, match="like an object store"):
             quorumlite.open(":memory:", restore=restore)
 
 

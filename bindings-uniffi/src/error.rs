@@ -90,15 +90,15 @@ impl NativeError {
     pub(crate) fn panic() -> Self {
         NativeError::internal(
             "INTERNAL_PANIC",
-            "an internal error (a panic) ended this call; whether a write was applied is unknown. \
-             Please report it with the lines on standard error"
+            "this call failed with an internal error (a panic); whether a write was applied is \
+             unknown. Please report it, with the output on standard error"
                 .to_owned(),
         )
     }
 
     /// A direct call that this library does not understand.
     pub(crate) fn invalid_request() -> Self {
-        let message = "the native library does not match this jar: use both from one version";
+        let message = "the native library does not match this jar: use the same version of both";
         NativeError::internal("INTERNAL_PANIC", message.to_owned())
     }
 

@@ -31,7 +31,7 @@ later; 4 data is damaged; 130 interrupted; 141 the output pipe was closed.";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run SQL, typed, piped or given as an argument.
+    /// Run SQL interactively, from standard input or from arguments.
     #[command(after_help = "\
 Examples:
   quorumlite shell data/app
@@ -77,7 +77,7 @@ Examples, serving HTTP and adding a third voter:
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Hash a password for the file of HTTP users.
+    /// Hash a password for the HTTP users file.
     ///
     /// It prompts on a terminal, and otherwise reads the first line of standard input.
     #[cfg(feature = "http")]
@@ -127,7 +127,7 @@ Examples:
     Restore(crate::restore::RestoreArgs),
     /// Restore the latest backup into a temporary folder, and check it.
     ///
-    /// Nothing is written to the store. The folder is in TMPDIR and needs room for the database.
+    /// Nothing is written to the store. The folder is in TMPDIR and needs space for the database.
     #[command(after_help = "Example:\n  quorumlite verify s3://bucket/app")]
     Verify(crate::restore::VerifyArgs),
     /// Print changes as they are committed, one JSON object per line.
@@ -161,7 +161,7 @@ Examples:
     /// from the data directory.
     #[command(after_help = "Example:\n  quorumlite members data/n1")]
     Members(NodeArgs),
-    /// Remove a member from the cluster of the node.
+    /// Remove a member from the node's cluster.
     #[command(after_help = "Example:\n  quorumlite remove data/n1 n3")]
     Remove {
         #[command(flatten)]
@@ -181,7 +181,7 @@ Examples:
         after_help = "Example:\n  quorumlite bench data/n1 --clients 64 --consistency linearizable"
     )]
     Bench(BenchArgs),
-    /// Check all data of a directory that no node has open.
+    /// Check a data directory for damage. Its node must not be running.
     #[command(after_help = "Example:\n  quorumlite check data/n1 || echo 'restore it'")]
     Check {
         /// The data directory.
@@ -263,10 +263,10 @@ pub struct ShellArgs {
     /// The output format: see `.help mode` in the shell.
     #[arg(long)]
     pub mode: Option<Mode>,
-    /// Show the names of columns.
+    /// Show column names.
     #[arg(long)]
     pub header: bool,
-    /// Hide the names of columns.
+    /// Hide column names.
     #[arg(long, overrides_with = "header")]
     pub noheader: bool,
     /// The column separator.
@@ -329,7 +329,7 @@ pub struct BackupArgs {
 pub struct LoadArgs {
     /// The data directory, created if missing.
     pub dir: PathBuf,
-    /// The SQLite file, or the script, compressed with gzip or not; `-` for standard input.
+    /// The SQLite file or SQL script, optionally gzipped; `-` for standard input.
     pub file: PathBuf,
     /// Replace the existing content with the SQLite file or dump.
     #[arg(long)]

@@ -113,7 +113,7 @@ impl fmt::Display for Failure {
                 error.fmt(f)
             }
             Failure::Node(error) => write!(f, "{error} ({})", error.code()),
-            Failure::Output(error) => write!(f, "the output cannot be written: {error}"),
+            Failure::Output(error) => write!(f, "cannot write the output: {error}"),
             Failure::Interrupted => f.write_str("interrupted"),
             Failure::Ended(_) => Ok(()),
         }

@@ -32,7 +32,7 @@ enum Action {
         name: String,
         #[command(flatten)]
         capture: CaptureArgs,
-        /// Let the cluster send the changes to this URL.
+        /// Send the changes to this webhook URL.
         #[arg(long, value_name = "URL")]
         webhook: Option<String>,
         /// The name of the credential that signs the requests.
@@ -47,7 +47,7 @@ enum Action {
         /// The feed's name.
         name: String,
     },
-    /// Let a cluster that was restored from a backup send a feed's webhook.
+    /// Resume a feed's webhook after the cluster was restored from a backup.
     Resume {
         /// The feed's name.
         name: String,

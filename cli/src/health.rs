@@ -26,7 +26,7 @@ pub fn health(dir: &Path, timeout: Duration, json: bool) -> Result<(), Failure> 
         }
     };
     let answer = threads()?.block_on(async { tokio::time::timeout(timeout, ask).await });
-    if let Some(reason) = answer.unwrap_or_else(|_| Ok(Some("the node does not answer".into())))? {
+    if let Some(reason) = answer.unwrap_or_else(|_| Ok(Some("the node does not respond".into())))? {
         return Err(Error::new(ErrorKind::Unavailable, "UNHEALTHY", reason).into());
     }
     let text = if json { json!({ "healthy": true }).to_string() } else { "healthy".to_owned() };

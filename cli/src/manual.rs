@@ -33,7 +33,7 @@ pub fn man(dir: Option<&Path>, json: bool) -> Result<(), Failure> {
     let text = if json {
         json!({ "directory": dir }).to_string()
     } else {
-        format!("the pages are in {dir}")
+        format!("the manual pages are in {dir}")
     };
     Ok(writeln!(io::stdout(), "{text}")?)
 }

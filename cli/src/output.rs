@@ -40,7 +40,8 @@ impl Output {
             "off" => Output::new(io::sink(), false),
             _ if name.starts_with(['|', '-']) => {
                 return Err(format!(
-                    "pipes and options are not supported: \"./{name}\" is the file of that name"
+                    "pipes and options are not supported: for a file with this name, write \
+                     \"./{name}\""
                 ));
             }
             _ => {

@@ -44,7 +44,10 @@ pub fn recover(dir: &Path, yes: bool, json: bool) -> Result<(), Failure> {
     if !done.removed.is_empty() {
         writeln!(out, "removed: {}", done.removed.join(", "))?;
     }
-    Ok(writeln!(out, "Open it without join, and let empty directories join it.")?)
+    Ok(writeln!(
+        out,
+        "Open it without join, then add the other nodes with join and empty data directories."
+    )?)
 }
 
 fn ask(report: &CheckReport) -> Result<(), Failure> {

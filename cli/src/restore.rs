@@ -90,7 +90,9 @@ pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
         |identity: String| identity.lines().any(|line| line.starts_with("booting"));
     if std::fs::read_to_string(dir.join("node")).is_ok_and(|identity| !is_interrupted(identity)) {
         let dir = dir.display();
-        return Err(Failure::usage(format!("{dir} has a database already: name a new directory")));
+        return Err(Failure::usage(format!(
+            "{dir} already contains a database: choose a new directory"
+        )));
     }
     node.stores.requested = Some(restore);
     let opened = async |node: &Node| Ok((node.restored()?, node.status()?.cluster_id));

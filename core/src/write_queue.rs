@@ -156,7 +156,7 @@ impl WriteQueue {
             Err(_) => Err(Error::new(
                 ErrorKind::Timeout,
                 "TIMEOUT_QUEUE",
-                "not all enqueued writes were written before the deadline; they remain queued: wait again",
+                "timed out waiting for the enqueued writes; they remain queued: call flush again",
             )),
         }
     }
@@ -358,7 +358,7 @@ pub(crate) fn grouped_write(statement: Statement, key: Option<&str>) -> Result<G
 /// The result of a command with one statement.
 pub(crate) fn only_result(result: CommandResult) -> Result<ExecuteResult> {
     result?.pop().ok_or_else(|| {
-        Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a write without a result")
+        Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "the write returned no result")
     })
 }
 

@@ -69,7 +69,7 @@ export class Connection {
     const redirected = typeof source === "string" && findRedirected(source);
     this.#ownsNode = typeof source === "string" && !redirected;
     if (!this.#ownsNode && options.node !== undefined) {
-      throw new TypeError("the node is open already: leave the option 'node' out");
+      throw new TypeError("the node is already open: omit the 'node' option");
     }
     if (redirected) this.node = this.unwrap(redirected.node());
     else if (typeof source === "string") this.node = this.#open(source, options.node);
@@ -93,8 +93,8 @@ export class Connection {
     if (statSync(dir, { throwIfNoEntry: false })?.isFile()) {
       throw this.translate(
         cannotOpen(
-          `${dir} is a file, and a node lives in a directory; name a new one, and the option ` +
-            `{ node: { boot: ${JSON.stringify(dir)} } } initializes it from the file`,
+          `${dir} is a file, but a node needs a directory; pass a new path with the option ` +
+            `{ node: { boot: ${JSON.stringify(dir)} } } to import the file`,
         ),
       );
     }

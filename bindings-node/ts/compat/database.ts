@@ -177,7 +177,7 @@ export class Database {
   /** Not supported: throws. */
   table(_name: string, _definition: unknown): never {
     throw new TypeError(
-      "Quorumlite has no virtual tables of the application: pass the rows as JSON, to json_each(?)",
+      "Quorumlite does not support user-defined virtual tables: pass the rows as JSON to json_each(?)",
     );
   }
 

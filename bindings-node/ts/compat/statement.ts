@@ -44,7 +44,7 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
 
   private constructor(token: symbol, database: Database, state: State, sql: string, lax: boolean) {
     if (token !== MADE_BY_PREPARE) {
-      throw new TypeError("a Statement is made by: database.prepare(sql)");
+      throw new TypeError("Statement has no public constructor: use database.prepare(sql)");
     }
     state.checkMayRead();
     if (native.isBlank(sql)) throw new RangeError("The supplied SQL string contains no statements");

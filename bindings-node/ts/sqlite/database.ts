@@ -43,7 +43,7 @@ function isMemory(name: string): boolean {
 }
 
 function checkMain(name: unknown = "main"): void {
-  if (name !== "main") throw unsupported(`database ${String(name)}`, "there is only main");
+  if (name !== "main") throw unsupported(`database ${String(name)}`, "only main exists");
 }
 
 /**

@@ -47,7 +47,7 @@ export class StatementSync {
 
   private constructor(token: symbol, connection: Connection, sql: string, settings: Settings) {
     if (token !== MADE_BY_PREPARE) {
-      const message = "Illegal constructor: a StatementSync is made by database.prepare(sql)";
+      const message = "Illegal constructor: use database.prepare(sql)";
       throw coded(new TypeError(message), "ERR_ILLEGAL_CONSTRUCTOR");
     }
     if (native.isBlank(sql)) {

@@ -94,8 +94,8 @@ def run(
         loop = asyncio.get_running_loop()
     except RuntimeError:
         raise InterfaceError(
-            "there is no event loop of asyncio or trio here, so nothing was done; call it in a "
-            "coroutine that one of them runs, or use quorumlite.open, which needs none",
+            "no asyncio or trio event loop is running, so nothing was done; call it in a "
+            "coroutine, or use the synchronous quorumlite.open",
             kind="Interface",
             code="NO_EVENT_LOOP",
         ) from None

@@ -42,7 +42,7 @@ def _start(thread: Thread) -> None:
             signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals() - _SYNCHRONOUS_SIGNALS)
         thread.start()
     except RuntimeError as e:
-        message = f"no thread can be started ({e}): raise the process's limit (ulimit -u)"
+        message = f"cannot start a thread ({e}): raise the process's limit (ulimit -u)"
         raise UnavailableError(message, kind="Unavailable", code="INTERNAL_THREADS") from e
     finally:
         if before is not None:

@@ -102,7 +102,7 @@ def _check_foreign_keys(connection: Connection) -> None:
     found = connection.exec_driver_sql("PRAGMA foreign_key_check").first()
     if found is not None:
         raise CommandError(
-            f"nothing is migrated, as rows of {found[0]} would refer to rows that {found[2]} does "
+            f"nothing was migrated: rows of {found[0]} would refer to rows that {found[2]} does "
             "not have: see PRAGMA foreign_key_check. Fix them before or in a migration, or send "
             "PRAGMA foreign_keys = OFF in env.py before context.begin_transaction() to leave them"
         )

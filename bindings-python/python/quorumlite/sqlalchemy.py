@@ -73,7 +73,7 @@ class Dialect(SQLiteDialect_pysqlite):
         plain = URL.create(url.drivername, database=url.database, query=rest)
         if url.host or url.port or url.username:
             raise ConfigError(
-                "a node is a directory of this machine: the URL names no host or user"
+                "the URL must name a local directory, without a host or user"
             )
         arguments, options = super().create_connect_args(plain)
         secret = {} if url.password is None else {"secret": str(url.password)}

@@ -108,7 +108,12 @@ fn with_settings(
 ) -> Result<SessionOptions> {
     for (name, value) in settings {
         let setting = ConnectionSetting::named(&name).ok_or_else(|| {
-            Error::config("CONFIG_URL", format!("{name} is not an initial setting: run its PRAGMA"))
+            Error::config(
+                "CONFIG_URL",
+                format!(
+                    "{name} cannot be set when the connection opens: run its PRAGMA afterwards"
+                ),
+            )
         })?;
         options.settings = options.settings.with(setting, value);
     }

@@ -36,7 +36,9 @@ pub fn install(files: &[PathBuf]) -> Result<Vec<(&'static str, OsString)>> {
         }
     }
     let Some(first) = all.first() else {
-        return Err(invalid(format!("no database is named: pass its path, or set {DATABASES}")));
+        return Err(invalid(format!(
+            "no database was specified: pass its path, or set {DATABASES}"
+        )));
     };
     let (list, monitored) = (join(&all)?, paths::listed(MONITORED));
     let mut variables = vec![(DATABASES, list.clone()), (MONITORED, list)];

@@ -39,7 +39,7 @@ pub const COMMANDS: [Command; 33] = [
     command("eqp", "on|off", "Show the plan of each statement before it runs"),
     command("exit", "[STATUS]", "Exit the shell"),
     command("explain", "[on|off|auto]", "Use a special format for EXPLAIN output"),
-    command("headers", "on|off", "Show the names of columns"),
+    command("headers", "on|off", "Show column names"),
     command("help", "[COMMAND]", "Show this"),
     command(
         "import",
@@ -200,7 +200,7 @@ impl Shell {
             ["--overwrite", _] => true,
             // The `sqlite3` shell takes the name of a database here.
             [_] | ["main", _] => false,
-            _ => return Err(Failure::usage("the database is called main")),
+            _ => return Err(Failure::usage("unknown database: only main exists")),
         };
         let options = BackupOptions { overwrite, ..BackupOptions::default() };
         self.wait(self.connection.node.backup(file, options)).map(|_| ())
@@ -224,7 +224,7 @@ impl Shell {
         self.output.flush()?;
         match crate::system::shell(command).status() {
             Ok(status) if status.success() => Ok(()),
-            Ok(status) => Err(Failure::usage(format!("the command has ended with {status}"))),
+            Ok(status) => Err(Failure::usage(format!("the command failed with {status}"))),
             Err(e) => Err(Failure::usage(format!("cannot run the command: {e}"))),
         }
     }
@@ -330,7 +330,7 @@ fn switch(word: &str) -> Result<bool, Failure> {
     match word.to_ascii_lowercase().as_str() {
         "on" | "yes" | "true" | "1" => Ok(true),
         "off" | "no" | "false" | "0" => Ok(false),
-        _ => Err(Failure::usage(format!("\"{word}\" is neither on nor off"))),
+        _ => Err(Failure::usage(format!("\"{word}\" is not a valid value: use on or off"))),
     }
 }
 

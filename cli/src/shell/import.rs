@@ -72,8 +72,8 @@ impl Shell {
         }
         if uneven > 0 {
             print_error(format_args!(
-                "{name}: {uneven} rows do not have the {columns} values of the table: missing ones are NULL, others \
-                 were left out"
+                "{name}: {uneven} rows do not have the {columns} values of the table: missing \
+                 values are NULL, and extra values were ignored"
             ));
         }
         Ok(())
@@ -118,7 +118,7 @@ fn values(row: Vec<String>, columns: usize) -> Vec<Value> {
 fn after(inserted: usize, failure: Failure) -> Failure {
     match failure {
         Failure::Node(error) if inserted > 0 => {
-            error.context(format!("after {inserted} rows, which are inserted")).into()
+            error.context(format!("after {inserted} rows, which remain in the table")).into()
         }
         failure => failure,
     }

@@ -53,7 +53,7 @@ fn automatic_backups_can_be_listed_and_restored() {
     assert_eq!(say("shell d --restore store", "SELECT sum(a) FROM t;").1, "3\n");
     for (refused, why) in [
         ("verify nowhere", "there is no backup"),
-        ("restore store c", "has a database already"),
+        ("restore store c", "already contains a database"),
         ("restore store e --to-index 9999", "do not reach index 9999"),
         ("restore store e --to-time 2027-03-01T12:00:00", "--to-time"),
     ] {

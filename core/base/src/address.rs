@@ -12,7 +12,7 @@ pub fn validate_node_id(id: &str) -> Result<()> {
     }
     Err(Error::config(
         "CONFIG_NODE_ID",
-        format!("node_id {id:?} is not 1 to 64 of the characters a-z A-Z 0-9 . _ -"),
+        format!("node_id {id:?} is invalid: use 1 to 64 characters from a-z A-Z 0-9 . _ -"),
     ))
 }
 

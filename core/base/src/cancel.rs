@@ -204,7 +204,7 @@ impl fmt::Debug for Cancel {
 }
 
 /// See [`Cancel::listen`].
-#[must_use = "nobody listens when this is dropped"]
+#[must_use = "dropping this removes the listener"]
 pub struct ListenerGuard(Vec<(Cancel, u64)>);
 
 impl Drop for ListenerGuard {

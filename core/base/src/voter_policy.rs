@@ -49,8 +49,8 @@ impl VoterPolicy {
     pub fn validate(&self) -> Result<()> {
         if self.voters.is_multiple_of(2) || !(3..=MAX_VOTERS).contains(&self.voters) {
             return Err(invalid(format!(
-                "a cluster keeps 3, 5, 7 or {MAX_VOTERS} voters, not {}: an even number survives no \
-                 more failures than the odd one below it",
+                "a cluster keeps 3, 5, 7 or {MAX_VOTERS} voters, not {}: an even number tolerates \
+                 no more failures than the next lower odd number",
                 self.voters
             )));
         }

@@ -176,7 +176,7 @@ fn add_identity(
     let member = report.members.iter().any(|m| m.node_id == identity.node_id);
     let is_dial_out = directory.path().join(crate::directory::DIAL_OUT_MARKER).exists();
     if !member && !is_dial_out && !report.members.is_empty() {
-        let text = "this node is not a member of its cluster any more: it was removed";
+        let text = "this node was removed from its cluster";
         report.add(Severity::Note, "REMOVED_MEMBER", text);
     }
     report.node_id = identity.node_id;

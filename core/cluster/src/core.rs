@@ -381,7 +381,7 @@ impl ClusterCore {
     async fn announce(&self) {
         match announce(self.replica.address().unwrap_or_default()).await {
             Ok(announcement) => *self.announcement.lock() = Some(announcement),
-            Err(error) => tracing::warn!(%error, "this node is not announced on the local network"),
+            Err(error) => tracing::warn!(%error, "cannot announce this node on the local network"),
         }
     }
 
@@ -483,8 +483,8 @@ impl ClusterCore {
         Err(Error::config(
             "CONFIG_IN_USE",
             format!(
-                "{} is open in this process already, with another node_id or listen, or other \
-                 http options or rqlite_defaults; close it first, or open it with the same options",
+                "{} is already open in this process with a different node_id, listen, \
+                 rqlite_defaults or HTTP option; close it first, or open it with the same options",
                 config.dir().display()
             ),
         ))

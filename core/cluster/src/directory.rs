@@ -326,7 +326,8 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
         Cause::NoDirectory => (
             "CONFIG_DIRECTORY",
             format!(
-                "{path} is a file, or is below one; name a directory (it is created if missing)"
+                "{path} is a file, or one of its parents is; pass the path of a directory, which \
+                 is created if missing"
             ),
         ),
         Cause::TooManyFiles => {

@@ -141,7 +141,7 @@ fn accept(
         Error::new(
             ErrorKind::Forbidden,
             "UNKNOWN_METHOD",
-            "the node runs an older version that does not know this request; update it",
+            "the node runs an older version that does not support this request; upgrade it",
         )
     })?;
     Ok((services, method))
@@ -236,7 +236,7 @@ impl Services {
             Method::JoinVia if self.consensus.membership.members().is_empty() => Err(Error::new(
                 ErrorKind::Unavailable,
                 "NOT_A_MEMBER",
-                "this node has not joined the cluster yet itself",
+                "this node has not joined the cluster yet",
             )),
             Method::JoinVia => {
                 let request = join_request(body)?;
@@ -244,7 +244,7 @@ impl Services {
                 Ok(codec::encode(&self.membership.join_on_leader(request, deadline).await?))
             }
             Method::Promote | Method::Demote | Method::RemoveMember => {
-                let request: proto::MemberRequest = codec::decode(body, "a change of a member")?;
+                let request: proto::MemberRequest = codec::decode(body, "a membership change")?;
                 let change = self.membership.handle_change(method, &request);
                 member_response(within(request.timeout_ms, change).await?)
             }
@@ -273,13 +273,14 @@ impl Services {
             }
             Method::RequestPages => self.consensus.donate_pages(body).await,
             Method::ResetClock => {
-                let request: proto::BarrierRequest = codec::decode(body, "a reset of the clock")?;
+                let request: proto::BarrierRequest = codec::decode(body, "a clock reset")?;
                 member_response(
                     within(request.timeout_ms, self.consensus.control.reset_clock()).await?,
                 )
             }
             Method::VoidCommand => {
-                let request: proto::VoidRequest = codec::decode(body, "a decision to void")?;
+                let request: proto::VoidRequest =
+                    codec::decode(body, "a request to void a command")?;
                 let change = self.recovery.handle_void(request.index, request.force);
                 member_response(within(request.timeout_ms, change).await?)
             }

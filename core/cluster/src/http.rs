@@ -46,7 +46,7 @@ pub(crate) fn tls(
     }
     // A system without root certificates can still use plain HTTP.
     Ok(builder.clone().with_platform_verifier().unwrap_or_else(|error| {
-        tracing::debug!(%error, "the certificates of the system cannot be used");
+        tracing::debug!(%error, "cannot load the system's root certificates");
         builder.with_root_certificates(RootCertStore::empty())
     }))
 }

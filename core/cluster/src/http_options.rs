@@ -39,7 +39,7 @@ impl HttpOptions {
         let message = if self.address.is_none() && *self != HttpOptions::default() {
             "the other http options need an address: add http=\"127.0.0.1:4001\""
         } else if self.cert.is_some() != self.key.is_some() {
-            "http_cert and http_key belong together: give both"
+            "http_cert and http_key must be set together: set both"
         } else if self.client_ca.is_some() && self.cert.is_none() {
             "http_client_ca needs HTTPS: add http_cert and http_key"
         } else if !self.advertise.as_deref().is_none_or(is_base_url) {

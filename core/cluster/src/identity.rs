@@ -231,9 +231,9 @@ fn claimed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
         "FORBIDDEN_CLUSTER",
         format!(
             "this node was opened without join in an empty directory and so created a new \
-             cluster, but node {:?} of cluster {} expects its member {me:?} here: was its \
-             directory lost? Writes are rejected meanwhile. To rejoin, close it, remove its \
-             directory and open it with join=[the address of a member]. If a new cluster is \
+             cluster, but node {:?} of cluster {} expects its member {me:?} at this address. Its \
+             directory may have been lost, so writes are rejected. To rejoin, close it, remove \
+             its directory and open it with join=[the address of a member]. If a new cluster is \
              intended, remove {me:?} from the old one, or stop the old cluster",
             peer.node_id,
             hex(theirs)
@@ -247,8 +247,8 @@ fn wrong_node(expected: &str) -> Error {
         ErrorKind::Forbidden,
         "FORBIDDEN_OTHER_NODE",
         format!(
-            "the member {expected:?} is not at this address any more: there is a node of another \
-             cluster, or one that has lost its directory and created a new cluster"
+            "the member {expected:?} is no longer at this address: the node there belongs to \
+             another cluster, or has lost its directory and created a new cluster"
         ),
     )
 }
@@ -258,8 +258,8 @@ fn other_cluster(mine: &ClusterId, theirs: &ClusterId) -> Error {
         ErrorKind::Forbidden,
         "FORBIDDEN_CLUSTER",
         format!(
-            "a node of cluster {} and one of cluster {} cannot talk to each other; check the \
-             addresses in join, or remove the data directory of the node that should move",
+            "the nodes belong to different clusters, {} and {}; check the addresses in join, or \
+             remove the data directory of the node that should move",
             hex(mine),
             hex(theirs)
         ),

@@ -168,7 +168,7 @@ impl Peers {
             self.consensus.membership.forget_address(node_id, address);
         }
         let pong: proto::PingResponse =
-            codec::decode(answer.map_err(CallError::into_error)?, "the answer to a ping")?;
+            codec::decode(answer.map_err(CallError::into_error)?, "a ping response")?;
         self.consensus.membership.record_contact(node_id);
         self.note_engine(pong.engine);
         self.replica.record_membership(&pong);

@@ -96,8 +96,8 @@ fn nothing_to_recover(path: &Path) -> Error {
     Error::config(
         "CONFIG_RECOVERY",
         format!(
-            "{} holds no member of a cluster: its node never finished starting or joining, so \
-             there is nothing to recover",
+            "{} does not belong to a cluster member: its node never finished starting or joining, \
+             so there is nothing to recover",
             path.display()
         ),
     )

@@ -176,8 +176,8 @@ impl Replica {
             ErrorKind::Unavailable,
             "NO_LEADER",
             format!(
-                "no node leads now: a majority of the voters ({}) must be running and reach each \
-                 other; retry later",
+                "the cluster has no leader: a majority of the voters ({}) must be running and \
+                 reach each other; retry later",
                 voters.join(", ")
             ),
         )

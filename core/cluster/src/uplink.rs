@@ -47,7 +47,7 @@ impl Uplink {
     /// Why there is no connection, if there is none.
     pub(crate) fn error(&self) -> Option<Error> {
         let state = self.state.borrow();
-        let error = || state.error.clone().unwrap_or_else(|| offline("it is still dialling"));
+        let error = || state.error.clone().unwrap_or_else(|| offline("it is still connecting"));
         state.connection.is_none().then(error)
     }
 }
@@ -123,7 +123,7 @@ impl Connection {
             let timeout = PROBE_TIMEOUT + transfer_time(*pending.borrow());
             _ = self.link.call(Method::Follow as u32, Bytes::new(), timeout).await;
             if traffic.received() == received {
-                return offline(&format!("{} has stopped answering", self.link.peer.node_id));
+                return offline(&format!("{} has stopped responding", self.link.peer.node_id));
             }
         }
     }

@@ -454,8 +454,8 @@ fn corruption(file: &str, offset: u64, what: &str) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_LOG",
         format!(
-            "the log file {file} is damaged at byte {offset}: {what}. A member of a sound cluster \
-             rejoins by itself when it is opened"
+            "the log file {file} is damaged at byte {offset}: {what}. If the rest of the cluster \
+             is healthy, open the node and it rejoins automatically"
         ),
     )
 }

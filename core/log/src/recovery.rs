@@ -131,8 +131,8 @@ fn scan(storage: &dyn Storage, sequence: u64, end: Option<u64>) -> Result<Scan, 
         HeaderError::Version(version) => Error::config(
             "LOG_VERSION",
             format!(
-                "the log file {path} has format {version}, this version reads {}: open it with the \
-                 version of Quorumlite that wrote it, or a newer one",
+                "the log file {path} has format {version}, but this version reads {}: open it \
+                 with the version of Quorumlite that wrote it, or a newer one",
                 format::VERSION
             ),
         ),

@@ -100,7 +100,9 @@ impl LocalUpload {
                     Received { file: ThrottledFile::create(&path)?, path, _folder: folder }
                 }
                 State::Closed => {
-                    return Err(Error::closed().with_message("this load has ended".to_string()));
+                    return Err(Error::closed().with_message(
+                        "this load has already finished: start a new one".to_string(),
+                    ));
                 }
             };
             let written = received.file.write_all(&bytes);

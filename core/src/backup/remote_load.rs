@@ -131,7 +131,8 @@ impl RemoteUpload {
         match std::mem::replace(state, State::Closed) {
             State::New => self.node.create_object(Call::StartUpload(Empty {}).into()).await,
             State::Open(upload) => Ok(upload),
-            State::Closed => Err(Error::closed().with_message("this load has ended".to_owned())),
+            State::Closed => Err(Error::closed()
+                .with_message("this load has already finished: start a new one".to_owned())),
         }
     }
 }

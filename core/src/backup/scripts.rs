@@ -58,7 +58,9 @@ pub(crate) fn execute_script(
 ) -> Boxed<'_, Result<ScriptSummary>> {
     boxed(async move {
         if options.key.is_some() {
-            return Err(invalid_script("a script takes no key: it may be more than one write"));
+            return Err(invalid_script(
+                "a script cannot have an idempotency key, because it may consist of several writes",
+            ));
         }
         let (text, cancel) = (script.open().await?, Cancel::child([node.closing()]));
         let _on_drop = cancel.on_drop();

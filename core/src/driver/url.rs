@@ -98,7 +98,7 @@ fn parse(url: &str, further: &[(&str, &str)]) -> Result<(String, BTreeMap<String
     let after_slashes = path.strip_prefix("//");
     if after_slashes.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/')) {
         return Err(invalid(
-            "the URL names a host, but a node is a directory of this machine: write \
+            "the URL must name a local directory, not a host: write \
              quorumlite:///dir?join=host:port",
         ));
     }
@@ -108,7 +108,7 @@ fn parse(url: &str, further: &[(&str, &str)]) -> Result<(String, BTreeMap<String
         let name = decode(name);
         let Some((_, kind)) = all().find(|(known, _)| *known == name) else {
             let known: Vec<_> = all().map(|(name, _)| *name).collect();
-            return Err(invalid(&format!("a URL has no option {name}: {}", known.join(", "))));
+            return Err(invalid(&format!("unknown URL option {name}: {}", known.join(", "))));
         };
         let value = parse_value(kind, decode(text))
             .ok_or_else(|| invalid(&format!("{name} in the URL must be a number")))?;

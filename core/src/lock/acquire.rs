@@ -130,7 +130,7 @@ fn claim(node: &Backend, name: &str, options: &LockOptions) -> Result<Claim> {
     check_name(name)?;
     let ttl = options.ttl.unwrap_or(DEFAULT_TTL);
     if !(MIN_TTL..=MAX_TTL).contains(&ttl) {
-        let message = format!("the ttl of a lock must be 0.1 s to a day, not {ttl:?}");
+        let message = format!("the ttl of a lock must be between 0.1 s and one day, not {ttl:?}");
         return Err(Error::config("CONFIG_LOCK", message));
     }
     let incarnation = match node.route() {

@@ -149,7 +149,11 @@ impl RenewalTask {
             };
             let answer = results.last().and_then(|result| ClaimResult::of(&result.rows));
             answer.ok_or_else(|| {
-                Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a lock without a result")
+                Error::new(
+                    ErrorKind::Corruption,
+                    "MALFORMED_MESSAGE",
+                    "the lock request returned no result",
+                )
             })
         })
     }

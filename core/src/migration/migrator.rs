@@ -331,7 +331,7 @@ impl Run {
             Ok(()) => {
                 self.done.push(migration.version);
                 if !self.dry_run {
-                    tracing::info!(migration.version, migration.name, "a migration is applied");
+                    tracing::info!(migration.version, migration.name, "applied a migration");
                     (self.transaction, self.attempts, self.losses) = (None, None, 0);
                 }
             }

@@ -95,7 +95,7 @@ async fn run(node: &LocalNode, command: AdminCommand, timeout: Option<Duration>)
         _ => {
             return Err(Error::config(
                 "CONFIG_DRIVER",
-                format!("no administrative command {name}"),
+                format!("unknown administrative command {name}"),
             ));
         }
     };

@@ -157,8 +157,8 @@ fn not_running(config: &Config) -> Error {
 }
 
 fn other_user() -> Error {
-    let message = "this process does not take over from another user, who could then neither \
-                   connect nor open the new files: run it as that user";
+    let message = "this process cannot take over the node from a different user, who would lose access to \
+         its socket and files: run it as that user";
     Error::config("CONFIG_PERMISSION", message)
 }
 

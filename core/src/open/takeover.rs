@@ -103,7 +103,7 @@ impl Takeover {
                         if error.code() == "CONFIG_ADDRESS_IN_USE" {
                             ports = Ports::default();
                         }
-                        self.report(&error.context("this process cannot take over"));
+                        self.report(&error.context("this process cannot take over the node"));
                         lock_at = env::now() + FAILURE_DELAY;
                     }
                 }

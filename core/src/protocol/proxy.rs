@@ -64,7 +64,12 @@ impl Proxy {
                     matches!(self.call("call", Vec::new()), Ok(Value::Integer(0)))
                 })
             }
-            _ => return Err(Error::config("CONFIG_DRIVER", format!("no callback kind {kind}"))),
+            _ => {
+                return Err(Error::config(
+                    "CONFIG_DRIVER",
+                    format!("unknown callback kind {kind}"),
+                ));
+            }
         })
     }
 

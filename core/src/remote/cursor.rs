@@ -27,8 +27,8 @@ async fn fetch(cursor: RemoteObject) -> Result<Option<(Rows, RemoteObject)>> {
         CallError::NotStarted | CallError::Lost => Error::new(
             ErrorKind::Busy,
             "BUSY_READ_INTERRUPTED",
-            "the process that owned the node closed it or ended while this stream was open; the \
-             rows so far are correct but incomplete: begin again",
+            "the process that owned the node closed it or exited while this stream was open; the \
+             rows so far are correct but incomplete: run the query again",
         ),
         CallError::Unresponsive(error) | CallError::Rejected(error) => error,
     })?;

@@ -62,8 +62,10 @@ async fn connect(dir: &Path) -> Result<Option<Stream>> {
         match local_socket::connect(dir, SOCKET) {
             Ok(stream) => return Ok(Some(stream)),
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                let message =
-                    format!("only the user of the node in {} may connect to it", dir.display());
+                let message = format!(
+                    "only the user who runs the node in {} may connect to it",
+                    dir.display()
+                );
                 return Err(Error::config("CONFIG_PERMISSION", message));
             }
             Err(error) if was_woken || error.kind() == io::ErrorKind::WouldBlock => {}

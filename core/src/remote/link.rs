@@ -199,7 +199,7 @@ impl Shared {
         let envelope = Request { id: self.new_id(), timeout_us, released, body: None };
         if envelope.encoded_len() + body.encoded_len() > MAX_REQUEST_BYTES {
             self.released.lock().extend(envelope.released);
-            let message = "more than 64 MB cannot be sent at once: send it in parts";
+            let message = "a request is limited to 64 MB: send it in parts";
             return Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message)
                 .with_retryable(false));
         }

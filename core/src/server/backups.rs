@@ -86,7 +86,7 @@ fn same_file(file: FileToLoad) -> Result<PathBuf> {
         return Ok(path);
     }
     let message = format!(
-        "the process that owns the node does not see {}: load it from a stream, as with \
+        "the process that owns the node cannot access {}: load it from a stream, as with \
          `quorumlite load DIR - < FILE`",
         path.display()
     );

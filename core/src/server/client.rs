@@ -131,10 +131,9 @@ impl Client {
         work: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let permits = if is_long_poll { &self.long_poll_permits } else { &self.call_permits };
-        let _permit =
-            permits.try_acquire().map_err(|_| too_many(MAX_OPEN, "calls of one client"))?;
+        let _permit = permits.try_acquire().map_err(|_| too_many(MAX_OPEN, "calls per client"))?;
         if self.objects.lock().len() >= MAX_OPEN {
-            return Err(too_many(MAX_OPEN, "sessions, streams and live queries of one client"));
+            return Err(too_many(MAX_OPEN, "sessions, streams and live queries per client"));
         }
         let _tracked = self.tasks.token();
         self.register(id, cancel);
@@ -186,6 +185,9 @@ impl Client {
 }
 
 pub(super) fn too_many(limit: usize, what: &str) -> Error {
-    let message = format!("the process that owns the node serves at most {limit} {what}: end some");
+    let message = format!(
+        "the process that owns the node serves at most {limit} {what}: close some, or wait for \
+         them to finish"
+    );
     Error::new(ErrorKind::Busy, "BUSY_ATTACHED", message)
 }

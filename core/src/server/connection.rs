@@ -95,7 +95,7 @@ impl Server {
     /// Returns `None` if the connection is refused, or is a direct one.
     async fn handshake(self: &Arc<Self>, stream: Stream) -> Option<Registration> {
         if !stream.is_trusted() {
-            let message = "only the user of the process that owns the node may connect to it";
+            let message = "only the user who runs the node may connect to it";
             return refuse(&stream, Error::config("CONFIG_PERMISSION", message)).await;
         }
         let mut reader = FrameReader::new(MAX_REQUEST_BYTES);

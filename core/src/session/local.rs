@@ -457,7 +457,7 @@ impl State {
 }
 
 pub(super) fn no_result() -> Error {
-    Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a statement without a result")
+    Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "the statement returned no result")
 }
 
 fn no_list() -> Error {

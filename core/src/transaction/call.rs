@@ -170,9 +170,10 @@ fn stale(recorded: &Recorded, difference: &str) -> Error {
     const SQLITE_BUSY_SNAPSHOT: i32 = 517;
     let tables = recorded.step.table_list();
     let message = format!(
-        "database is locked: after a concurrent write, an earlier statement of the transaction{tables} \
-         would now {difference}. Nothing was applied: run the transaction again, or begin it with \
-         BEGIN IMMEDIATE (transaction_mode=immediate) so that it waits for its turn first"
+        "database is locked: after a concurrent write, an earlier statement of the \
+         transaction{tables} would now {difference}. Nothing was applied: run the transaction \
+         again, or begin it with BEGIN IMMEDIATE (transaction_mode=immediate) so that it takes \
+         the write lock first"
     );
     Error::new(ErrorKind::Conflict, "CONFLICT", message).with_sqlite_code(SQLITE_BUSY_SNAPSHOT)
 }
@@ -186,6 +187,6 @@ fn only_reads() -> Error {
     Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_WRITE_IN_QUERY",
-        "the transaction was begun with read_only: begin one without it to write",
+        "the transaction is read-only: to write, begin one without read_only",
     )
 }

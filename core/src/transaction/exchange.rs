@@ -89,8 +89,8 @@ fn maybe_applied(cause: &Error) -> Error {
 
 fn owner_lost(link: &Link) -> Error {
     let message = format!(
-        "process {}, which owned the node, stopped during the transaction. Nothing of the \
-         transaction was applied: roll it back and run it again",
+        "process {}, which owned the node, stopped during the transaction. Nothing was applied: \
+         roll it back and run it again",
         link.owner().pid
     );
     Error::new(ErrorKind::Conflict, "CONFLICT", message)

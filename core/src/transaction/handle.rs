@@ -229,7 +229,8 @@ impl Transaction {
     /// `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may still be applied.
     pub fn commit(&self) -> impl Future<Output = Result<u64>> + Send {
         if self.is_managed {
-            let message = "a migration must not commit its transaction: just return";
+            let message = "a migration must not commit its transaction: it is committed when the function \
+                 returns";
             return boxed(std::future::ready(Err(Error::config("CONFIG_MIGRATION", message))));
         }
         self.commit_managed()

@@ -274,8 +274,8 @@ const LOCK_LOST: &str = "BUSY_WRITE_LOCK_LOST";
 
 pub(super) fn lock_lost(because: impl fmt::Display) -> Error {
     let message = format!(
-        "the transaction lost the write lock, and nothing of it was applied: {because}. Roll it back and \
-         run it again"
+        "the transaction lost the write lock, and nothing was applied: {because}. Roll it back \
+         and run it again"
     );
     Error::new(ErrorKind::Busy, LOCK_LOST, message)
 }

@@ -194,5 +194,5 @@ pub(super) fn into_steps(recorded: Vec<Recorded>, holds_after: u64) -> (Vec<Stat
 }
 
 pub(super) fn over() -> Error {
-    Error::config(OVER, "the transaction was committed or rolled back already: begin another one")
+    Error::config(OVER, "the transaction was already committed or rolled back: begin another one")
 }

@@ -96,9 +96,7 @@ impl Inner {
         }
         let Err(expired) = self.due() else { return Some(env::now()) };
         let (did, option, limit) = match expired {
-            Expired::Idle => {
-                ("waited for its next statement for", "idle_timeout", self.options.idle_timeout)
-            }
+            Expired::Idle => ("was idle for", "idle_timeout", self.options.idle_timeout),
             Expired::Total => ("took", "total_timeout", self.options.total_timeout),
         };
         match &progress.lock {

@@ -61,7 +61,7 @@ async fn a_leader_whose_clock_is_ahead_uses_the_time_of_the_others() {
     let warning =
         eventually("a warning", || async { nodes[2].status().expect("a status").clock_warning })
             .await;
-    assert!(warning.contains("ahead of those of most members"), "{warning}");
+    assert!(warning.contains("ahead of most members"), "{warning}");
     nodes[0].transfer_leadership("n3", None).await.expect("it leads");
     assert!((written(&nodes[2]).await - now(&nodes[0]).await).abs() < 60);
     assert_eq!(nodes[0].status().expect("a status").clock_warning, None);
@@ -96,10 +96,10 @@ async fn the_earlier_of_two_clocks_is_used_and_identifiers_stay_unique() {
     second.transfer_leadership("n2", None).await.expect("it leads");
     second.reset_clock(None).await.expect("it goes back to the clock of the second");
     let warning = eventually("the clocks were compared", || async {
-        first.status().expect("a status").clock_warning.filter(|w| w.contains("other member"))
+        first.status().expect("a status").clock_warning.filter(|w| w.contains("other reachable"))
     })
     .await;
-    assert!(warning.contains("ahead of that of the other member"), "{warning}");
+    assert!(warning.contains("ahead of that of the other reachable"), "{warning}");
     second.transfer_leadership("n1", None).await.expect("it leads");
     assert!((written(&first).await - now(&second).await).abs() < 60, "the earlier clock counts");
     equal_content(&[&first, &second]).await;

@@ -159,7 +159,7 @@ async fn a_transfer_to_an_ineligible_member_fails_immediately() {
     let term = cluster.nodes[leader].status().unwrap().term;
     let began = Instant::now();
     let e = node.transfer_leadership(&name(away), None).await.unwrap_err();
-    assert!(e.code() == "CONFIG_TRANSFER" && e.message().contains("does not answer"), "{e:?}");
+    assert!(e.code() == "CONFIG_TRANSFER" && e.message().contains("is unreachable"), "{e:?}");
     // Half of its timeout.
     assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
     // The leader did not pause writes for the transfer.

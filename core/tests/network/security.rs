@@ -300,7 +300,7 @@ async fn an_address_in_use_or_of_another_machine_is_a_clear_error() {
     let e = Node::open(config.clone()).await.unwrap_err();
     assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_ADDRESS_IN_USE"), "{e:?}");
     assert!(e.message().contains(&address), "{e}");
-    assert!(e.message().contains("give this node another port in listen"), "{e}");
+    assert!(e.message().contains("choose another port in listen"), "{e}");
     // Reserved for documentation (RFC 5737): no machine has it.
     let e = Node::open(member(dir.path(), "n1", "192.0.2.1:7001", &[])).await.unwrap_err();
     assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_ADDRESS"), "{e:?}");
@@ -346,43 +346,43 @@ async fn every_invalid_option_is_refused_with_advice() {
     let alias = listen.replace("127.0.0.1", "localhost");
     #[rustfmt::skip]
     let table: Vec<(Config, &str, &str)> = vec![
-        (Config::new(""), "CONFIG_DIRECTORY", "name a directory"),
-        (Config::new(&file), "CONFIG_DIRECTORY", "name a directory"),
-        (Config::new(file.join("below")), "CONFIG_DIRECTORY", "name a directory"),
-        (base().node_id(""), "CONFIG_NODE_ID", "1 to 64 of the characters"),
-        (base().node_id(&long), "CONFIG_NODE_ID", "1 to 64 of the characters"),
-        (base().node_id("a b"), "CONFIG_NODE_ID", "1 to 64 of the characters"),
-        (base().node_id("n\n1"), "CONFIG_NODE_ID", "1 to 64 of the characters"),
-        (base().node_id("knoten-ä"), "CONFIG_NODE_ID", "1 to 64 of the characters"),
+        (Config::new(""), "CONFIG_DIRECTORY", "pass a path"),
+        (Config::new(&file), "CONFIG_DIRECTORY", "the path of a directory"),
+        (Config::new(file.join("below")), "CONFIG_DIRECTORY", "the path of a directory"),
+        (base().node_id(""), "CONFIG_NODE_ID", "1 to 64 characters"),
+        (base().node_id(&long), "CONFIG_NODE_ID", "1 to 64 characters"),
+        (base().node_id("a b"), "CONFIG_NODE_ID", "1 to 64 characters"),
+        (base().node_id("n\n1"), "CONFIG_NODE_ID", "1 to 64 characters"),
+        (base().node_id("knoten-ä"), "CONFIG_NODE_ID", "1 to 64 characters"),
         (base().timeout(Duration::ZERO), "CONFIG_TIMEOUT", "more than 0 and at most 86400"),
         (base().timeout(Duration::from_secs(86_401)), "CONFIG_TIMEOUT", "at most 86400 seconds"),
         (base().timeout(Duration::MAX), "CONFIG_TIMEOUT", "at most 86400 seconds"),
         (base().max_log_bytes(0), "CONFIG_LIMIT", "at least 1048576"),
         (base().max_log_bytes(1_048_575), "CONFIG_LIMIT", "at least 1048576"),
-        (base().secret(""), "CONFIG_SECRET", "use a long random text"),
-        (node().secret(""), "CONFIG_SECRET", "use a long random text"),
-        (node().secret("s").accepted_secrets([""]), "CONFIG_SECRET", "use a long random text"),
-        (base().accepted_secrets(["s"]), "CONFIG_SECRET", "needs a secret"),
+        (base().secret(""), "CONFIG_SECRET", "long random string"),
+        (node().secret(""), "CONFIG_SECRET", "long random string"),
+        (node().secret("s").accepted_secrets([""]), "CONFIG_SECRET", "long random string"),
+        (base().accepted_secrets(["s"]), "CONFIG_SECRET", "requires secret"),
         // Options of a cluster without a port.
-        (base().advertise("127.0.0.1:1"), "CONFIG_NEEDS_LISTEN", "advertise was given without listen; add listen="),
-        (base().join(["127.0.0.1:1"]), "CONFIG_NEEDS_LISTEN", "join was given without listen; add listen="),
-        (base().secret("s"), "CONFIG_NEEDS_LISTEN", "secret or certificates was given without listen"),
+        (base().advertise("127.0.0.1:1"), "CONFIG_NEEDS_LISTEN", "advertise requires listen; add listen="),
+        (base().join(["127.0.0.1:1"]), "CONFIG_NEEDS_LISTEN", "join requires listen; add listen="),
+        (base().secret("s"), "CONFIG_NEEDS_LISTEN", "secret or certificates requires listen"),
         (base().certificates(own.ca(), &cert, &key), "CONFIG_NEEDS_LISTEN", "add listen="),
-        (base().insecure(true), "CONFIG_NEEDS_LISTEN", "insecure was given without listen"),
-        (base().role(Role::Learner), "CONFIG_NEEDS_LISTEN", "role=\"learner\" was given without listen"),
+        (base().insecure(true), "CONFIG_NEEDS_LISTEN", "insecure requires listen"),
+        (base().role(Role::Learner), "CONFIG_NEEDS_LISTEN", "role=\"learner\" requires listen"),
         // Addresses.
-        (base().listen(""), "CONFIG_ADDRESS", "listen=\"\" is not host:port, such as"),
-        (base().listen("127.0.0.1"), "CONFIG_ADDRESS", "is not host:port, such as"),
-        (base().listen(":7001"), "CONFIG_ADDRESS", "is not host:port, such as"),
-        (base().listen("127.0.0.1:"), "CONFIG_ADDRESS", "is not host:port, such as"),
-        (base().listen("127.0.0.1:65536"), "CONFIG_ADDRESS", "is not host:port, such as"),
-        (base().listen("127.0.0.1:-1"), "CONFIG_ADDRESS", "is not host:port, such as"),
-        (base().listen("::1:7001"), "CONFIG_ADDRESS", "is not host:port, such as"),
-        (base().listen("[::1:7001"), "CONFIG_ADDRESS", "is not host:port, such as"),
-        (node().advertise("127.0.0.1:0"), "CONFIG_ADDRESS", "advertise=\"127.0.0.1:0\" is not host:port"),
-        (node().advertise("n1"), "CONFIG_ADDRESS", "advertise=\"n1\" is not host:port"),
-        (node().join(["127.0.0.1:7002", "n2"]), "CONFIG_ADDRESS", "join=\"n2\" is not host:port"),
-        (node().join(["127.0.0.1:0"]), "CONFIG_ADDRESS", "join=\"127.0.0.1:0\" is not host:port"),
+        (base().listen(""), "CONFIG_ADDRESS", "listen=\"\" is not a valid address"),
+        (base().listen("127.0.0.1"), "CONFIG_ADDRESS", "use host:port, such as"),
+        (base().listen(":7001"), "CONFIG_ADDRESS", "use host:port, such as"),
+        (base().listen("127.0.0.1:"), "CONFIG_ADDRESS", "use host:port, such as"),
+        (base().listen("127.0.0.1:65536"), "CONFIG_ADDRESS", "use host:port, such as"),
+        (base().listen("127.0.0.1:-1"), "CONFIG_ADDRESS", "use host:port, such as"),
+        (base().listen("::1:7001"), "CONFIG_ADDRESS", "use host:port, such as"),
+        (base().listen("[::1:7001"), "CONFIG_ADDRESS", "use host:port, such as"),
+        (node().advertise("127.0.0.1:0"), "CONFIG_ADDRESS", "advertise=\"127.0.0.1:0\" is not a valid address"),
+        (node().advertise("n1"), "CONFIG_ADDRESS", "advertise=\"n1\" is not a valid address"),
+        (node().join(["127.0.0.1:7002", "n2"]), "CONFIG_ADDRESS", "join=\"n2\" is not a valid address"),
+        (node().join(["127.0.0.1:0"]), "CONFIG_ADDRESS", "join=\"127.0.0.1:0\" is not a valid address"),
         (base().listen("0.0.0.0:7001").secret("s"), "CONFIG_ADVERTISE", "add advertise=\"host:port\""),
         (base().listen("[::]:7001").secret("s"), "CONFIG_ADVERTISE", "add advertise=\"host:port\""),
         (node().advertise("0.0.0.0:7001"), "CONFIG_ADVERTISE", "is a wildcard address"),
@@ -401,10 +401,10 @@ async fn every_invalid_option_is_refused_with_advice() {
         (node().certificates(own.ca(), &file, &key), "CONFIG_CERTIFICATE", "no certificate in PEM form"),
         (node().certificates(own.ca(), &cert, &file), "CONFIG_CERTIFICATE", "no unencrypted private key"),
         (node().certificates(own.ca(), &cert, other_key), "CONFIG_CERTIFICATE", "does not belong to the certificate"),
-        (member(dir.path(), "alone", &listen, &[&listen]), "CONFIG_JOIN", "names only this node itself"),
-        (member(dir.path(), "alone", &listen, &[&alias, &listen]), "CONFIG_JOIN", "leave join out"),
+        (member(dir.path(), "alone", &listen, &[&listen]), "CONFIG_JOIN", "lists only this node itself"),
+        (member(dir.path(), "alone", &listen, &[&alias, &listen]), "CONFIG_JOIN", "omit join"),
         // A first node that could never serve.
-        (node().listen(free_address()).role(Role::Learner), "CONFIG_ROLE", "give it join, or leave role out"),
+        (node().listen(free_address()).role(Role::Learner), "CONFIG_ROLE", "set join, or omit role"),
     ];
     for (config, code, advice) in table {
         let e = Node::open(config.clone()).await.expect_err(advice);

@@ -279,7 +279,7 @@ async fn memory_use_is_small_and_released_on_close() {
 fn refused(result: Result<()>) {
     let error = result.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Sql, "SQL_TOO_MUCH_MEMORY"), "{error}");
-    assert!(error.message().contains("node in memory"), "{error}");
+    assert!(error.message().contains("in-memory node"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

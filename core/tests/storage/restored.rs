@@ -283,7 +283,7 @@ async fn a_first_node_whose_directory_was_lost_does_not_serve_beside_its_cluster
         }
     };
     assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_CLUSTER"));
-    assert!(error.message().contains("was its directory lost?"), "{error}");
+    assert!(error.message().contains("may have been lost"), "{error}");
     // Follow the error's advice.
     fs::remove_dir_all(cluster.data_dir(0)).unwrap();
     let members = cluster.addresses[1..].to_vec();

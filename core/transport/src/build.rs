@@ -106,8 +106,8 @@ fn advice(a: (&str, &Build), b: (&str, &Build)) -> Option<String> {
         }
         if build.oldest_feature_version > feature_version {
             return Some(format!(
-                "upgrade {other:?}, and first to a version that supports feature version \
-                 {feature_version} too, which {node:?} no longer supports"
+                "upgrade {other:?}, first to a release that also supports feature version \
+                 {feature_version}, which {node:?} no longer supports"
             ));
         }
     }
@@ -150,13 +150,13 @@ mod tests {
             // B has applied the raise; A has not yet.
             (build(4, 4, 5), build(5, 5, 6), None),
             (build(4, 4, 4), build(5, 4, 5), Some("upgrade \"a\"")),
-            (build(4, 4, 5), build(4, 5, 6), Some("upgrade \"a\", and first")),
+            (build(4, 4, 5), build(4, 5, 6), Some("upgrade \"a\", first")),
             // Neither is in a cluster yet.
             (build(0, 4, 6), build(0, 6, 7), None),
             (build(0, 4, 5), build(0, 6, 7), Some("upgrade \"a\"")),
             // B is joining.
             (build(6, 5, 6), build(0, 6, 7), None),
-            (build(5, 5, 6), build(0, 6, 7), Some("upgrade \"a\", and first")),
+            (build(5, 5, 6), build(0, 6, 7), Some("upgrade \"a\", first")),
             (build(7, 5, 8), Build { engine: 1, ..build(7, 5, 8) }, Some("run releases")),
             (build(8, 5, 8), Build { engine: 1, ..build(0, 5, 8) }, None),
             (build(4, 4, 4), Build::default(), Some("upgrade \"b\"")),

@@ -155,7 +155,7 @@ impl PendingCall {
                 ErrorKind::Timeout,
                 "PEER_TIMEOUT",
                 format!(
-                    "{} did not answer in time; the request may still be executed",
+                    "{} did not respond in time; the request may still be executed",
                     self.address
                 ),
             ))),

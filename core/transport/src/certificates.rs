@@ -100,7 +100,7 @@ fn read(ca: &Path, cert: &Path, key: &Path) -> Result<Configs> {
     let pem = read_file("key", key)?;
     let private_key = PrivateKeyDer::from_pem_slice(&pem).map_err(|e| match e {
         rustls::pki_types::pem::Error::NoItemsFound => {
-            bad("key", key, &"it holds no unencrypted private key in PEM form")
+            bad("key", key, &"it contains no unencrypted private key in PEM format")
         }
         e => bad("key", key, &e),
     })?;
@@ -129,7 +129,7 @@ fn certificates_in(option: &str, path: &Path) -> Result<Vec<CertificateDer<'stat
         .collect::<std::result::Result<Vec<_>, _>>()
         .map_err(|e| bad(option, path, &e))?;
     if certificates.is_empty() {
-        return Err(bad(option, path, &"it holds no certificate in PEM form"));
+        return Err(bad(option, path, &"it contains no certificate in PEM format"));
     }
     Ok(certificates)
 }

@@ -293,7 +293,11 @@ fn check(
         2 => Lane::Data,
         3 => Lane::Bulk,
         4 => Lane::Replica,
-        other => return Err(protocol(format!("{address} asks for the unknown lane {other}"))),
+        other => {
+            return Err(protocol(format!(
+                "{address} requested the unknown connection type {other}"
+            )));
+        }
     };
     let mut peer = Peer {
         node_id: node_id(hello.node_id, address)?,
@@ -398,8 +402,8 @@ async fn refuse_mismatch(tcp: socket::Stream, address: &str, we_use_tls: bool) -
         ErrorKind::Forbidden,
         "FORBIDDEN_TLS_MISMATCH",
         if we_use_tls {
-            "it uses TLS but this node has no secret or certificates; give this node those of \
-             the cluster"
+            "it uses TLS but this node has no secret or certificates; set the cluster's secret or \
+             certificates on this node"
         } else {
             "it does not use TLS but this node does; give every node of the cluster the same secret"
         },
@@ -449,7 +453,7 @@ fn common_version(theirs: u32, their_min: u32, address: &str) -> Result<u32, Err
 fn node_id(id: String, address: &str) -> Result<String, Error> {
     match validate_node_id(&id) {
         Ok(()) => Ok(id),
-        Err(_) => Err(protocol(format!("{address} gave a malformed node id"))),
+        Err(_) => Err(protocol(format!("{address} sent a malformed node id"))),
     }
 }
 
@@ -464,7 +468,7 @@ fn cluster_id(id: &[u8], address: &str) -> Result<Option<ClusterId>, Error> {
     }
     match ClusterId::try_from(id) {
         Ok(id) => Ok(Some(id)),
-        Err(_) => Err(protocol(format!("{address} gave a malformed cluster id"))),
+        Err(_) => Err(protocol(format!("{address} sent a malformed cluster id"))),
     }
 }
 

@@ -60,7 +60,7 @@ impl Acceptor {
                 () = self.until_suspended(true) => {}
                 () = accepting => {}
                 () = self.until_dead(address, &has_peers), if matches!(bound.0, Listener::Tcp(_)) => {
-                    tracing::warn!(%address, "the listening socket is dead; binding again");
+                    tracing::warn!(%address, "the listening socket has failed; binding it again");
                 }
             }
             // If other code closed the descriptor, its number may now be another file's. Apple's

@@ -24,10 +24,7 @@ mod without {
     /// # Errors
     /// Always.
     pub async fn announce(_address: &str) -> io::Result<Announcement> {
-        Err(io::Error::new(
-            io::ErrorKind::Unsupported,
-            "this program was built without quorumlite's feature mdns",
-        ))
+        Err(io::Error::new(io::ErrorKind::Unsupported, "this build lacks the Cargo feature mdns"))
     }
 
     /// # Errors

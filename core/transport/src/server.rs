@@ -83,8 +83,8 @@ impl Server {
             io::ErrorKind::AddrInUse => Error::config(
                 "CONFIG_ADDRESS_IN_USE",
                 format!(
-                    "something already listens at {listen}, in this process or another one; stop it, or \
-                     give this node another port in listen"
+                    "the address {listen} is already in use by this process or another one; stop \
+                     that listener, or choose another port in listen"
                 ),
             ),
             _ if Cause::of(&e) == Cause::TooManyFiles => {
@@ -184,7 +184,7 @@ impl Shared {
                 Ok(Ok(established)) => established,
                 Ok(Err(Rejected::Refused(error))) => return self.refused(address, error),
                 Ok(Err(Rejected::NotANode(error))) => {
-                    return tracing::debug!(%address, %error, "not a node");
+                    return tracing::debug!(%address, %error, "the peer is not a Quorumlite node");
                 }
                 Err(_) => return tracing::debug!(%address, "the handshake timed out"),
             },

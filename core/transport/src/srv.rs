@@ -22,9 +22,9 @@ pub(super) fn no_nodes_error(service: &str) -> io::Error {
         _ if is_local_network(service) => "no member announces itself on the local network",
         _ if IS_MOBILE => "SRV records are not supported on Android and iOS; use host:port",
         true => "DNS has no SRV records of that name",
-        false => "this program was built without quorumlite's feature dns-srv",
+        false => "this build lacks the Cargo feature dns-srv",
     };
-    io::Error::new(io::ErrorKind::NotFound, format!("{service} names no nodes: {reason}"))
+    io::Error::new(io::ErrorKind::NotFound, format!("{service} resolves to no nodes: {reason}"))
 }
 
 /// Looks up a service's nodes ("host:port") on the system's name servers.

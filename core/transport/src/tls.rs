@@ -167,7 +167,10 @@ impl Tls {
         ServerName::try_from(name.to_owned()).map_err(|_| {
             Error::config(
                 "CONFIG_ADDRESS",
-                format!("{address:?} is not host:port, such as \"db1.example:7001\""),
+                format!(
+                    "{address:?} is not a valid address: use host:port, such as \
+                     \"db1.example:7001\""
+                ),
             )
         })
     }
@@ -187,9 +190,9 @@ impl Tls {
                 ErrorKind::Forbidden,
                 "FORBIDDEN_TOKEN",
                 format!(
-                    "the token does not trust the peer at {peer} ({error}), and was not sent. Check \
-                     the address. If the cluster's secret or ca was replaced while this device was \
-                     away, issue the token again"
+                    "the token does not trust the peer at {peer} ({error}), and was not sent. \
+                     Check the address. If the cluster's secret or ca was replaced while this \
+                     device was offline, issue the token again"
                 ),
             ),
             Source::Certificates(_) => Error::new(
@@ -241,8 +244,8 @@ pub(super) fn mismatch(peer: &str, we_use_tls: bool) -> Error {
         )
     } else {
         format!(
-            "the peer at {peer} uses TLS but this node has no secret or certificates; give it \
-             those of the cluster"
+            "the peer at {peer} uses TLS but this node has no secret or certificates; set the \
+             cluster's secret or certificates on this node"
         )
     };
     Error::new(ErrorKind::Forbidden, "FORBIDDEN_TLS_MISMATCH", message)

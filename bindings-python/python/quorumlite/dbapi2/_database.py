@@ -68,12 +68,12 @@ def open_database(
     """Return the node, a function that reopens its directory, and whether it is read-only."""
     if isinstance(database, NODES):
         if options:
-            raise TypeError(f"the node is open: it does not take {', '.join(options)}")
+            raise TypeError(f"the node is already open: omit {', '.join(options)}")
         return database, None, False
     if redirected := find_redirected(database):
         file, mode = redirected
         if options:
-            raise TypeError(f"{file.path} is redirected: it does not take {', '.join(options)}")
+            raise TypeError(f"{file.path} is redirected: omit {', '.join(options)}")
         return file.node(), file.node, mode == "ro"
     name = os.fsdecode(database)
     read_only = False

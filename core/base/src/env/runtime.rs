@@ -92,7 +92,7 @@ impl Deref for Runtime {
 /// (`TOO_MANY_OPEN_FILES`). Nothing is leaked.
 pub fn runtime() -> Result<Runtime> {
     start().map_err(|e| match Cause::of(&e) {
-        Cause::TooManyFiles => too_many_files("the runtime cannot be started"),
+        Cause::TooManyFiles => too_many_files("cannot start the async runtime"),
         _ => threads::spawn_error(e),
     })
 }

@@ -89,7 +89,9 @@ impl Cause {
                 "the process has too many open files and connections: raise its limit \
                  (ulimit -n), or open fewer"
             }
-            Cause::Permission => "make it readable and writable for the user of this process",
+            Cause::Permission => {
+                "make it readable and writable for the user that runs this process"
+            }
             Cause::NoDirectory => "a file exists where a directory is expected: move it away",
             Cause::Other => "make sure that the disk is healthy",
         }

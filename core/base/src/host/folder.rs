@@ -194,10 +194,10 @@ pub fn descriptor_lost(path: &Path) -> Error {
         ErrorKind::Unavailable,
         "STORAGE_REPLACED",
         format!(
-            "something in this process has closed the descriptor that the node uses for {}, or \
-             redirected it elsewhere. No more writes are acknowledged: start the process again, \
-             and look for a descriptor that is closed twice, or for closerange(), close_fds and \
-             the like after the node was opened",
+            "other code in this process has closed the descriptor that the node uses for {}, or \
+             redirected it elsewhere. No more writes are acknowledged: restart the process, and \
+             look for a descriptor that is closed twice, or for closerange(), close_fds and the \
+             like after the node was opened",
             path.display()
         ),
     )

@@ -104,7 +104,7 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     );
     add(
         "quorumlite_waiting_entries",
-        "Committed log entries that wait to be applied.",
+        "Committed log entries waiting to be applied.",
         gauge(status.waiting_entries),
     );
     add("quorumlite_running_reads", "Running reads and streams.", gauge(status.running_reads));

@@ -136,7 +136,7 @@ pub(crate) async fn fetch(
             Err(error) => error,
         };
         let Some(other) = plan_around(&error, &mut catalog, &plan, goal) else { return Err(error) };
-        tracing::warn!(error = error.message(), "restoring without a damaged object");
+        tracing::warn!(error = error.message(), "the restore is skipping a damaged backup object");
         plan = other;
         let dir = dir.to_owned();
         run_blocking(move || {

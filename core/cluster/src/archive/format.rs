@@ -71,8 +71,10 @@ impl Header<'_> {
             (Some((cipher, check)), true) if check == self.0[42..50] => {
                 return Ok(Frames::new(self.0, Some(cipher)));
             }
-            (Some(_), true) => "was encrypted with another key",
-            (None, true) => "is encrypted: give its key",
+            (Some(_), true) => {
+                "was encrypted with another key: pass the key that the backup was made with"
+            }
+            (None, true) => "is encrypted: pass its key",
             // Anyone with write access to the store could have forged it.
             (Some(_), false) => "is not encrypted: leave the key out, if that is expected",
         };

@@ -134,7 +134,7 @@ impl Restore {
     pub fn validate(&self) -> Result<()> {
         check_location(&self.url, self.key.as_deref())?;
         if self.to_index.is_some() && self.to_time.is_some() {
-            return Err(not_restored("to_index and to_time exclude each other"));
+            return Err(not_restored("to_index and to_time cannot be combined: set only one"));
         }
         Ok(())
     }

@@ -183,13 +183,12 @@ impl Verifier<'_> {
             entries.iter().rfind(|e| e.digest != 0 && failed_at.is_none_or(|at| e.index < at));
         self.good_results = good.map_or(self.good_results, |entry| entry.index);
         if let Some(index) = failed_at {
-            return Err(
-                self.refusal(&format!("gives other results at index {index}"), self.good_results)
-            );
+            return Err(self
+                .refusal(&format!("gives different results at index {index}"), self.good_results));
         }
         if let Some(last) = entries.last().filter(|last| !last.content_hash.is_empty()) {
             if self.database.content_hash_from(|| ())?.0 != last.content_hash {
-                let problem = format!("gives other content at index {}", last.index);
+                let problem = format!("gives different content at index {}", last.index);
                 return Err(self.refusal(&problem, self.good_content));
             }
             self.good_content = last.index;

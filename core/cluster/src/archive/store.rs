@@ -188,7 +188,7 @@ impl Store {
         // This is the first request, and settings from the environment are not validated.
         let found = AssertUnwindSafe(listing).catch_unwind().await.map_err(|_| {
             let reason = "check for spaces and line breaks in its credentials, region and endpoint";
-            invalid_store(format!("no request can be made to {}: {reason}", self.url))
+            invalid_store(format!("cannot send a request to {}: {reason}", self.url))
         })?;
         found.map_err(|e| self.failed("listed", &e))
     }
@@ -208,7 +208,8 @@ impl Store {
         match self.objects.head(&self.path("nothing-is-called-so")).await {
             Err(NotFound { .. } | PermissionDenied { .. }) => Ok(()),
             _ => {
-                let text = format!("the server at {} does not behave like a store", self.url);
+                let text =
+                    format!("the server at {} does not behave like an object store", self.url);
                 let error = Error::new(ErrorKind::Unavailable, "STORE_FAILED", text);
                 Err(error.with_advice("check the endpoint and its port, and any proxy"))
             }
@@ -265,7 +266,8 @@ impl Store {
         }
         let advice = match detail.contains(TOO_SLOW) {
             true => {
-                "check that it can be reached; a slow network needs a longer timeout among its options"
+                "check that the store is reachable; on a slow network, raise the store option \
+                 timeout"
             }
             false => "check that the bucket or folder exists, has free space and is reachable",
         };
@@ -290,7 +292,7 @@ impl Download<'_> {
             // Missing objects and denied access are permanent errors.
             let retries = self.retries && matches!(cause, object_store::Error::Generic { .. });
             let Some(&again) = pauses.next().filter(|_| retries) else { return Err(error) };
-            tracing::warn!(error = error.message(), again, "a part of a backup was not fetched");
+            tracing::warn!(error = error.message(), again, "cannot download a part of a backup");
             env::sleep(Duration::from_secs(again)).await;
         }
         Ok(part.into())
@@ -328,6 +330,9 @@ impl Parts<'_> {
     }
 
     pub(super) async fn abort(&mut self) -> Result<()> {
-        self.upload.abort().await.map_err(|e| self.store.failed("cleared of a part", &e))
+        self.upload
+            .abort()
+            .await
+            .map_err(|e| self.store.failed("cleared of an incomplete upload", &e))
     }
 }

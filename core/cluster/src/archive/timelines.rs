@@ -125,7 +125,9 @@ impl Catalog {
         };
         let all: Vec<_> = self.ids().into_iter().map(describe).collect();
         if all.is_empty() {
-            return not_restored("the store has a log, but no full backup at which it begins");
+            return not_restored(
+                "the store has an archived log, but no full backup to apply it to",
+            );
         }
         not_restored(format_args!(
             "several clusters have backups there; choose one with the cluster option: {}",

@@ -255,7 +255,7 @@ impl Archive {
         if written.is_err()
             && !matches!(env::timeout(ABORT_TIMEOUT, parts.abort()).await, Ok(Ok(())))
         {
-            tracing::warn!(key, "parts of a backup may be left in the store");
+            tracing::warn!(key, "an incomplete backup upload may remain in the store");
         }
         written.map(|()| bytes)
     }

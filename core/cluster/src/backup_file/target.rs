@@ -44,7 +44,7 @@ impl Target {
     pub fn prepare(path: &Path, overwrite: bool) -> Result<Target> {
         let absolute = std::path::absolute(path).map_err(|e| invalid_path(path, e))?;
         let (Some(above), Some(name)) = (absolute.parent(), absolute.file_name()) else {
-            return Err(invalid_path(path, "it is a directory: name a file in it"));
+            return Err(invalid_path(path, "it is a directory: add a file name to the path"));
         };
         let above = system::canonicalize(above)
             .map_err(|e| invalid_path(path, format!("{} cannot be used: {e}", above.display())))?;
@@ -59,7 +59,7 @@ impl Target {
         if folder.len() > MAX_PATH {
             return Err(invalid_path(
                 &path,
-                "SQLite cannot use so long a path: choose a shorter one",
+                "the path is too long for SQLite: choose a shorter one",
             ));
         }
         check(&path, overwrite)?;
@@ -243,7 +243,7 @@ fn check(path: &Path, overwrite: bool) -> Result<()> {
     }
     let Ok(found) = fs::symlink_metadata(path) else { return Ok(()) };
     if path.is_dir() {
-        Err(invalid_path(path, "it is a directory: name a file in it"))
+        Err(invalid_path(path, "it is a directory: add a file name to the path"))
     } else if !found.is_file() && !is_link_to_file(path) {
         Err(invalid_path(path, "it is not a regular file"))
     } else if !overwrite {
@@ -268,6 +268,6 @@ fn exists(path: &Path) -> Error {
 }
 
 fn invalid_path(path: &Path, reason: impl std::fmt::Display) -> Error {
-    let message = format!("no backup can be written to {}: {reason}", path.display());
+    let message = format!("cannot write a backup to {}: {reason}", path.display());
     Error::config("CONFIG_BACKUP_PATH", message)
 }

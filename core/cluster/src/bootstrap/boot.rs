@@ -45,7 +45,7 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
     remove(&path.join(STAGING_DIR))?;
     let Some(file) = &config.boot else { return Ok(()) };
     let Some(stored) = vacant(directory)? else {
-        tracing::info!(file = %file.display(), "a database already exists: nothing is loaded");
+        tracing::info!(file = %file.display(), "skipping the initial load, because a database already exists");
         return Ok(());
     };
     if let Err(e) = adopt(&made, file) {

@@ -105,7 +105,7 @@ impl Bootstrap {
             self.replica.check_running()?;
             if env::now() + MIN_BACKOFF >= deadline {
                 return Err(peers_missing(
-                    "this node has created it, but a majority has not joined yet",
+                    "this node has created the cluster, but a majority has not joined yet",
                 ));
             }
             env::sleep(MIN_BACKOFF).await;
@@ -151,7 +151,7 @@ impl Bootstrap {
                 Ok(peer) => match names.insert(peer.node_id.clone(), peer.instance.clone()) {
                     None => discovered.push((address, peer)),
                     Some(_) => missing.push(format!(
-                        "two nodes are called {:?}, or two addresses lead to it",
+                        "two nodes are called {:?}, or two addresses in peers reach the same node",
                         peer.node_id
                     )),
                 },
@@ -163,7 +163,7 @@ impl Bootstrap {
         }
         if missing.is_empty() && names.len() != addresses.len() {
             missing.push(format!(
-                "{} addresses lead to {} nodes, this one among them: each must lead to one",
+                "{} addresses reach {} nodes, including this one: list each node exactly once",
                 addresses.len(),
                 names.len()
             ));
@@ -231,8 +231,8 @@ pub(super) async fn refuse_shared_names(peers: &[String]) -> Result<()> {
 fn only_itself() -> Error {
     Error::config(
         "CONFIG_PEERS",
-        "peers names only this node itself: name all nodes of the cluster, the same list on each; a cluster of one \
-         node needs none",
+        "peers lists only this node itself: give every node the same list of all nodes, or omit \
+         peers for a single-node cluster",
     )
 }
 

@@ -45,7 +45,7 @@ impl Bootstrap {
         if !self.has_failure_domain(wanted)
             && let Err(error) = self.join(wanted, deadline).await
         {
-            tracing::warn!(%error, "the failure domain of this node is not changed yet");
+            tracing::warn!(%error, "this node's failure domain has not been updated yet");
         }
     }
 
@@ -79,8 +79,8 @@ impl Bootstrap {
             return Err(Error::config(
                 "CONFIG_JOIN",
                 format!(
-                    "join={:?} names only this node itself: name the address of a member, or, to \
-                     start a new cluster, leave join out",
+                    "join={:?} lists only this node itself: use the address of a member, or omit \
+                     join to start a new cluster",
                     wanted.join
                 ),
             ));
@@ -120,7 +120,7 @@ impl Bootstrap {
                         is_open = true;
                     }
                     Err(e) => {
-                        tracing::debug!(address, error = %e, "not joined yet");
+                        tracing::debug!(address, error = %e, "this node has not joined the cluster yet");
                         (last, is_open) = (Some(e.context(address)), true);
                     }
                 }
@@ -136,8 +136,8 @@ impl Bootstrap {
                     ErrorKind::Unavailable,
                     "JOIN_FAILED",
                     format!(
-                        "could not join through {} in time{last}; is a member running there? The \
-                         first node of a cluster is opened with listen and without join",
+                        "could not join through {} in time{last}; check that a member is running \
+                         there. Open the first node of a cluster with listen and without join",
                         self.candidates(wanted).join(", ")
                     ),
                 ));
@@ -204,7 +204,7 @@ impl Bootstrap {
         }
         match refusals.pop() {
             Some((address, e)) => {
-                Err(e.context(format!("cannot take part in the cluster with {address}")))
+                Err(e.context(format!("cannot connect to the cluster through {address}")))
             }
             None => Ok(()),
         }
@@ -255,7 +255,7 @@ impl Bootstrap {
             return Err(Error::new(
                 ErrorKind::Unavailable,
                 "NOT_A_MEMBER",
-                format!("the node at {address} has not joined a cluster yet itself"),
+                format!("the node at {address} has not joined a cluster yet"),
             ));
         };
         self.replica.identity.adopt(cluster)?;
@@ -359,7 +359,7 @@ impl Bootstrap {
             .call(address, None, Lane::Control, Method::JoinVia as u32, body, timeout)
             .await
             .map_err(CallError::into_error)?;
-        codec::decode(reply, "the answer to a join")
+        codec::decode(reply, "a join response")
     }
 
     /// Refuses a copy of a member's directory at another address, while the member itself runs: both would be

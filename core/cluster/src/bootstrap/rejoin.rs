@@ -82,7 +82,7 @@ impl Rejoin {
             () = abandoned => return Err(Error::closed()),
         };
         let (role, addresses) = decision.map_err(|advice| damage.clone().with_advice(advice))?;
-        tracing::error!(error = %damage, "this node discards its damaged files and joins again");
+        tracing::error!(error = %damage, "discarding this node's damaged files and rejoining the cluster");
         let text = format!("{}\n{}\n{}", hex(&random_id()?), role.as_str(), addresses.join("\n"));
         self.identity.save_file(REJOIN_MARKER, &text, true)?;
         self.blocking(Rejoin::prepare).await?;
@@ -105,7 +105,7 @@ impl Rejoin {
         if self.marker().is_some()
             && let Err(error) = self.blocking(Rejoin::clean_up).await
         {
-            tracing::warn!(%error, "the damaged files stay until the next start");
+            tracing::warn!(%error, "the damaged files remain until the next start");
         }
         let mark = |this: &Rejoin| {
             let text = this.identity.token().map_or("", |_| "token");
@@ -169,8 +169,8 @@ impl Rejoin {
             }
         };
         env::timeout_at(deadline, wait).await.unwrap_or(Err(
-            "nothing was changed, because no sound majority answered without this node. Start the \
-             other members and open it again, or use recover_lost_quorum on a sound one",
+            "nothing was changed, because no healthy majority responded without this node. Start \
+             the other members and open it again, or use recover_lost_quorum on a healthy member",
         ))
     }
 

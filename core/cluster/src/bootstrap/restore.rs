@@ -47,7 +47,7 @@ async fn fill(
 ) -> Result<Option<Restored>> {
     let Some(restore) = &config.restore else { return Ok(None) };
     let Some(stored) = boot::vacant(directory)? else {
-        tracing::info!("a database already exists: nothing is restored");
+        tracing::info!("skipping the restore, because a database already exists");
         return Ok(None);
     };
     let made = directory.path().join(FOLDER);

@@ -100,8 +100,8 @@ impl Bootstrap {
             return Err(Error::config(
                 "CONFIG_NEEDS_LISTEN",
                 format!(
-                    "this directory is a member of the cluster of {}; open it with listen (and the \
-                     cluster's secret), or it cannot take part",
+                    "this directory belongs to a cluster with the members {}; open it with listen \
+                     and the cluster's secret",
                     members.join(", ")
                 ),
             ));
@@ -132,7 +132,7 @@ impl Bootstrap {
         if wanted.role == Role::Learner {
             return Err(Error::config(
                 "CONFIG_ROLE",
-                "the first node of a cluster cannot be a learner; give it join, or leave role out",
+                "the first node of a cluster cannot be a learner; set join, or omit role",
             ));
         }
         if !self.replica.identity.create_cluster(random_id()?)? {
@@ -308,7 +308,7 @@ impl Bootstrap {
 fn needs_join() -> Error {
     Error::config(
         "CONFIG_NEEDS_JOIN",
-        "this directory began to join a cluster and did not finish: open it with join, or remove it and begin \
-         again (it holds no data)",
+        "this node did not finish joining a cluster: open it with join, or delete its directory, \
+         which holds no data, and start again",
     )
 }

@@ -57,8 +57,8 @@ impl Config {
             return Ok(());
         }
         let message = format!(
-            "{} is open with another token: close all its nodes and connections first, also those \
-             in connection pools and other processes",
+            "{} is open with another token: close all its nodes and connections first, including \
+             those in connection pools and other processes",
             self.dir().display()
         );
         Err(Error::config("CONFIG_IN_USE", message))

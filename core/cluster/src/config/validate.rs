@@ -33,12 +33,12 @@ impl Config {
                 return Ok(self.token.as_ref().unwrap_or(security).clone());
             }
             (Security::Secret(..), ..) => {
-                "secret and ca, cert, key exclude each other; give one or the other"
+                "secret cannot be combined with ca, cert and key; use one or the other"
             }
             (_, Some(ca), Some(cert), Some(key)) => {
                 return Ok(Security::Certificates { ca, cert, key });
             }
-            _ => "ca, cert and key belong together; give all three, or a secret instead",
+            _ => "ca, cert and key must be set together; set all three, or use a secret instead",
         };
         Err(Error::config("CONFIG_CERTIFICATES", message))
     }
@@ -48,9 +48,10 @@ impl Config {
     pub(crate) fn parsed_token(&self) -> Result<Option<Token>> {
         let Some(Security::Token(token)) = &self.token else { return Ok(None) };
         let message = if self.security != Security::Plain || self.ca.is_some() {
-            "token replaces secret and certificates, which a device must not have: leave them out"
+            "token cannot be combined with a secret or certificates, which a device must not \
+             have: remove them"
         } else if self.listen.is_some() || self.join.is_empty() || self.role != Role::Learner {
-            "token is for a device that dials out: give it role=\"learner\" and join, and no listen"
+            "token is only for dial-out replicas: set role=\"learner\" and join, and omit listen"
         } else {
             return token.parse().map(Some);
         };
@@ -67,7 +68,7 @@ impl Config {
         if self.dir.as_os_str().is_empty() {
             return Err(Error::config(
                 "CONFIG_DIRECTORY",
-                "the data directory is empty; name a directory such as \"data/n1\"",
+                "the path of the data directory is empty; pass a path such as \"data/n1\"",
             ));
         }
         if let Some(id) = &self.node_id {
@@ -100,13 +101,16 @@ impl Config {
             {
                 return Err(Error::config(
                     "CONFIG_SECRET",
-                    "the secret is empty; use a long random text, the same on every node",
+                    "the secret is empty; use the same long random string on every node",
                 ));
             }
             Security::Plain | Security::Certificates { .. } | Security::Token(_)
                 if !self.accepted_secrets.0.is_empty() =>
             {
-                return Err(Error::config("CONFIG_SECRET", "accepted_secrets needs a secret too"));
+                return Err(Error::config(
+                    "CONFIG_SECRET",
+                    "accepted_secrets requires secret: set both",
+                ));
             }
             _ => {}
         }
@@ -138,7 +142,7 @@ impl Config {
         if self.failure_domain.len() > MAX_LABEL {
             return Err(Error::config(
                 "CONFIG_LIMIT",
-                format!("failure_domain is a label of at most {MAX_LABEL} bytes"),
+                format!("failure_domain must be at most {MAX_LABEL} bytes long"),
             ));
         }
         self.validate_network(security)
@@ -150,8 +154,9 @@ impl Config {
         if has_others && MemoryFolder::is_named(&self.dir) {
             return Err(Error::config(
                 "CONFIG_MEMORY",
-                "a node in memory must be standalone, because cluster members need durable storage: \
-                 leave out listen, join and peers, or name a directory (for a test, a temporary one)",
+                "an in-memory node must be standalone, because cluster members need durable \
+                 storage: leave out listen, join and peers, or use a data directory (for a test, \
+                 a temporary one)",
             ));
         }
         let Some(listen) = &self.listen else {
@@ -171,8 +176,8 @@ impl Config {
                     return Err(Error::config(
                         "CONFIG_NEEDS_LISTEN",
                         format!(
-                            "{name} was given without listen; add listen=\"127.0.0.1:7001\" (an \
-                             address of this machine) to take part in a cluster"
+                            "{name} requires listen; add listen=\"127.0.0.1:7001\" (an address of \
+                             this machine) to take part in a cluster"
                         ),
                     ));
                 }
@@ -190,7 +195,7 @@ impl Config {
                     "CONFIG_ADVERTISE",
                     format!(
                         "advertise={advertise:?} is a wildcard address, which other nodes cannot \
-                         dial; give the one at which they reach this node"
+                         connect to; use the address at which they reach this node"
                     ),
                 ));
             }
@@ -215,23 +220,24 @@ impl Config {
         if self.role == Role::Learner && !self.peers.is_empty() {
             return Err(Error::config(
                 "CONFIG_PEERS",
-                "a learner can only join an existing cluster: give it join instead of peers, and \
-                 leave its address out of the peers of the others",
+                "a learner can only join an existing cluster: set join instead of peers, and \
+                 remove its address from peers on the other nodes",
             ));
         }
         if !self.join.is_empty() && !self.peers.is_empty() {
             return Err(Error::config(
                 "CONFIG_PEERS",
-                "join and peers exclude each other: give peers, the same on each, to nodes that \
-                 bootstrap a cluster, and join to nodes added later",
+                "join and peers cannot be combined: set the same peers on the nodes that \
+                 bootstrap a cluster, and join on nodes added later",
             ));
         }
         let local_network = self.announce || self.join.iter().any(|a| is_local_network(a));
         if local_network && security == Security::Plain {
             return Err(Error::config(
                 "CONFIG_INSECURE",
-                "any host can answer on the local network: to announce this node there, or to look for \
-                 members, add secret=\"a long random text\" (the same on every node) or ca, cert and key",
+                "discovery on the local network requires authentication, because any host can \
+                 respond: add secret=\"a long random string\" (the same on every node) or ca, \
+                 cert and key",
             ));
         }
         let host = split_address(listen).map(|(host, _)| host).unwrap_or_default();
@@ -239,8 +245,9 @@ impl Config {
             return Err(Error::config(
                 "CONFIG_ADVERTISE",
                 format!(
-                    "listen={listen:?} is every address of this machine, which other nodes cannot \
-                     dial; add advertise=\"host:port\" with the address at which they reach it"
+                    "listen={listen:?} is a wildcard address, which other nodes cannot connect \
+                     to; add advertise=\"host:port\" with the address at which they reach this \
+                     node"
                 ),
             ));
         }
@@ -248,9 +255,9 @@ impl Config {
             return Err(Error::config(
                 "CONFIG_INSECURE",
                 format!(
-                    "listen={listen:?} is reachable from other machines but nothing protects it; \
-                     add secret=\"a long random text\" (the same on every node) or ca, cert and \
-                     key, or set insecure=True if the network itself is trusted"
+                    "listen={listen:?} is reachable from other machines without authentication or \
+                     encryption; add secret=\"a long random string\" (the same on every node) or \
+                     ca, cert and key, or set insecure=True if the network itself is trusted"
                 ),
             ));
         }
@@ -268,8 +275,9 @@ impl Config {
             return Err(Error::config(
                 "CONFIG_INSECURE",
                 format!(
-                    "nothing protects the connection to {address}; add the credentials for that \
-                     cluster, or set insecure=True if the network itself is trusted"
+                    "the connection to {address} would have no authentication or encryption; add \
+                     the credentials for that cluster, or set insecure=True if the network itself \
+                     is trusted"
                 ),
             ));
         }
@@ -285,7 +293,10 @@ fn validate_address(option: &str, address: &str, allow_port_zero: bool) -> Resul
     }
     Err(Error::config(
         "CONFIG_ADDRESS",
-        format!("{option}={address:?} is not host:port, such as \"127.0.0.1:7001\""),
+        format!(
+            "{option}={address:?} is not a valid address: use host:port, such as \
+             \"127.0.0.1:7001\""
+        ),
     ))
 }
 

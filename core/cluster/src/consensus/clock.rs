@@ -72,7 +72,7 @@ impl Clock {
         let too_far = median.saturating_neg() > tolerance;
         let excess = if too_far { median.saturating_neg() } else { 0 };
         if (self.excess_us.swap(excess, Ordering::Relaxed) == 0) == too_far {
-            tracing::warn!(excess, "this node's clock compared with those of most members");
+            tracing::warn!(excess, "changed the correction of this node's clock");
         }
     }
 
@@ -81,7 +81,8 @@ impl Clock {
         let apart = self.apart_us.load(Ordering::Relaxed);
         if apart != 0 {
             return Some(format!(
-                "this node's clock is {} s {} that of the other member that answers: correct the wrong one",
+                "this node's clock is {} s {} that of the other reachable member: correct \
+                 whichever clock is wrong",
                 apart.unsigned_abs() / 1_000_000,
                 if apart > 0 { "ahead of" } else { "behind" }
             ));
@@ -89,8 +90,8 @@ impl Clock {
         let excess = self.excess_us.load(Ordering::Relaxed);
         if excess > 0 {
             return Some(format!(
-                "this node's clock is {} s ahead of those of most members, whose time it uses when it \
-                 leads: correct it",
+                "this node's clock is {} s ahead of most members' clocks, so it uses their time \
+                 while it is the leader: correct this clock",
                 excess / 1_000_000
             ));
         }
@@ -98,9 +99,9 @@ impl Clock {
         let ahead = Duration::from_micros(ahead);
         (ahead > TOLERANCE).then(|| {
             format!(
-                "the time of the last command is {} s ahead of this node's clock: until then \
-                 CURRENT_TIMESTAMP does not advance. If this clock is right, a leader's was wrong: \
-                 reset_clock() sets the time back",
+                "the time of the last command is {} s ahead of this node's clock: \
+                 CURRENT_TIMESTAMP does not advance until the clock catches up. If this clock is \
+                 correct, a leader's clock was wrong: call reset_clock()",
                 ahead.as_secs()
             )
         })
@@ -120,11 +121,11 @@ mod tests {
         for (others, kept, expected) in [
             (vec![], true, None),
             (vec![1_000_000], true, None),
-            (vec![HOUR_US], true, Some("3600 s behind that of the other member")),
-            (vec![-HOUR_US], false, Some("3600 s ahead of that of the other member")),
-            (vec![-3 * HOUR_US], true, Some("10800 s ahead of that of the other member")),
-            (vec![i64::MIN], true, Some("ahead of that of the other member")),
-            (vec![-HOUR_US, -HOUR_US], false, Some("3600 s ahead of those of most members")),
+            (vec![HOUR_US], true, Some("3600 s behind that of the other reachable")),
+            (vec![-HOUR_US], false, Some("3600 s ahead of that of the other reachable")),
+            (vec![-3 * HOUR_US], true, Some("10800 s ahead of that of the other reachable")),
+            (vec![i64::MIN], true, Some("ahead of that of the other reachable")),
+            (vec![-HOUR_US, -HOUR_US], false, Some("3600 s ahead of most members")),
             (vec![-HOUR_US, 0], true, None),
             (vec![HOUR_US, HOUR_US], true, None),
             (vec![-HOUR_US, -HOUR_US, 0], true, None),

@@ -162,7 +162,7 @@ impl CompactionTask {
     /// A node that has failed must neither vote nor acknowledge anything any more.
     async fn stop_raft(&self) {
         let cause = self.failure.get().map(|e| e.to_string()).unwrap_or_default();
-        tracing::error!(cause, "this node leaves the cluster until it is opened again");
+        tracing::error!(cause, "this node has stopped replicating: close it and open it again");
         step_down(&self.raft, &self.client).await;
         if let Err(e) = self.raft.shutdown().await {
             tracing::warn!(error = %e, "raft did not stop cleanly");
@@ -254,7 +254,7 @@ impl CompactionTask {
             return true;
         }
         if !self.retention.is_abandoned(requested) {
-            tracing::warn!(members = ?behind, "the log is not kept for members that are so far behind: they get a snapshot");
+            tracing::warn!(members = ?behind, "purging log entries that lagging members still need: they will receive a snapshot");
             self.retention.abandon(requested);
         }
         false

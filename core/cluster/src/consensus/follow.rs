@@ -168,9 +168,9 @@ impl Consensus {
 /// The error for a replica that has the entry `index` from another history of its cluster.
 pub(crate) fn other_history(index: u64) -> Error {
     let message = format!(
-        "this replica has log entry {index}, which its cluster does not have: were the members \
-         restored from older copies? Local reads still work. To follow the cluster again, remove \
-         this replica's directory"
+        "this replica has log entry {index}, which its cluster does not have; the members may \
+         have been restored from older copies. Local reads still work. To follow the cluster \
+         again, remove this replica's directory"
     );
     Error::new(ErrorKind::Corruption, "CORRUPTION_HISTORY", message)
 }

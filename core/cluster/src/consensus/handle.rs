@@ -64,6 +64,6 @@ impl RaftHandle {
 }
 
 pub(crate) fn not_leader(leader: Option<NodeId>) -> Error {
-    Error::new(ErrorKind::Unavailable, "NOT_LEADER", "this node does not lead the cluster")
+    Error::new(ErrorKind::Unavailable, "NOT_LEADER", "this node is not the leader")
         .with_leader(leader.map(|id| id.as_str().to_owned()))
 }

@@ -225,7 +225,8 @@ impl Leadership {
             return Ok(());
         }
         if self.quarantined.lock().contains(&id) {
-            let message = format!("{to:?} cannot lead until its damaged replica is repaired");
+            let message =
+                format!("{to:?} cannot become the leader until its damaged replica is repaired");
             return Err(Error::config("CONFIG_TRANSFER", message));
         }
         let end = self.raft.metrics().borrow_watched().last_log_index;
@@ -250,8 +251,8 @@ impl Leadership {
             return Err(Error::config(
                 "CONFIG_TRANSFER",
                 format!(
-                    "{to:?} cannot lead now: it lacks about {missing} entries of the log. Wait until it has \
-                     caught up, or name another voter"
+                    "{to:?} cannot become the leader now: it is about {missing} log entries \
+                     behind. Wait until it has caught up, or choose another voter"
                 ),
             ));
         }

@@ -40,7 +40,7 @@ pub(super) fn authorize(
     let stamp = |command| stamp(device, command, on_client);
     match method {
         Method::Follow | Method::PinImage | Method::FetchPages if body.len() > MAX_READ_BYTES => {
-            Err(malformed("a request of a replica"))
+            Err(malformed("a replica's request"))
         }
         Method::Follow | Method::PinImage | Method::FetchPages => Ok(body),
         Method::ReadIndex => {

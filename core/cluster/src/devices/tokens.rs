@@ -37,7 +37,7 @@ impl Tokens {
         check_name(name)?;
         if expires.is_some_and(|lifetime| lifetime.is_zero() || lifetime > MAX_LIFETIME) {
             return Err(invalid(
-                "expires is the token's lifetime: more than 0, and at most 100 years",
+                "expires, the token's lifetime, must be more than 0 and at most 100 years",
             ));
         }
         let Some(tls) = &self.tls else {

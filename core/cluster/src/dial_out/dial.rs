@@ -53,7 +53,7 @@ pub(super) async fn dial(
         }
     }
     let error = errors.into_iter().min_by_key(|(rank, _)| *rank);
-    Err(error.map_or_else(|| offline("it knows no address"), |(_, error)| error))
+    Err(error.map_or_else(|| offline("no member's address is known"), |(_, error)| error))
 }
 
 /// Orders the errors of one round, the most informative first.
@@ -105,7 +105,7 @@ pub(super) async fn poll(
     let sent = env::now();
     let answer = link.call(Method::Follow as u32, codec::encode(request), timeout).await;
     let response: FollowResponse =
-        codec::decode(answer.map_err(CallError::into_error)?, "the answer to a poll")?;
+        codec::decode(answer.map_err(CallError::into_error)?, "a poll response")?;
     // The member answered no earlier than this, however long the answer was in transit.
     let answered = sent + Duration::from_micros(response.held_us).min(env::since(sent));
     let age = response.staleness_us.map(Duration::from_micros);

@@ -104,8 +104,8 @@ async fn first_copy(
             error => {
                 let reason = error.as_ref().map_or("the transfer has stalled", Error::message);
                 let message = format!(
-                    "a new replica needs a first copy from a member, and got none in time. Open \
-                     it again to continue. The last attempt: {reason}"
+                    "timed out while this new replica was waiting for its first copy of the \
+                     database. Open it again to continue. Last error: {reason}"
                 );
                 return Err(Error::new(ErrorKind::Unavailable, "JOIN_FAILED", message));
             }

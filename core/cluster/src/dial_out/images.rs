@@ -68,7 +68,7 @@ impl Images {
         *next = env::now() + INTERVAL;
         let (image, description) = taken?;
         if !suits(&image) {
-            return Err(not_ready("a backup or another transfer still uses an older image"));
+            return Err(not_ready("a backup or another transfer still uses an older snapshot"));
         }
         let response = PinImageResponse { image: random_u64()?, description: Some(description) };
         *self.current.lock() = Some(Pinned { image, response: response.clone(), used: env::now() });
@@ -87,7 +87,7 @@ impl Images {
                 return Err(Error::new(
                     ErrorKind::Unavailable,
                     "SNAPSHOT_REPLACED",
-                    "the member has released this image",
+                    "the member has released this snapshot",
                 ));
             }
         };

@@ -57,7 +57,7 @@ impl Source {
             match method {
                 Method::Follow => self.follow(peer, codec::decode(body, "a poll")?).await,
                 Method::PinImage => {
-                    let PinImageRequest { min_index } = codec::decode(body, "an image request")?;
+                    let PinImageRequest { min_index } = codec::decode(body, "a snapshot request")?;
                     self.catch_up_with(min_index).await?;
                     Ok(codec::encode(&self.images.pin(min_index).await?))
                 }
@@ -68,6 +68,9 @@ impl Source {
         let answer =
             answer.unwrap_or_else(|| Err(Error::closed())).map_err(|e| match e.code() {
                 "CORRUPTION_HISTORY" | "NO_LEADER" | "SNAPSHOT_REPLACED" => e,
+                // The advice in these messages is for this member's application.
+                "NOT_A_MEMBER" => self.unavailable("it is no longer in the cluster"),
+                "CLOSED" => self.unavailable("it is closing"),
                 _ => self.unavailable(e.message()),
             })?;
         // The answer may contain a feature version that was raised meanwhile.
@@ -87,7 +90,7 @@ impl Source {
         self.replica.check_halted_before(u64::MAX)?;
         let database = self.replica.consensus.database();
         match database.health().get().is_paused() || database.applied_index() == 0 {
-            true => Err(not_ready("it does not apply entries now")),
+            true => Err(not_ready("it is not applying the log at the moment")),
             false => Ok(()),
         }
     }

@@ -55,7 +55,7 @@ impl BackupWriter {
         if confirmed.await.unwrap_or(Ok(false))? {
             return self.check_sound();
         }
-        let message = "this node does not lead any more, or has not applied what is committed";
+        let message = "this node is no longer the leader, or has not applied all committed entries";
         Err(Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message))
     }
 

@@ -167,7 +167,7 @@ impl BackupService {
         let before =
             std::mem::replace(&mut self.progress.lock().errors[work as usize], text.clone());
         if let Some(text) = text.filter(|text| Some(text) != before.as_ref()) {
-            tracing::warn!(error = text, "the backups need attention");
+            tracing::warn!(error = text, "automatic backups have a problem");
             self.events
                 .send(Event::new(EventKind::BackupFailed, text).about(self.replica.node_id()));
         }
@@ -178,7 +178,7 @@ impl BackupService {
         self.closing.close();
         self.tasks.close();
         if env::timeout(FLUSH_TIMEOUT, self.tasks.wait()).await.is_err() {
-            tracing::warn!("the node closes before its backup is complete");
+            tracing::warn!("the node is closing before its backup is complete");
         }
         self.cancel.close();
         self.tasks.wait().await;

@@ -58,7 +58,7 @@ impl EngineSwitch {
                 self.peers.mixed_engines.notified().await;
             }
             if let Err(error) = Box::pin(self.switch()).await {
-                tracing::debug!(%error, "the active engine was not changed");
+                tracing::debug!(%error, "cannot switch the active engine");
             }
             env::sleep(POLL_INTERVAL).await;
         }
@@ -79,7 +79,7 @@ impl EngineSwitch {
             }
             if !is_equal {
                 tracing::warn!(
-                    "the comparison of the replicas did not end before the engine switch"
+                    "the replica comparison did not finish before the SQLite engine switch"
                 );
             }
             Some(held)

@@ -58,7 +58,7 @@ impl Loader {
             && let Some(quota) = self.consensus.database().usage().quota
             && number > quota / LOAD_CHUNK as u64
         {
-            return Err(no_space("the file is larger than max_database_bytes"));
+            return Err(no_space("the file is larger than max_database_bytes: raise the limit"));
         }
         check(self.replica.node_id(), self.consensus.database().free_bytes(), step.disk_bytes())?;
         let _admission = match step.act {

@@ -59,7 +59,7 @@ impl Observed {
         if self.leader != now.leader {
             events.push(match &now.leader {
                 Some((id, term)) => {
-                    let message = format!("{id} leads, in term {term}");
+                    let message = format!("{id} is the leader in term {term}");
                     Event::new(EventKind::LeaderChanged, message).about(id).in_term(*term)
                 }
                 None => Event::new(EventKind::LeaderChanged, "the cluster has lost its leader"),
@@ -67,12 +67,12 @@ impl Observed {
         }
         self.diff_members(now, &mut events);
         for id in now.unreachable.difference(&self.unreachable) {
-            let message = format!("{id} does not answer this node");
+            let message = format!("{id} is unreachable from this node");
             events.push(Event::new(EventKind::PeerUnreachable, message).about(id));
         }
         let is_member = |id: &&String| now.members.iter().any(|(member, ..)| member == *id);
         for id in self.unreachable.difference(&now.unreachable).filter(is_member) {
-            let message = format!("{id} answers this node again");
+            let message = format!("{id} is reachable again");
             events.push(Event::new(EventKind::PeerReachable, message).about(id));
         }
         match (&self.halted, &now.halted) {
@@ -95,7 +95,7 @@ impl Observed {
         }
         let alarms = [
             (&self.damage, &now.damage, "this replica is no longer quarantined"),
-            (&self.space_warning, &now.space_warning, "this node has enough space again"),
+            (&self.space_warning, &now.space_warning, "this node has enough disk space again"),
         ];
         for alarm in alarms {
             match alarm {

@@ -21,9 +21,9 @@ const BACKLOG_WAIT: Duration = Duration::from_secs(3);
 /// A donor that has sent nothing for this long must answer a ping.
 const DONOR_TIMEOUT: Duration = Duration::from_secs(5);
 
-const NO_DONOR: &str = "no majority of the voters is sound and reachable, so nothing is \
-    overwritten. Start any missing voters, or restore a backup. retry_apply() lifts the quarantine \
-    so that data can be saved";
+const NO_DONOR: &str = "no majority of the voters is healthy and reachable, so nothing is overwritten. Start any \
+     missing voters, or restore a backup. retry_apply() lifts the quarantine so that data can be \
+     saved";
 
 fn needs_pages(condition: &Condition) -> bool {
     condition.damage.is_some() || condition.skips_backlog
@@ -46,7 +46,7 @@ impl ReplicaCheck {
         while condition.wait_for(needs_pages).await.is_ok() {
             if health.check_sound().is_ok() {
                 if let Err(reason) = self.take_pages(0, BACKLOG_WAIT).await {
-                    tracing::info!("applying the backlog instead of taking pages: {reason}");
+                    tracing::info!("applying the backlog instead of fetching pages: {reason}");
                     health.update(|condition| condition.skips_backlog = false);
                 }
                 continue;
@@ -82,12 +82,12 @@ impl ReplicaCheck {
         let applied = database.applied_index();
         survey.retain(|(m, pong)| donors.contains(&m.node_id) && pong.applied_index >= applied);
         if survey.is_empty() {
-            return Err(format!("no sound member has applied log index {applied} yet"));
+            return Err(format!("no healthy member has applied log index {applied} yet"));
         }
         let (donor, pong) = &survey[attempt % survey.len()];
         let taken =
             self.consensus.take_pages(donor, pong.applied_index, wait, self.abandoned(donor));
-        taken.await.map_err(|e| format!("taking pages from {} failed: {e}", donor.node_id))
+        taken.await.map_err(|e| format!("fetching pages from {} failed: {e}", donor.node_id))
     }
 
     /// The IDs of the members whose database may replace this one.
@@ -123,7 +123,7 @@ impl ReplicaCheck {
                 break "the pages are no longer needed";
             }
             if progress() == before && !self.peers.is_reachable(donor).await {
-                break "it does not answer";
+                break "it does not respond";
             }
         };
         Error::new(ErrorKind::Unavailable, "SNAPSHOT_NOT_READY", reason)

@@ -121,7 +121,7 @@ impl Shipper {
             let is_recent = self.has_base && env::since(self.last_led) < TIP_LIFETIME;
             let flushed = self.leader.flush(self.tip.filter(|_| is_recent));
             if let Err(error) = backups.cancel.unless(flushed).await {
-                tracing::warn!(%error, "the closing node did not upload its last writes");
+                tracing::warn!(%error, "the node closed before it could back up its last writes");
             }
         }
     }
@@ -210,7 +210,9 @@ impl Shipper {
     fn start_over(&mut self, problem: Error) {
         (self.tip, self.base, self.has_base) = (None, None, false);
         self.leader.backups.reaches(0);
-        self.leader.backups.report(Work::Base, Some(problem.context("a new full backup follows")));
+        self.leader
+            .backups
+            .report(Work::Base, Some(problem.context("a new full backup will be made")));
     }
 
     /// Finds the oldest write that the store lacks, for the metrics.
@@ -316,7 +318,7 @@ impl Shipper {
             if entries.is_empty() {
                 tracing::warn!(
                     first = from.index + 1,
-                    "the log was purged before it was backed up: a full backup follows"
+                    "the log was purged before it was backed up: a full backup will be made"
                 );
                 (self.tip, self.base, self.has_base) = (None, None, false);
                 break;

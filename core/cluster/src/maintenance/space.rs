@@ -48,11 +48,18 @@ impl ApplyRecovery {
         };
         let delay = match voided {
             Ok(at) => {
-                tracing::warn!(index, at, "a write that fits on no disk was voided");
+                tracing::warn!(
+                    index,
+                    at,
+                    "voided a write that no member has enough disk space for"
+                );
                 Duration::MAX
             }
             Err(reason) => {
-                tracing::warn!(index, "a write that fits on no disk cannot be voided: {reason}");
+                tracing::warn!(
+                    index,
+                    "cannot void a write that no member has enough disk space for: {reason}"
+                );
                 earlier.map_or(DEBOUNCE, |earlier| MAX_VOID_DELAY.min(earlier.delay * 2))
             }
         };

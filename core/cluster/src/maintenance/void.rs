@@ -84,16 +84,14 @@ impl ApplyRecovery {
             return Ok(barrier);
         }
         if index == 0 || index > barrier {
-            return Err(refused(format!(
-                "the log holds no committed entry with the index {index}"
-            )));
+            return Err(refused(format!("there is no committed entry at log index {index}")));
         }
         if database.applied_index() >= index {
             let me = self.replica.node_id();
             return Err(refused(format!(
-                "{me}, which leads, has applied the entry at log index {index}: there is nothing \
-                 to void. A member that cannot apply it should be removed and join again with an \
-                 empty directory, or retry_apply()"
+                "the leader, {me}, has applied the entry at log index {index}: there is nothing \
+                 to void. On a member that cannot apply it, call retry_apply(), or remove the \
+                 member and let it join again with an empty directory"
             )));
         }
         if self.consensus.control.commands_at(index)?.unwrap_or(0) == 0 {
@@ -114,17 +112,18 @@ impl ApplyRecovery {
         let members = self.member_progress().await;
         if let Some(ahead) = members.iter().find(|m| m.applied_index >= index) {
             return Err(refused(format!(
-                "{} has applied the entry at log index {index} and would differ from all others. Let \
-                 it lead (transfer_leadership), and let the members that cannot apply the entry join \
-                 again with empty directories; or set force, and {} will discard the write by a repair",
+                "{} has applied the entry at log index {index} and would differ from all others. \
+                 Make it the leader (transfer_leadership), and let the members that cannot apply \
+                 the entry join again with empty directories; or set force, and {} will repair \
+                 itself and discard the write",
                 ahead.node_id, ahead.node_id
             )));
         }
         let halted_here = self.consensus.database().halted().is_some_and(|h| h.index == index);
         if !halted_here && members.iter().all(|m| m.halted_index != index) {
             return Err(refused(format!(
-                "no member that answers has halted before the entry at log index {index}: it may just \
-                 be applied. See status().halted"
+                "no reachable member has halted before the entry at log index {index}: it may \
+                 still be running. See status().halted"
             )));
         }
         Ok(())
@@ -188,7 +187,7 @@ impl ApplyRecovery {
         if let Some(to) = able
             && let Err(e) = self.consensus.leadership.transfer_leadership(&to.node_id).await
         {
-            tracing::debug!(error = %e, "a leader that has halted did not hand over");
+            tracing::debug!(error = %e, "the halted leader could not transfer leadership");
         }
     }
 
@@ -217,7 +216,7 @@ impl ApplyRecovery {
     /// The reason why it was not voided.
     pub(super) async fn void_running(&self, index: u64) -> Result<u64, String> {
         let others = self.check_voidable(index).await?;
-        let hold = self.consensus.control.hold(index).ok_or("this node does not lead any more")?;
+        let hold = self.consensus.control.hold(index).ok_or("this node is no longer the leader")?;
         if !self.consensus.database().hold(hold) {
             return Err(format!("{} may have applied it", self.replica.node_id()));
         }
@@ -228,7 +227,9 @@ impl ApplyRecovery {
         let voids = held && self.consensus.control.is_unanswered(index);
         let decided = self.consensus.control.decide(hold, voids).await;
         match voids {
-            true => decided.ok_or_else(|| "the decision is not applied yet".to_owned()),
+            true => decided.ok_or_else(|| {
+                "the entry that voids the command has not been applied yet".to_owned()
+            }),
             false => Err("a member may have applied it".to_owned()),
         }
     }
@@ -246,7 +247,7 @@ impl ApplyRecovery {
             let pong = self.peers.ping_member(&member).await;
             match pong {
                 None if self.consensus.control.is_behind(&member.node_id, index) => {}
-                None => return Err(format!("{} does not answer", member.node_id)),
+                None => return Err(format!("{} does not respond", member.node_id)),
                 Some(pong) if pong.applied_index >= index => {
                     return Err(format!("{} has applied it", member.node_id));
                 }
@@ -265,11 +266,11 @@ impl ApplyRecovery {
             .client
             .call(&address, id, Lane::Control, method, body, REQUEST_TIMEOUT)
             .await;
-        let answer = answer.ok().and_then(|body| codec::decode(body, "the answer to a hold").ok());
+        let answer = answer.ok().and_then(|body| codec::decode(body, "a hold response").ok());
         answer.is_some_and(|answer: proto::HoldResponse| answer.held)
     }
 }
 
 fn refused(reason: String) -> Error {
-    Error::config("CONFIG_VOID", format!("the command is not voided: {reason}"))
+    Error::config("CONFIG_VOID", format!("the command was not voided: {reason}"))
 }

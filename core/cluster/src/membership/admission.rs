@@ -171,7 +171,7 @@ impl MembershipService {
             ErrorKind::Unavailable,
             "PEER_UNREACHABLE",
             format!(
-                "the leader, {:?}, does not reach {:?} at {}: check its advertise address and any \
+                "the leader, {:?}, cannot reach {:?} at {}: check its advertise address and any \
                  firewall",
                 self.replica.node_id(),
                 request.node_id,
@@ -188,8 +188,8 @@ impl MembershipService {
                     ErrorKind::Corruption,
                     "CORRUPTION_HISTORY",
                     format!(
-                        "{:?} has applied entry {} of term {}, which the cluster does not have: its data \
-                         differs. Remove its directory and let it join again, empty",
+                        "{:?} has applied entry {} of term {}, which the cluster does not have: \
+                         its data differs. Remove its directory and let it join again",
                         request.node_id, end.index, end.term
                     ),
                 ))
@@ -235,7 +235,10 @@ fn updated(member: &MemberEntry, request: &proto::JoinRequest) -> Result<MemberI
         return Err(Error::new(
             ErrorKind::Conflict,
             "MEMBER_REPLACED",
-            format!("the name {:?} belongs to a member with another directory now", member.node_id),
+            format!(
+                "node_id {:?} now belongs to a member with a different data directory",
+                member.node_id
+            ),
         ));
     }
     let role = role(request);

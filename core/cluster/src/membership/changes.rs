@@ -217,8 +217,8 @@ fn unreachable_learner(node_id: &str) -> Error {
     Error::config(
         "CONFIG_QUORUM",
         format!(
-            "{node_id:?} does not answer now, and as a voter it would count towards the majority that every \
-             write needs: start it first"
+            "{node_id:?} is unreachable, and as a voter it would count towards the majority that \
+             every write needs: start it first"
         ),
     )
 }

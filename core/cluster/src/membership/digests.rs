@@ -130,7 +130,11 @@ impl Peers {
         if is_forgotten && database.applied_index() < index {
             database.health().update(|condition| condition.skips_backlog = true);
         } else if self.defines_results(index).await {
-            tracing::info!(index, "no voter has the active engine: applying unchecked");
+            tracing::info!(
+                index,
+                "no voter runs the active SQLite engine: applying entries without verifying their \
+                 results"
+            );
             database.allow_unchecked(committed);
             return true;
         }

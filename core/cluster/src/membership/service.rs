@@ -67,9 +67,10 @@ impl MembershipService {
         Err(Error::config(
             "CONFIG_QUORUM",
             format!(
-                "without {node_id:?} {} voters are left, and {} of them ({}) do not answer: no \
-                 majority could acknowledge a write. Start those first, or remove them first if they \
-                 are permanently lost; force overrides this check, and writes then wait for a majority",
+                "without {node_id:?}, {} voters would remain, and {} of them ({}) are \
+                 unreachable, so no majority could acknowledge a write. Start them first, or \
+                 remove them if they are permanently lost; force overrides this check, and writes \
+                 then wait for a majority",
                 left.len(),
                 silent.len(),
                 silent.join(", ")
@@ -98,7 +99,8 @@ pub(crate) fn belongs_to(member: &MemberEntry) -> Error {
     Error::config(
         "CONFIG_NODE_ID",
         format!(
-            "node_id {:?} belongs to the node at {}, which is running; give every node another node_id",
+            "node_id {:?} belongs to the node at {}, which is running; give each node its own \
+             node_id",
             member.node_id, member.info.address
         ),
     )

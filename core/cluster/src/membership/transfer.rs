@@ -36,7 +36,7 @@ impl MembershipService {
             let now = self.consensus.leadership.term();
             let reason = match self.consensus.leadership.leader() {
                 Some(leader) if leader == node_id => return Ok(()),
-                Some(leader) if now > term => format!("{leader} leads now"),
+                Some(leader) if now > term => format!("{leader} became the leader"),
                 _ if env::now() >= deadline => "no leader was elected in time".to_owned(),
                 _ => {
                     watch.changed(deadline.min(env::now() + POLL_INTERVAL)).await;
@@ -47,7 +47,7 @@ impl MembershipService {
             return Err(Error::new(
                 ErrorKind::Unavailable,
                 "TRANSFER_FAILED",
-                format!("{node_id} was asked to lead and did not take over: {reason}"),
+                format!("the leadership transfer to {node_id} failed: {reason}"),
             ));
         }
     }
@@ -64,7 +64,7 @@ impl MembershipService {
             return Err(refused(node_id, "it is a learner: promote it first"));
         }
         if !self.peers.is_reachable(member).await {
-            return Err(refused(node_id, "it does not answer: start it, or name another voter"));
+            return Err(refused(node_id, "it is unreachable: start it, or choose another voter"));
         }
         self.consensus.leadership.transfer_leadership(node_id).await?;
         Ok(term)
@@ -72,5 +72,5 @@ impl MembershipService {
 }
 
 fn refused(node_id: &str, reason: &str) -> Error {
-    Error::config("CONFIG_TRANSFER", format!("{node_id:?} cannot lead now: {reason}"))
+    Error::config("CONFIG_TRANSFER", format!("{node_id:?} cannot become the leader now: {reason}"))
 }

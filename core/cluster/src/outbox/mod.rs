@@ -126,7 +126,7 @@ impl Outbox {
         let this = self.clone();
         self.with_store(move |store| {
             store.dismiss(id)?;
-            this.changed(format!("write {id} of the outbox was dismissed"));
+            this.changed(format!("outbox write {id} was dismissed"));
             Ok(())
         })
         .await

@@ -84,10 +84,10 @@ impl Outbox {
             store.settle(&group)?;
             let rejected = group.iter().filter(|record| record.error.is_some()).count();
             if rejected > 0 {
-                tracing::warn!(rejected, "the cluster rejected writes of the outbox");
+                tracing::warn!(rejected, "the cluster rejected writes from the outbox");
             }
             let applied = group.len() - rejected;
-            this.changed(format!("writes of the outbox: {applied} applied, {rejected} rejected"));
+            this.changed(format!("outbox writes: {applied} applied, {rejected} rejected"));
             this.settled.send_replace(group.last().map_or(0, OutboxRecord::id));
             Ok(true)
         })

@@ -45,7 +45,7 @@ pub(crate) fn deadline_exceeded() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT_MAYBE_APPLIED",
-        "the deadline passed before a majority had answered; a write may still be applied",
+        "timed out waiting for a majority of the voters; a write may still be applied",
     )
     .with_effect(Effect::Unknown)
 }

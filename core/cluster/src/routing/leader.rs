@@ -258,7 +258,7 @@ impl Router {
         Fut: Future<Output = Result<M>>,
     {
         let request = Request::new(method, body);
-        let decode = |body| codec::decode(body, "the answer of a leader");
+        let decode = |body| codec::decode(body, "the leader's response");
         self.on_leader(false, deadline, request, local, decode).await
     }
 
@@ -368,7 +368,7 @@ fn classify<T>(result: Result<T>) -> Attempt<T> {
 }
 
 pub(super) fn no_answer(node: &str) -> Error {
-    Error::new(ErrorKind::Timeout, "TIMEOUT", format!("node {node} did not answer in time"))
+    Error::new(ErrorKind::Timeout, "TIMEOUT", format!("node {node} did not respond in time"))
 }
 
 pub(super) fn maybe_applied(reason: &str) -> Error {
@@ -379,7 +379,7 @@ pub(super) fn maybe_applied(reason: &str) -> Error {
         } else {
             "TIMEOUT_MAYBE_APPLIED"
         },
-        format!("the deadline passed, and the write may still be applied: {reason}"),
+        format!("the call timed out, and the write may still be applied: {reason}"),
     )
     .with_effect(Effect::Unknown)
 }

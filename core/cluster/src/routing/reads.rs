@@ -277,8 +277,8 @@ impl Reads {
                     return Err(Error::new(
                         ErrorKind::Timeout,
                         "TIMEOUT",
-                        "the leader could not confirm before the deadline that it still leads; it \
-                         may have lost its majority",
+                        "the leader could not confirm its leadership in time; it may have lost \
+                         its majority",
                     ));
                 }
             }
@@ -364,7 +364,7 @@ impl Reads {
             return Err(Error::new(
                 ErrorKind::Unavailable,
                 "NOT_LEADER",
-                "this node does not lead the cluster",
+                "this node is not the leader",
             )
             .with_leader(self.consensus.leadership.leader()));
         }
@@ -395,7 +395,7 @@ pub(super) fn read_error(e: Error) -> Error {
         (Effect::Unknown, ErrorKind::Timeout) => Error::new(
             ErrorKind::Timeout,
             "TIMEOUT",
-            "the leader did not answer the read before the deadline",
+            "timed out waiting for the leader to answer the read",
         ),
         (Effect::Unknown, _) => {
             let cause = std::error::Error::source(&e).and_then(|e| e.downcast_ref::<Error>());
@@ -408,6 +408,6 @@ fn read_too_long() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT",
-        "the read did not finish before its deadline: read less data, or increase the timeout",
+        "the read timed out: read less data, or increase the timeout",
     )
 }

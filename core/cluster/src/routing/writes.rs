@@ -330,8 +330,9 @@ pub fn check_size(bytes: usize, statements: usize) -> Result<()> {
             ErrorKind::Busy,
             "BUSY_COMMAND_TOO_LARGE",
             format!(
-                "one write may have {MAX_COMMAND_BYTES} bytes in {MAX_STATEMENTS} statements, this \
-                 one has {bytes} in {statements}; split it into several"
+                "a write is limited to {MAX_COMMAND_BYTES} bytes and {MAX_STATEMENTS} statements, \
+                 but this one has {bytes} bytes and {statements} statements; split it into \
+                 several"
             ),
         )
         .with_retryable(false));

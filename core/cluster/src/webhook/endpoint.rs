@@ -131,7 +131,7 @@ fn tls(
             tls.with_client_auth_cert(certificates("webhook_cert", cert)?, key)
                 .map_err(|e| unusable("webhook_key", file, e))?
         }
-        _ => return Err("give both webhook_cert and webhook_key, or neither".into()),
+        _ => return Err("set both webhook_cert and webhook_key, or neither".into()),
     })
 }
 
@@ -159,7 +159,7 @@ fn certificates(option: &str, file: &Path) -> Result<Vec<CertificateDer<'static>
         .and_then(Iterator::collect)
         .map_err(|e| unusable(option, file, e))?;
     if all.is_empty() {
-        return Err(unusable(option, file, "it holds no certificate in PEM form"));
+        return Err(unusable(option, file, "it contains no certificate in PEM format"));
     }
     Ok(all)
 }

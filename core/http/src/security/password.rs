@@ -72,7 +72,7 @@ impl Password {
         }
         let hashing = Box::pin(tokio::time::timeout(VERIFY_TIMEOUT, self.hash(attempt, lock)));
         hashing.await.ok().flatten().ok_or_else(|| {
-            ApiError::unavailable("HTTP_OVERLOADED", "too many passwords await verification")
+            ApiError::unavailable("HTTP_OVERLOADED", "too many password checks are in progress")
         })
     }
 

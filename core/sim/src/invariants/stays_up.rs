@@ -39,12 +39,10 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
 /// Whether the node with `status` can keep running without a restart.
 pub fn is_usable(machine: usize, status: &Status) -> bool {
     let reason = status.not_serving.as_deref().unwrap_or_default();
-    // A dial-out replica cannot be removed, but it may quote a member that was.
-    let is_member = world().all().any(|member| member == machine);
     let is_allowed = if status.state == "stopped" {
         // A full disk is no reason to stop.
         world().machine(machine).running.as_ref().is_some_and(|running| running.watch.is_broken())
-    } else if is_member && reason.contains("was removed") {
+    } else if reason.contains("was removed") {
         let machine = world().machine(machine);
         machine.may_be_removed || machine.has_replaced_disk
     } else {

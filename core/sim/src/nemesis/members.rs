@@ -47,7 +47,7 @@ pub fn admin_call<F: Future<Output = quorumlite::Result<()>> + Send + 'static>(
             world().count("changes-of-members");
         }
         Some(Err(error)) => note!("{} cannot {what}: {}", name(machine), error.code()),
-        None => note!("{} does not answer", name(machine)),
+        None => note!("{} does not respond", name(machine)),
     }
 }
 

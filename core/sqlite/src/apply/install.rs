@@ -102,7 +102,7 @@ impl Writer {
                 ErrorKind::Conflict,
                 "IMAGE_TOO_OLD",
                 format!(
-                    "the image ends at index {}, the database is at {} already",
+                    "the snapshot ends at index {}, but the database is already at {}",
                     incoming.index(),
                     self.applied.index()
                 ),

@@ -65,9 +65,9 @@ impl Locked {
         Error::new(
             ErrorKind::Conflict,
             "CONFLICT",
-            "the transaction saw data that is not current: its node lost the write lock while it was \
-             unreachable, or the transaction before it failed to commit. Nothing of it was applied: \
-             run the transaction again",
+            "the transaction saw stale data: its node lost the write lock while it was \
+             unreachable, or the transaction before it failed to commit. Nothing was applied: run \
+             the transaction again",
         )
     }
 

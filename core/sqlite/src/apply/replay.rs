@@ -177,7 +177,7 @@ fn conflict(number: usize, step: &Step, difference: &str) -> Error {
         "CONFLICT",
         format!(
             "a concurrent write conflicts: statement {number} of the transaction{of} would now \
-             {difference}. Nothing of it was applied: run the transaction again"
+             {difference}. Nothing was applied: run the transaction again"
         ),
     )
 }

@@ -94,21 +94,21 @@ impl Observed {
         let now = match (now, self.error) {
             (Err(error), Some(seen)) if digest_error(error) == seen => return None,
             (Err(error), _) if RecordedCalls::is_missing_call(error) => {
-                return Some("call a user-defined function with other values");
+                return Some("call a user-defined function with different arguments");
             }
-            (Err(_), Some(_)) => return Some("fail for another reason"),
+            (Err(_), Some(_)) => return Some("fail with a different error"),
             (Err(_), None) => return Some("fail"),
-            (Ok(_), Some(_)) => return Some("succeed, though it had failed"),
+            (Ok(_), Some(_)) => return Some("succeed instead of failing"),
             (Ok(now), None) => now,
         };
         if self.rows.is_some_and(|rows| rows != digest(statement, &now.rows)) {
-            return Some("give other rows");
+            return Some("return different rows");
         }
         if self.rows_affected.is_some_and(|rows| rows != now.rows_affected) {
-            return Some("change another number of rows");
+            return Some("change a different number of rows");
         }
         if self.last_insert_rowid.is_some_and(|rowid| rowid != now.last_insert_rowid) {
-            return Some("insert at another rowid");
+            return Some("insert at a different rowid");
         }
         None
     }

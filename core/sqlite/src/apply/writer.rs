@@ -575,8 +575,8 @@ fn applied_before(index: u64, at: u64) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_VOIDED",
         format!(
-            "entry {at} of the log voids the command at index {index}, which this node has applied: its \
-             data differs from that of the others"
+            "log entry {at} voids the command at index {index}, which this node has applied: its \
+             data differs from the other members' data"
         ),
     )
 }

@@ -51,7 +51,7 @@ fn bind_positional(
     expected: usize,
 ) -> Result<(), BindError> {
     let wrong_number = |expected: usize| {
-        format!("the statement takes {expected} parameters, {} were given", values.len())
+        format!("the statement takes {expected} parameters, but {} were given", values.len())
     };
     // SQLite looks up a name by linear search.
     const MAX_LINEAR_SEARCH: usize = 16;
@@ -72,7 +72,7 @@ fn bind_positional(
     // SQLite treats `$1` as a name, but users of other databases mean a position.
     let positions = names.iter().map(|name| position(*name)).collect::<Option<Vec<usize>>>();
     let Some(positions) = positions else {
-        let error = format!("the statement names its parameters (:{name}): give them by name");
+        let error = format!("the statement has named parameters (:{name}): pass them by name");
         return Err(error.into());
     };
     let last = positions.iter().copied().max().unwrap_or(0);
@@ -102,7 +102,7 @@ fn bind_named(
         let Some(name) = bare(full) else {
             return Err(format!(
                 "parameter {} of the statement has no name (?), but parameters were given by \
-                 name: give a list, or write :name",
+                 name: pass a list, or write :name",
                 i + 1
             )
             .into());

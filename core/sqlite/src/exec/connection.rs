@@ -311,7 +311,7 @@ pub(crate) fn prepare_to_check(conn: &Connection) -> Result<()> {
     // SAFETY: the handle is that of the connection just opened; NULL means all modules.
     let rc = unsafe { ffi::sqlite3_drop_modules(conn.handle(), ptr::null_mut()) };
     if rc != ffi::SQLITE_OK {
-        return Err(sqlite_io_error("cannot open the image", rc));
+        return Err(sqlite_io_error("cannot open the snapshot", rc));
     }
     // Leave the database and its WAL unchanged.
     conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)

@@ -55,7 +55,7 @@ pub(crate) fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
                 ErrorKind::Sql,
                 "SQLITE_FULL",
                 "the table has used up its AUTOINCREMENT rowids: lower its entry in \
-                     sqlite_sequence, or give the rowid",
+                 sqlite_sequence, or set the rowid explicitly",
             )
             .with_sqlite_code(ffi::SQLITE_FULL),
         ),

@@ -241,7 +241,8 @@ fn not_compiled() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT",
-        "the deadline passed before the write was proposed, while waiting for compilation: it has no effect",
+        "the write timed out while waiting to be compiled, before it was proposed: it has no \
+         effect",
     )
 }
 

@@ -47,7 +47,7 @@ fn check_text(sql: &str, keyword: &str, role: Role) -> Result<(), Error> {
         return Err(Error::new(
             ErrorKind::Sql,
             "SQL_EMPTY",
-            "the text holds no SQL statement, only blanks or comments",
+            "the text contains no SQL statement, only whitespace or comments",
         ));
     }
     if keyword.eq_ignore_ascii_case("VACUUM") {

@@ -281,7 +281,7 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
         ffi::SQLITE_REINDEX | ffi::SQLITE_ANALYZE => Ok(()),
         _ => Err(Denial(
             "FORBIDDEN_STATEMENT",
-            "the statement does something that this version does not know how to replicate".into(),
+            "this version of Quorumlite cannot replicate the statement".into(),
         )),
     }
 }

@@ -78,22 +78,22 @@ pub(crate) fn allowed(role: Role, stage: Stage, name: &str, has_value: bool) -> 
 const FIXED_PRAGMAS: &[(&[&str], &str)] = &[
     (
         &["foreign_keys"],
-        "foreign keys are always on unless the database says otherwise, on every node: leave the \
-         statement out. PRAGMA defer_foreign_keys = ON as the first statement of a batch moves \
-         their check to its end; PRAGMA quorumlite_foreign_keys = OFF switches them off for all",
+        "foreign keys are on by default, on every node. To check them at the end of a batch, \
+         start it with PRAGMA defer_foreign_keys = ON. To turn them off for the whole cluster, \
+         run PRAGMA quorumlite_foreign_keys = OFF",
     ),
     (
         &["journal_mode", "synchronous", "locking_mode", "fullfsync", "checkpoint_fullfsync"],
-        "always on: write-ahead logging, and a write is acknowledged when a majority has it on \
+        "write-ahead logging is always on, and a write is acknowledged when a majority has it on \
          disk. Leave the statement out",
     ),
     (
         &["wal_autocheckpoint", "wal_checkpoint", "journal_size_limit"],
-        "always on: the node checkpoints automatically. Leave the statement out",
+        "automatic checkpoints are always on. Leave the statement out",
     ),
     (
         &["page_size", "encoding"],
-        "the layout of the file is the same on every node, and set when the database is made. \
+        "the file layout is the same on every node, and is set when the database is created. \
          Leave the statement out",
     ),
     (
@@ -121,16 +121,13 @@ const FIXED_PRAGMAS: &[(&[&str], &str)] = &[
     ),
     (
         &["recursive_triggers", "case_sensitive_like", "legacy_alter_table", "dqs_dml", "dqs_ddl"],
-        "it is a setting of one connection: run it in a session",
+        "it is a per-connection setting: run it in a session",
     ),
     (
         &["trusted_schema"],
         "SQL semantics are fixed and the same on every node. Leave the statement out",
     ),
-    (
-        &["writable_schema"],
-        "the schema changes by CREATE, ALTER and DROP only, which every node checks",
-    ),
+    (&["writable_schema"], "use CREATE, ALTER or DROP to change the schema"),
 ];
 
 /// The refusal of the pragma `name`.

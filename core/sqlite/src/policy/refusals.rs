@@ -85,8 +85,8 @@ pub(crate) fn attach() -> Error {
 pub(crate) fn attach_denial() -> Denial {
     Denial(
         "FORBIDDEN_ATTACH",
-        "ATTACH and DETACH would bring in files that are not replicated: open a second node for a \
-         second database"
+        "ATTACH and DETACH are not supported, because attached files would not be replicated: \
+         open a second node for a second database"
             .into(),
     )
 }
@@ -105,7 +105,8 @@ pub(crate) fn internal_table_denial() -> Denial {
     Denial(
         "FORBIDDEN_INTERNAL_TABLE",
         format!(
-            "names that begin with {INTERNAL_PREFIX} belong to the replicated state machine: choose another name"
+            "names that begin with {INTERNAL_PREFIX} are reserved for Quorumlite: choose another \
+             name"
         ),
     )
 }

@@ -62,8 +62,8 @@ impl Admission {
         };
         let limit = self.queue(kind).limit;
         let message = format!(
-            "this node is at its limit of {limit} {what} at once, and the deadline passed while \
-             waiting for one to end: {advice}"
+            "this node is at its limit of {limit} {what} at once, and the call timed out waiting \
+             for one to finish: {advice}"
         );
         Error::new(ErrorKind::Busy, code, message)
     }

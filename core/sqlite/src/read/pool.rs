@@ -298,7 +298,7 @@ pub(crate) fn timeout() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT",
-        "the read did not finish before its deadline: read less data, or increase the timeout",
+        "the read timed out: read less data, or increase the timeout",
     )
 }
 

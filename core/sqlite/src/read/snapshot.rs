@@ -575,8 +575,8 @@ fn timed_out() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT",
-        "a statement did not finish before its deadline, so the transaction was rolled back: do \
-         less work per statement, or increase the timeout",
+        "a statement timed out, so the transaction was rolled back: do less work per statement, \
+         or increase the timeout",
     )
 }
 

@@ -163,7 +163,7 @@ fn missing_result() -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "INTERNAL",
-        "the thread of the read ended without a result; please report this with the node's log",
+        "the stream's thread ended without a result; please report this with the node's log",
     )
     .with_retryable(false)
 }
@@ -184,7 +184,7 @@ fn interrupted() -> Error {
         "BUSY_READ_INTERRUPTED",
         "SQLite's write-ahead log grew too large while this stream held its snapshot, which was \
          released to let a checkpoint or a copy to another node complete; the rows so far are \
-         correct but incomplete: begin again, and read faster or in parts",
+         correct but incomplete: run the query again, and read faster or in parts",
     )
 }
 
@@ -194,8 +194,8 @@ fn idle(limit: Duration) -> Error {
         "BUSY_STREAM_IDLE",
         format!(
             "this stream was not read for {} seconds, so the snapshot that it held was released; \
-             the rows so far are correct but incomplete: begin again, read without long pauses, \
-             close streams that are not read to their end, or allow more with idle_timeout",
+             the rows so far are correct but incomplete: run the query again, read without long \
+             pauses, close unfinished streams, or raise idle_timeout",
             limit.as_secs_f64()
         ),
     )

@@ -269,8 +269,8 @@ impl Run<'_> {
         }
         let rows = rows.map_err(|failure| match failure {
             Failure::Statement(error) if error.code() == "SQLITE_FULL" => Failure::Statement(too_large(
-                "the temporary tables of a session are kept in memory, and may take 64 MiB: drop \
-                 some, or use an ordinary table",
+                "the temporary tables of a session are kept in memory, and are limited to 64 MiB: \
+                 drop some, or use an ordinary table",
             )),
             failure => failure,
         })?;

@@ -121,7 +121,7 @@ pub fn forbidden_in_write(what: &str) -> Error {
         ErrorKind::Forbidden,
         "FORBIDDEN_CALLBACK",
         format!(
-            "{what} is known to this connection only, and a write runs on every node: use it in a \
+            "{what} exists only on this connection, but a write runs on every node: use it in a \
              SELECT, and pass the result to the write as parameters"
         ),
     )

@@ -219,7 +219,7 @@ pub(crate) fn bad_image(reason: &str) -> Error {
     Error::new(
         ErrorKind::Corruption,
         "BAD_IMAGE",
-        format!("the page image of the database is damaged: {reason}; it has to be sent again"),
+        format!("the database snapshot is damaged: {reason}; it has to be sent again"),
     )
 }
 

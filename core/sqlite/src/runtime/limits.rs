@@ -125,7 +125,7 @@ pub(crate) fn quota_error(code: c_int) -> Option<Error> {
         return None;
     }
     let message = format!(
-        "the statement needs more temporary space than a node in memory allows ({} MiB per \
+        "the statement needs more temporary space than an in-memory node allows ({} MiB per \
          statement, {} MiB per process): use fewer rows or columns, add an index, or open a \
          directory so that temporary files go to disk",
         TEMP_BYTES_PER_STATEMENT >> 20,

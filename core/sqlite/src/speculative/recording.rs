@@ -127,9 +127,9 @@ fn not_in_tables(name: &str) -> Error {
         ErrorKind::Forbidden,
         "FORBIDDEN_CALLBACK",
         format!(
-            "the function {name}() is known to this connection only, and every node has to \
-             evaluate generated columns and CHECK constraints by itself: store its result in a \
-             plain column, or call it in a trigger or an index"
+            "the function {name}() exists only on this connection, but every node has to evaluate \
+             generated columns and CHECK constraints by itself: store its result in a plain \
+             column, or call it in a trigger or an index"
         ),
     )
 }

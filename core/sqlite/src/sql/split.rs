@@ -114,7 +114,7 @@ pub fn multiple_statements() -> Error {
     Error::new(
         ErrorKind::Sql,
         "SQL_MULTIPLE_STATEMENTS",
-        "the text holds more than one SQL statement: send them one at a time, or together with \
+        "the text contains more than one SQL statement: send them one at a time, or together with \
          execute_batch()",
     )
 }

@@ -292,7 +292,7 @@ fn committed(index: u64) -> Error {
     Error::config(
         "CONFIG_KEY_COMMITTED",
         format!(
-            "the transaction with this idempotency key has committed already, at log index \
+            "the transaction with this idempotency key has already committed, at log index \
              {index}: this attempt changed nothing"
         ),
     )

@@ -66,7 +66,7 @@ impl OutboxPosition {
                 _ => Ok(vec![ExecuteResult { index, ..ExecuteResult::default() }]),
             }
         } else if self.previous > last {
-            let message = "an earlier write of the outbox has no outcome yet";
+            let message = "an earlier write from the outbox has no outcome yet";
             Err(Error::new(ErrorKind::Conflict, "OUTBOX_ORDER", message))
         } else if is_empty {
             let message = "the leader refused the write, and it has no effect";

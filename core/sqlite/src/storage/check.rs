@@ -85,8 +85,8 @@ fn damaged(line: String) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_DATABASE",
         format!(
-            "the database file is damaged: {line}. Open the node, which takes sound pages from \
-             its cluster; without a sound majority, restore a backup"
+            "the database file is damaged: {line}. Open the node to repair it from its cluster; \
+             if there is no healthy majority, restore a backup"
         ),
     )
 }

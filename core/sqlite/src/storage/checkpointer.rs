@@ -125,6 +125,6 @@ pub(crate) fn sync(conn: &Connection, pointer: c_int) -> Result<()> {
     if rc == ffi::SQLITE_OK {
         Ok(())
     } else {
-        Err(sqlite_io_error("syncing the files of SQLite", rc))
+        Err(sqlite_io_error("syncing the database files", rc))
     }
 }

@@ -120,7 +120,7 @@ pub(crate) fn check_header(header: &[u8; HEADER], len: u64) -> Result<u32> {
     }
     let pages = u32::from_be_bytes([header[28], header[29], header[30], header[31]]);
     if u64::from(pages) * u64::from(page_size) != len {
-        return Err(bad_image("its size is not what its header says"));
+        return Err(bad_image("its size does not match its header"));
     }
     Ok(page_size)
 }

@@ -161,7 +161,7 @@ impl Database {
             && checkpointer.check_open().and_then(|()| self.shared.names.check()).is_ok()
             && let Err(error) = ballast::create(self.directory(), disk.ballast())
         {
-            tracing::info!(%error, "cannot create the ballast file");
+            tracing::info!(%error, "cannot create the file that reserves disk space");
             self.shared.space.usage.lock().ballast_failed = Cause::of(&error) == Cause::Other;
         }
         self.measure_disk();

@@ -322,8 +322,8 @@ fn temporary_files_use_the_database_directory() {
 fn pragma_errors_give_advice() {
     let engine = Engine::new();
     for (sql, write, read) in [
-        ("PRAGMA foreign_keys = ON", "always on", Some("always on")),
-        ("PRAGMA main.foreign_keys(off)", "always on", Some("always on")),
+        ("PRAGMA foreign_keys = ON", "on by default", Some("on by default")),
+        ("PRAGMA main.foreign_keys(off)", "on by default", Some("on by default")),
         ("PRAGMA journal_mode = WAL", "always on", Some("always on")),
         ("PRAGMA synchronous = NORMAL", "always on", Some("always on")),
         ("PRAGMA wal_checkpoint", "always on", Some("always on")),

@@ -46,20 +46,20 @@ fn parameters_must_match_the_statement() {
     let none = || Params::Named(vec![]);
     assert!(engine.try_run(("SELECT 1", none())).is_ok());
     let cases: Vec<(&str, Params, &str)> = vec![
-        ("SELECT ?, ?", params![1], "takes 2 parameters, 1 were given"),
-        ("SELECT ?", params![1, 2], "takes 1 parameters, 2 were given"),
-        ("SELECT 1", params![1], "takes 0 parameters, 1 were given"),
-        ("SELECT ?3", params![1], "takes 3 parameters, 1 were given"),
+        ("SELECT ?, ?", params![1], "takes 2 parameters, but 1 were given"),
+        ("SELECT ?", params![1, 2], "takes 1 parameters, but 2 were given"),
+        ("SELECT 1", params![1], "takes 0 parameters, but 1 were given"),
+        ("SELECT ?3", params![1], "takes 3 parameters, but 1 were given"),
         ("SELECT ?", none(), "has no name"),
         ("SELECT ?1", named_params! {"1": 1}, "has no name"),
-        ("SELECT :a", params![1], "give them by name"),
+        ("SELECT :a", params![1], "pass them by name"),
         ("SELECT :a", none(), "parameter a was not given"),
         ("SELECT :a", named_params! {"a": 1, "b": 2}, "parameter b was given"),
         ("SELECT :a", named_params! {"a": 1, "a": 2}, "given twice"),
         ("SELECT 1", named_params! {":a": 1}, "none of that name"),
-        ("SELECT $2", params![1], "takes 2 parameters, 1 were given"),
-        ("SELECT $99999999999999999999", params![1], "give them by name"),
-        ("SELECT $9223372036854775807", params![1], "parameters, 1 were given"),
+        ("SELECT $2", params![1], "takes 2 parameters, but 1 were given"),
+        ("SELECT $99999999999999999999", params![1], "pass them by name"),
+        ("SELECT $9223372036854775807", params![1], "parameters, but 1 were given"),
     ];
     for (sql, params, message) in cases {
         let error = engine.refused((sql, params));

@@ -44,7 +44,7 @@ fn content_cannot_expose_node_local_state() {
         ("g, content='g'", "hidden column"),
         ("a, con=g, content_row=g", "hidden column"),
         ("name, rootpage, content='sqlite_schema'", "is a page number"),
-        ("position, content='_quorumlite_meta'", "replicated state machine"),
+        ("position, content='_quorumlite_meta'", "reserved for Quorumlite"),
     ] {
         let error = refusal(&mut replica, &format!("CREATE VIRTUAL TABLE f USING fts5({options})"));
         assert!(error.contains("FORBIDDEN") && error.contains(what), "{options}: {error}");

@@ -347,12 +347,12 @@ fn a_result_mismatch_conflicts_on_every_replica() {
         (Observed::default(), None),
         (
             Observed { rows_affected: Some(2), ..Observed::default() },
-            Some("change another number of rows"),
+            Some("change a different number of rows"),
         ),
-        (Observed { rows: Some([0; 16]), ..Observed::default() }, Some("give other rows")),
+        (Observed { rows: Some([0; 16]), ..Observed::default() }, Some("return different rows")),
         (
             Observed { error: Some([0; 16]), ..Observed::default() },
-            Some("succeed, though it had failed"),
+            Some("succeed instead of failing"),
         ),
     ] {
         let (mut together, mut apart) = (Replica::new(), Replica::new());

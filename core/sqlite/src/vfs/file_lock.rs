@@ -125,8 +125,8 @@ fn in_use(path: &Path) -> Error {
     Error::config(
         "CONFIG_DATABASE_IN_USE",
         format!(
-            "another user of SQLite, in this process or another one, has the file {} open: close that \
-             connection first. While a node is open, its data is read through the node",
+            "another SQLite connection, in this process or another one, has the file {} open: \
+             close that connection first. While a node is open, read its data through the node",
             path.display()
         ),
     )

@@ -151,8 +151,8 @@ pub(crate) fn absolute(path: &Path) -> quorumlite_base::error::Result<PathBuf> {
         return Err(Error::config(
             "CONFIG_DIRECTORY",
             format!(
-                "the path of the database, {}, is longer than the {MAX_PATH_BYTES} bytes that SQLite \
-                 can use; name a data directory with a shorter one",
+                "the path of the database, {}, is longer than the {MAX_PATH_BYTES} bytes that \
+                 SQLite can use; choose a data directory with a shorter path",
                 absolute.display()
             ),
         ));

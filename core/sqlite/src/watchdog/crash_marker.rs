@@ -40,7 +40,7 @@ const HALF: u32 = 1;
 /// An entry with this many points is no longer applied.
 const HALT: u32 = 5;
 
-const CRASH_REASON: &str = "the process ended while it was applied";
+const CRASH_REASON: &str = "the process ended while it was being applied";
 
 impl MarkerContent {
     /// Computes the current suspect, given the applied index.
@@ -110,7 +110,13 @@ impl CrashMarker {
         };
         if suspect.crashes > 0 {
             let Suspect { first, last, crashes, .. } = suspect;
-            tracing::warn!(first, last, crashes, reason, "the previous run stopped during apply");
+            tracing::warn!(
+                first,
+                last,
+                crashes,
+                reason,
+                "the previous run stopped while applying a command"
+            );
         }
         let record = Record { first: 0, last: 0, boot, suspect };
         let mut mark = CrashMarker::new(ApplyMonitor::new(file.ok()), record, reason);

@@ -116,7 +116,7 @@ async fn a_result_read_after_commit_has_the_committed_values() {
         write(transaction, "INSERT INTO t(a) VALUES (9) RETURNING id").await;
     }
     transactions[0].commit().await.unwrap();
-    assert!(conflict(transactions[1].commit().await).contains("give other rows"));
+    assert!(conflict(transactions[1].commit().await).contains("return different rows"));
     node.close().await.unwrap();
 }
 
@@ -132,7 +132,7 @@ async fn a_changed_row_order_conflicts_if_an_order_was_requested() {
     let next = read(&transaction, "SELECT id FROM job ORDER BY priority").await;
     transaction.execute("INSERT INTO done VALUES (?)", params![next]).await.unwrap();
     node.execute("UPDATE job SET priority = 3 - priority", ()).await.unwrap();
-    assert!(conflict(transaction.commit().await).contains("give other rows"));
+    assert!(conflict(transaction.commit().await).contains("return different rows"));
     node.close().await.unwrap();
 }
 
@@ -150,6 +150,6 @@ async fn a_statement_that_would_fail_for_another_column_is_a_conflict() {
     write(&transaction, "INSERT INTO user VALUES ('ann2', NULL)").await;
     let update = "UPDATE user SET name = 'zoe', email = 'new@example.org'";
     node.execute(update, ()).await.unwrap();
-    assert!(conflict(transaction.commit().await).contains("fail for another reason"));
+    assert!(conflict(transaction.commit().await).contains("fail with a different error"));
     node.close().await.unwrap();
 }

@@ -86,7 +86,7 @@ async fn changed_arguments_conflict_at_commit_but_changed_rows_do_not() {
     run(&session, &["BEGIN CONCURRENT", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
     node.execute("UPDATE t SET v = 3 WHERE k = 1", ()).await.unwrap();
     let detail = conflict(session.execute("COMMIT", ()).await.map(|_| 0));
-    assert!(detail.contains("call a user-defined function with other values"), "{detail}");
+    assert!(detail.contains("call a user-defined function with different arguments"), "{detail}");
 
     run(&session, &["BEGIN CONCURRENT", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
     node.execute("UPDATE t SET v = 5 WHERE k = 2", ()).await.unwrap();

@@ -66,7 +66,10 @@ impl Pause {
         let time = env::now() + RETRY_DELAY + took * RETRY_FACTOR;
         self.until = is_full.then_some((time, free.saturating_add(FREED_BYTES)));
         if is_full && self.did_not_fit.insert(first) {
-            tracing::warn!(index = first, "the disk is full: this node pauses applying");
+            tracing::warn!(
+                index = first,
+                "the disk is full, so this node has paused applying the log: free disk space"
+            );
             if self.did_not_fit.len() > MAX_REMEMBERED {
                 self.did_not_fit.pop_first();
             }

@@ -227,7 +227,7 @@ impl ApplyLoop {
         }
         let result = f(&mut self.writer);
         if let Err(e) = &result {
-            tracing::error!(error = %e, "this node stops applying");
+            tracing::error!(error = %e, "this node has stopped applying the log");
             self.failure.set(e.clone());
         }
         result

@@ -48,8 +48,8 @@ fn unknown_entry(kind: u8) -> Error {
     Error::config(
         "FORMAT_TOO_NEW",
         format!(
-            "the log holds an entry of a kind ({kind}) that this version of quorumlite does not know: a newer one \
-             wrote it. Upgrade this node to the version of the others"
+            "the log contains an entry of an unknown kind ({kind}), written by a newer version of \
+             Quorumlite. Upgrade this node to match the other members"
         ),
     )
 }

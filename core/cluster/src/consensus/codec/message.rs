@@ -9,7 +9,7 @@ pub fn malformed(what: &str) -> Error {
     Error::new(
         ErrorKind::Corruption,
         "MALFORMED_MESSAGE",
-        format!("{what} cannot be decoded; do all nodes run compatible versions?"),
+        format!("{what} cannot be decoded; check that all nodes run compatible versions"),
     )
 }
 

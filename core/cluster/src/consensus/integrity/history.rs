@@ -111,7 +111,8 @@ impl History {
             && mine.node_id != leader.leader_id.voted_for.as_str()
         {
             return Err(format!(
-                "term {term} was led by {:?} here, and has another leader there",
+                "the leader of term {term} was {:?} on this node, but a different node in the \
+                 cluster",
                 mine.node_id
             ));
         }
@@ -174,7 +175,7 @@ impl History {
             return Ok(());
         }
         Err(format!(
-            "entry {index} of the log was written in term {mine} here, and in term {term} there"
+            "log entry {index} has term {mine} on this node, but term {term} in the cluster"
         ))
     }
 
@@ -188,7 +189,7 @@ impl History {
     pub(crate) fn stop(&self, leader: &Vote, what: &str) -> Error {
         let leader = &leader.leader_id;
         let what = format!(
-            "{what}; \"there\" means {:?}, which leads in term {}",
+            "{what} (according to {:?}, the leader of term {})",
             leader.voted_for.as_str(),
             leader.term
         );
@@ -197,7 +198,7 @@ impl History {
             tracing::warn!(error = %e, "cannot write the divergence marker");
         }
         let error = diverged(&what);
-        tracing::error!(%error, "this node stops");
+        tracing::error!(%error, "this node is stopping");
         self.fail(&error);
         error
     }
@@ -210,7 +211,7 @@ impl History {
 
 fn other_commands(id: &LogId) -> String {
     format!(
-        "entry {} of the log, of term {}, holds other commands here than there",
+        "log entry {} of term {} has different commands on this node and in the cluster",
         id.index,
         types::term_of(id)
     )
@@ -221,10 +222,10 @@ fn diverged(what: &str) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_HISTORY",
         format!(
-            "this node has applied what its cluster has not: {what}. So the data here and there \
-             differ; were members restored from older copies? To keep the cluster's data, remove \
-             this node's directory and let it join again; to keep this node's, start a new cluster \
-             with recover_lost_quorum"
+            "this node has applied writes that its cluster does not have: {what}. Members may \
+             have been restored from older copies. To keep the cluster's data, remove this node's \
+             directory and let it join again; to keep this node's, start a new cluster with \
+             recover_lost_quorum"
         ),
     )
 }

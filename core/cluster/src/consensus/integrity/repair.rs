@@ -120,8 +120,8 @@ fn unreadable(what: &str, e: Error) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_LOG",
         format!(
-            "{what} cannot be decoded ({e}), though its checksum is right; was it written by a \
-             newer version?"
+            "{what} has a valid checksum but cannot be decoded ({e}); if a newer version wrote \
+             it, upgrade this node"
         ),
     )
 }

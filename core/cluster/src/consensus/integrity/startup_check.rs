@@ -149,7 +149,7 @@ fn other_entry(index: u64, applied: u64, logged: u64) -> Error {
 /// The error for an identity file without a cluster ID beside a log with members. The ID is always
 /// stored first.
 pub(crate) fn older_identity() -> Error {
-    mismatch("the identity file is from before it had a cluster")
+    mismatch("the identity file was written before the node had a cluster")
 }
 
 pub(crate) fn mismatch(what: impl std::fmt::Display) -> Error {
@@ -157,9 +157,9 @@ pub(crate) fn mismatch(what: impl std::fmt::Display) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_STARTUP_CHECK",
         format!(
-            "the log and the database of this node do not belong together: {what}. Was a part of the \
-             directory copied or restored alone? Restore this node: remove its directory and let it \
-             join the cluster again"
+            "this node's log and database do not match: {what}. Part of the directory may have \
+             been copied or restored separately. To repair this node, remove its directory and \
+             let it join the cluster again"
         ),
     )
 }

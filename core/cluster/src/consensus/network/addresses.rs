@@ -51,7 +51,7 @@ impl Addresses {
         if self.known.read().get(&id).is_none_or(is_new)
             && !InjectedBug::IgnoreNewAddress.is_active()
         {
-            tracing::info!(node_id, address, "a member has moved");
+            tracing::info!(node_id, address, "a member's address has changed");
             self.known.write().entry(id).or_default().announced = Some(address.to_owned());
         }
         self.absences.record_contact(node_id);

@@ -212,7 +212,7 @@ impl InFlight {
             Err(e) => return (Err(e), false),
         };
         if response.is_conflict() && self.prev.is_none() {
-            let e = codec::malformed("the answer to an append");
+            let e = codec::malformed("an append response");
             return (Err(RPCError::Network(NetworkError::new(&e))), false);
         }
         let complete = match &response {
@@ -233,7 +233,7 @@ fn append_response(
     echo: &TimestampEcho,
 ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
     let decode = || {
-        let response: proto::AppendResponse = codec::decode(body, "the answer to an append")?;
+        let response: proto::AppendResponse = codec::decode(body, "an append response")?;
         echo.record(response.timestamp);
         Ok(match response.outcome {
             0 => AppendEntriesResponse::Success,
@@ -242,7 +242,7 @@ fn append_response(
             ),
             2 => AppendEntriesResponse::Conflict,
             3 => AppendEntriesResponse::HigherVote(codec::vote_from_proto(response.vote)?),
-            _ => return Err(codec::malformed("the answer to an append")),
+            _ => return Err(codec::malformed("an append response")),
         })
     };
     decode().map_err(|e: quorumlite_base::error::Error| RPCError::Network(NetworkError::new(&e)))
@@ -404,7 +404,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         if self.is_absent() {
-            let absent = RPCError::Unreachable(Unreachable::from_string("it is absent"));
+            let absent = RPCError::Unreachable(Unreachable::from_string("it is unreachable"));
             if self.lane == Lane::Control {
                 return Box::pin(async { Err(absent) });
             }

@@ -157,7 +157,7 @@ impl RaftService {
     /// Handles entries that cannot be decoded. Stops this node if they need a newer version.
     fn refuse_entries(&self, leader: &Vote, e: Error) -> Error {
         if e.code() == "FORMAT_TOO_NEW" && leader.committed && *leader >= self.vote() {
-            tracing::error!(error = %e, "this node stops");
+            tracing::error!(error = %e, "this node is stopping");
             self.history.fail(&e);
         }
         e
@@ -295,7 +295,7 @@ impl RaftService {
             request.last_log_id.as_ref().map(codec::log_id_from_proto),
         );
         if let Err(refusal) = self.raft.handle_transfer_leader(rpc).await.map_err(fatal)? {
-            tracing::info!(%refusal, "did not take over the leadership");
+            tracing::info!(%refusal, "cannot take over as leader");
         }
         self.snapshot_response(self.vote())
     }

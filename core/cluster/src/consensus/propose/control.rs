@@ -102,7 +102,7 @@ impl ControlEntries {
             match env::timeout(DECISION_TIMEOUT, result).await {
                 // The leader's lease has lapsed briefly.
                 Ok(Ok(Err(e))) => {
-                    tracing::debug!(error = %e, "a decision is not in the log yet");
+                    tracing::debug!(error = %e, "a control entry has not been appended to the log yet");
                     env::sleep(HEARTBEAT).await;
                 }
                 Ok(Ok(Ok(response))) => return Some(response.log_id.index),
@@ -123,8 +123,9 @@ impl ControlEntries {
         if recorded <= now {
             return Err(Error::config(
                 "CONFIG_CLOCK",
-                "the time of the last command is not ahead of the leader's clock: there is nothing to \
-                 reset. If that clock is wrong, correct it first, or let another node lead",
+                "the time of the last command is not ahead of the leader's clock: there is \
+                 nothing to reset. If that clock is wrong, correct it first, or transfer \
+                 leadership to another node",
             ));
         }
         match self.raft.client_write(codec::clock_to_entry(now)).await {

@@ -105,7 +105,8 @@ impl SpaceCheck {
         });
         if is_current && voters.is_shortage_final() && !voters.majority_has(bytes, own) {
             return no_space(
-                "too few voters have room for this write. Delete data, or free space on their disks",
+                "too few voters have enough disk space for this write. Delete data, or free space \
+                 on their disks",
             );
         }
         voters.wanted = Some(voters.wanted.map_or(bytes, |wanted| wanted.min(bytes)));
@@ -125,7 +126,7 @@ pub(crate) async fn check_append(database: &Database, bytes: usize) -> Result<()
     database.space_task().notify_one();
     // The leader resends at once.
     env::sleep(PURGE_TIME / 2).await;
-    Err(no_space("this member has no room for more log entries"))
+    Err(no_space("this member has no disk space for more log entries"))
 }
 
 /// Locks and acknowledgements are pragmas. `CREATE … IF NOT EXISTS` passes, because applications

@@ -71,7 +71,10 @@ impl LiveDatabase {
         let wait = Duration::from_millis(request.wait_ms).min(env::FOREVER);
         match env::timeout(wait, self.wait_for_image()).await.ok().transpose()? {
             Some(image) if image.applied().index() >= request.min_index => Ok(image),
-            _ => Err(not_ready("reads or an older image keep the donor from taking an image")),
+            _ => Err(not_ready(
+                "the sending member cannot take a snapshot while reads or an older snapshot are \
+                 in progress",
+            )),
         }
     }
 

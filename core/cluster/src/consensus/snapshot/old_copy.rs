@@ -61,7 +61,9 @@ impl OldCopy {
         match database.image().or_else(|e| database.damaged_image().unwrap_or(Err(e))) {
             Ok(image) if image.page_size() as usize != page_size => {}
             Ok(image) => sources.push((image.len(), Source::Live(image))),
-            Err(error) => tracing::info!(%error, "receiving the snapshot without the live pages"),
+            Err(error) => {
+                tracing::info!(%error, "receiving the snapshot without reusing local pages")
+            }
         }
         if let Ok(file) = File::open(seed).and_then(above_standard) {
             sources.push((file.metadata().map_or(0, |found| found.len()), Source::Seed(file)));

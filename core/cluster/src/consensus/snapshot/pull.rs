@@ -73,7 +73,7 @@ impl Consensus {
         let mut begin = codec::present(pinned.description, "an image")?;
         let last = codec::present(begin.last_log_id, "an image")?;
         if last.index < self.min_image_index() {
-            return Err(not_ready("the member's image is older than this replica"));
+            return Err(not_ready("the member's snapshot is older than this replica's data"));
         }
         if let Some(mine) = self.log.state().last
             && (last.term < mine.term || (last.index == mine.index && last.term != mine.term))

@@ -460,7 +460,7 @@ impl Transfer {
             applied.membership.map(|(p, bytes)| (p.map(|p| types::log_id(p.term, p.index)), bytes)),
         )?;
         if last != self.meta.last_log_id || stored != self.meta.last_membership {
-            return Err(damaged("is not what was announced"));
+            return Err(damaged("does not match its metadata"));
         }
         Ok(())
     }
@@ -470,6 +470,6 @@ fn damaged(what: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "SNAPSHOT_DAMAGED",
-        format!("the received snapshot {what}; it is sent again"),
+        format!("the received snapshot {what}; it will be sent again"),
     )
 }

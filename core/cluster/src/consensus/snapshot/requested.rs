@@ -50,7 +50,7 @@ impl Consensus {
             let client = &self.leadership.client;
             let sent = client.call(&address, id, Lane::Control, method, body, env::FOREVER).await;
             sent.map_err(CallError::into_error)?;
-            received.try_recv().map_err(|_| not_ready("the donor sent no image"))
+            received.try_recv().map_err(|_| not_ready("the source member sent no snapshot"))
         };
         let fetched = tokio::select! {
             biased;
@@ -62,7 +62,7 @@ impl Consensus {
         let last = codec::present(meta.last_log_id, "a snapshot")?;
         self.wait_delivered(last.index).await?;
         if self.log.term_at(last.index).is_some_and(|term| term != types::term_of(&last)) {
-            return Err(not_ready("the donor's history differs from this node's log"));
+            return Err(not_ready("the source member's history differs from this node's log"));
         }
         observe(|| Observed::Installing { index: last.index });
         self.apply.hashes.clear();
@@ -77,7 +77,7 @@ impl Consensus {
         let mut queued = self.apply.queued_index();
         while self.database.applied_index().max(*queued.borrow_and_update()) < index {
             if !matches!(env::timeout(LOG_STALL, queued.changed()).await, Ok(Ok(()))) {
-                return Err(not_ready("this node's log has not caught up with the donor"));
+                return Err(not_ready("this node's log has not caught up with the source member"));
             }
         }
         Ok(())
@@ -87,7 +87,8 @@ impl Consensus {
     pub(crate) async fn donate_pages(&self, body: Bytes) -> Result<Bytes> {
         let request: PagesRequest = codec::decode(body, "a request for pages")?;
         let member = self.membership.others().find(|m| m.node_id == request.node_id);
-        let member = member.ok_or_else(|| not_ready("the donor does not know this member"))?;
+        let member =
+            member.ok_or_else(|| not_ready("the source member does not know this node"))?;
         let queue = ApplyQueue(self.apply.queue.0.clone());
         // The receiver has its own log, so this node retains none for it.
         let mut live = LiveDatabase::new(self.database.clone(), queue, LogRetention::default(), 0);

@@ -88,7 +88,7 @@ pub(crate) async fn send(
     };
     sender.progress.complete();
     let response: proto::SnapshotResponse =
-        codec::decode(reply, "the answer to a snapshot").map_err(CallError::Remote)?;
+        codec::decode(reply, "a snapshot response").map_err(CallError::Remote)?;
     codec::vote_from_proto(response.vote).map_err(CallError::Remote)
 }
 
@@ -181,7 +181,7 @@ impl SnapshotSender<'_> {
         let read = time_to_read(self.image.len());
         let answer = self.post(Method::SnapshotBegin, codec::encode(begin), read).await?;
         let answer: proto::SnapshotBeginResponse =
-            codec::decode(answer.wait().await?, "the answer to a snapshot")
+            codec::decode(answer.wait().await?, "a snapshot response")
                 .map_err(CallError::Remote)?;
         if answer.compare {
             self.send_difference(begin.page_size as usize).await?;
@@ -267,7 +267,7 @@ impl SnapshotSender<'_> {
     ) -> Result<(), CallError> {
         let PendingDiff { offset, bytes, answer } = pending;
         let wanted: proto::SnapshotPagesResponse =
-            codec::decode(answer.wait().await?, "the answer to a snapshot's pages")
+            codec::decode(answer.wait().await?, "a snapshot pages response")
                 .map_err(CallError::Remote)?;
         let mut runs: Vec<u64> = Vec::new();
         let mut data = Vec::new();

@@ -304,7 +304,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let e = Error::new(
                 ErrorKind::Corruption,
                 "CORRUPTION_SNAPSHOT",
-                "the snapshot's image and its description disagree",
+                "the snapshot's data does not match its metadata",
             );
             self.failure.set(e.clone());
             return Err(storage_error(e));

@@ -14,7 +14,7 @@ impl Run {
             return Err(Error::config(
                 "CONFIG_KEY",
                 "Idempotency-Key does not support statements that use connection state, such as \
-                 BEGIN or PRAGMA: leave them out, and use the flag transaction",
+                 BEGIN or PRAGMA: leave them out, and use the transaction query parameter",
             ));
         }
         // Clients do not expect conflicts, so a transaction that will write locks before it reads.
@@ -82,7 +82,7 @@ impl Run {
                 return Err(Error::new(
                     ErrorKind::Forbidden,
                     "FORBIDDEN_TRANSACTION_CONTROL",
-                    "COMMIT and ROLLBACK cannot be combined with the flag transaction",
+                    "COMMIT and ROLLBACK cannot be combined with the transaction query parameter",
                 ));
             }
             Kind::Read if self.options.qualify_columns => {

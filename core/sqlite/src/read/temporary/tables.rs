@@ -161,7 +161,7 @@ impl Content {
 
     /// Marks the tables as lost after a failure left their state unknown.
     pub(crate) fn lose(&mut self, cause: Error) {
-        let advice = "the temporary tables of this session are lost, open another one";
+        let advice = "this session's temporary tables were lost; open a new session";
         self.pages = Pages::Lost(cause.context(advice).with_retryable(false));
     }
 }
