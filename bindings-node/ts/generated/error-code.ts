@@ -12,8 +12,8 @@ export const ErrorCode = {
   /** The text has more than one statement. */
   SQL_MULTIPLE_STATEMENTS: "SQL_MULTIPLE_STATEMENTS",
   /**
-   * A script ends inside a transaction, uses savepoints or is not text; the message names the
-   * line. An HTTP request that ends inside a transaction has this code too.
+   * A script is not text or uses savepoints, or a script or HTTP request ends inside a
+   * transaction.
    */
   SQL_SCRIPT: "SQL_SCRIPT",
   /** The statement contains a NUL character, at which SQLite would stop reading. */
@@ -27,12 +27,15 @@ export const ErrorCode = {
   /** Compiling the statement takes too much work, usually because of deeply nested views. */
   SQL_TOO_COMPLEX: "SQL_TOO_COMPLEX",
   /**
-   * The write was not applied: the disks lack room, `max_database_bytes` is reached, or a table
-   * has no AUTOINCREMENT rowids left. Its kind is `Unavailable` if this node lacks space to
-   * open or for a temporary file, or if the leader is waiting for space.
+   * The write was not applied: the disks are full, `max_database_bytes` is reached, or a table
+   * has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks space to
+   * open or for a temporary file, or the leader is waiting for space.
    */
   SQLITE_FULL: "SQLITE_FULL",
-  /** The write was voided before any node applied it, and has no effect. */
+  /**
+   * The cluster skipped the write, because it or another write in its log entry stalled or
+   * crashed the nodes.
+   */
   COMMAND_VOIDED: "COMMAND_VOIDED",
   /**
    * A write, or a query in a transaction, exceeds the limit on steps or copied bytes; `ALTER
@@ -48,8 +51,39 @@ export const ErrorCode = {
    * in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
    */
   SQL_TOO_MUCH_MEMORY: "SQL_TOO_MUCH_MEMORY",
-  /** `/readyz` found that the node does not serve writes. */
-  HTTP_NOT_READY: "HTTP_NOT_READY",
+  /** Two data directories with one `node_id` are joining at the same time. */
+  MEMBER_REPLACED: "MEMBER_REPLACED",
+  /**
+   * A concurrent write changed a result that the transaction had read, its node lost the write
+   * lock while unreachable, or the process that owned the node stopped; nothing was applied.
+   */
+  CONFLICT: "CONFLICT",
+  /**
+   * A feed consumer is not the active one or was inactive for a while, or a transaction
+   * acknowledged a position twice.
+   */
+  CONFLICT_FEED: "CONFLICT_FEED",
+  /**
+   * The cluster no longer knows whether it applied this write in the outbox: it was added under
+   * another device's token, or comes from a very old backup.
+   */
+  OUTBOX_MAYBE_APPLIED: "OUTBOX_MAYBE_APPLIED",
+  /** A write in the outbox reached the log before the previous one had an outcome. */
+  OUTBOX_ORDER: "OUTBOX_ORDER",
+  /** A lock was lost before its release; a write that it guarded was not applied. */
+  LOCK_LOST: "LOCK_LOST",
+  /** Another file was loaded into the cluster during this load, which changed nothing. */
+  LOAD_SUPERSEDED: "LOAD_SUPERSEDED",
+  /**
+   * A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or other
+   * transactions.
+   */
+  CONFLICT_SNAPSHOT_GONE: "CONFLICT_SNAPSHOT_GONE",
+  /**
+   * A snapshot was offered to a node that is already ahead of it; only other nodes see this
+   * error.
+   */
+  IMAGE_TOO_OLD: "IMAGE_TOO_OLD",
   /**
    * No leader was elected before the deadline; a majority of the voters must be running and
    * connected.
@@ -57,9 +91,9 @@ export const ErrorCode = {
   NO_LEADER: "NO_LEADER",
   /** This dial-out replica cannot reach a member. Nothing was sent. */
   OFFLINE: "OFFLINE",
-  /** The leader changed during the call, and the call did not complete in time. */
+  /** The leader changed during the call, and the new leader was not reached in time. */
   LEADER_CHANGED: "LEADER_CHANGED",
-  /** The contacted node is not the leader, and no leader was found in time. */
+  /** The leader changed during the call, and the new leader was not reached in time. */
   NOT_LEADER: "NOT_LEADER",
   /** The leader cannot reach a majority of the voters. */
   NO_QUORUM: "NO_QUORUM",
@@ -78,10 +112,10 @@ export const ErrorCode = {
   STOPPED_MAYBE_APPLIED: "STOPPED_MAYBE_APPLIED",
   /** The files of the outbox cannot be read or written. */
   OUTBOX_STORAGE: "OUTBOX_STORAGE",
-  /**
-   * A disk write or fsync failed and this node has stopped, or the disk is too full to open it.
-   */
+  /** A disk operation failed and this node has stopped, or the disk is too full to open it. */
   STORAGE_FAILED: "STORAGE_FAILED",
+  /** A disk operation failed and this node has stopped, or the disk is too full to open it. */
+  DISK_ERROR: "DISK_ERROR",
   /**
    * The data directory or one of its files was removed, moved or replaced while the node was
    * open, or other code closed one of the node's file descriptors; files that still exist have
@@ -138,19 +172,19 @@ export const ErrorCode = {
   STORE_FAILED: "STORE_FAILED",
   /** A script cannot be read; the message gives the operating system's reason. */
   SCRIPT_READ: "SCRIPT_READ",
-  /** The connection to another node broke during a request. */
+  /** The connection to another node broke or is overloaded. */
   PEER_LOST: "PEER_LOST",
-  /** Another node accepts requests more slowly than they are sent. */
+  /** The connection to another node broke or is overloaded. */
   PEER_SLOW: "PEER_SLOW",
   /** An unexpected node responds at a member's address. */
   PEER_OTHER_NODE: "PEER_OTHER_NODE",
-  /** No snapshot can be sent yet. */
+  /** A snapshot transfer between nodes was delayed or interrupted. */
   SNAPSHOT_NOT_READY: "SNAPSHOT_NOT_READY",
-  /** A snapshot chunk was damaged in transit. */
+  /** A snapshot transfer between nodes was delayed or interrupted. */
   SNAPSHOT_DAMAGED: "SNAPSHOT_DAMAGED",
-  /** A newer snapshot transfer replaced this one. */
+  /** A snapshot transfer between nodes was delayed or interrupted. */
   SNAPSHOT_REPLACED: "SNAPSHOT_REPLACED",
-  /** An earlier snapshot is still being installed. */
+  /** A snapshot transfer between nodes was delayed or interrupted. */
   SNAPSHOT_INSTALLING: "SNAPSHOT_INSTALLING",
   /**
    * The process has reached its limit on open files and connections; a node whose log or
@@ -161,8 +195,6 @@ export const ErrorCode = {
   INTERNAL_THREADS: "INTERNAL_THREADS",
   /** The operating system's random number generator failed. */
   NO_RANDOMNESS: "NO_RANDOMNESS",
-  /** This node cannot read or write a database file, and has stopped. */
-  DISK_ERROR: "DISK_ERROR",
   /** SQLite ended this node's transaction without giving a reason, and the node has stopped. */
   TRANSACTION_LOST: "TRANSACTION_LOST",
   /** This node detected a bug in Quorumlite and stopped to protect its data. */
@@ -171,6 +203,8 @@ export const ErrorCode = {
   INDEX_OVERFLOW: "INDEX_OVERFLOW",
   /** The contacted node failed unexpectedly. */
   INTERNAL: "INTERNAL",
+  /** `/readyz` found that the node does not serve writes. */
+  HTTP_NOT_READY: "HTTP_NOT_READY",
   /**
    * A read or a stream's next batch timed out, or a write timed out before it was proposed and
    * has no effect.
@@ -210,18 +244,18 @@ export const ErrorCode = {
    * correct but incomplete.
    */
   BUSY_READ_INTERRUPTED: "BUSY_READ_INTERRUPTED",
-  /** A read timed out waiting for a permit; a node runs four reads per core, and at least 16. */
+  /** A read timed out waiting to start; a node runs four reads per core, and at least 16. */
   BUSY_READ_QUEUE: "BUSY_READ_QUEUE",
   /**
    * The node named in the message lacks disk space to load a file, which takes several times
    * the file's size; nothing was changed.
    */
   BUSY_DISK: "BUSY_DISK",
-  /** A stream timed out waiting for a permit, or its thread could not be started. */
+  /** A stream timed out waiting for others to finish, or its thread could not be started. */
   BUSY_STREAMS: "BUSY_STREAMS",
   /**
-   * The node's owner has 512 clients, or one client has 10,000 locks, or 100,000 calls in
-   * flight or open objects (sessions, streams, live queries).
+   * The process that owns the node has 512 clients, or one client has 10,000 locks, or 100,000
+   * running calls or open objects.
    */
   BUSY_ATTACHED: "BUSY_ATTACHED",
   /**
@@ -245,8 +279,8 @@ export const ErrorCode = {
    */
   SQLITE_BUSY: "SQLITE_BUSY",
   /**
-   * A holder of the write lock exceeded its `total_timeout`, or its `idle_timeout` while others
-   * waited, or could not replicate a chunk. Nothing of it was applied.
+   * A transaction lost the write lock: it exceeded its `total_timeout`, or its `idle_timeout`
+   * while others waited, or a part of it could not be replicated. Nothing was applied.
    */
   BUSY_WRITE_LOCK_LOST: "BUSY_WRITE_LOCK_LOST",
   /**
@@ -330,12 +364,12 @@ export const ErrorCode = {
    * call.
    */
   CONFIG_ATTACH: "CONFIG_ATTACH",
-  /** A command of the command line tool or its shell is used incorrectly. */
+  /** The command line tool or its shell was used incorrectly. */
   CONFIG_COMMAND: "CONFIG_COMMAND",
   /**
-   * The data directory is in use and cannot be shared: this call is `exclusive`, either side
-   * has no `socket` or is a check or a recovery, or this process has it open with a different
-   * `node_id`, `listen`, HTTP option or `rqlite_defaults`; or it is open with another `token`.
+   * The data directory is already open and cannot be shared. This call is `exclusive`; one side
+   * has no `socket`, or is a check or a recovery; the `token` differs; or, within one process,
+   * `node_id`, `listen`, `rqlite_defaults` or an HTTP option differs.
    */
   CONFIG_IN_USE: "CONFIG_IN_USE",
   /**
@@ -357,7 +391,7 @@ export const ErrorCode = {
   CONFIG_DRIVER: "CONFIG_DRIVER",
   /** A `quorumlite:` URL has a host, a fragment or an invalid option. */
   CONFIG_URL: "CONFIG_URL",
-  /** The directory began to join a cluster and did not finish. */
+  /** The node did not finish joining a cluster. */
   CONFIG_NEEDS_JOIN: "CONFIG_NEEDS_JOIN",
   /** `node_id` is not 1 to 64 characters from `a-z A-Z 0-9 . _ -`, or belongs to another node. */
   CONFIG_NODE_ID: "CONFIG_NODE_ID",
@@ -399,13 +433,13 @@ export const ErrorCode = {
   CONFIG_SECRET: "CONFIG_SECRET",
   /** A certificate or key cannot be read or used. */
   CONFIG_CERTIFICATE: "CONFIG_CERTIFICATE",
-  /** `ca`, `cert` and `key` were not given together, or were given along with `secret`. */
+  /** `ca`, `cert` and `key` are incomplete, or are combined with `secret`. */
   CONFIG_CERTIFICATES: "CONFIG_CERTIFICATES",
   /** A timeout is not positive, or exceeds one day. */
   CONFIG_TIMEOUT: "CONFIG_TIMEOUT",
   /** The consistency level is unknown. */
   CONFIG_CONSISTENCY: "CONFIG_CONSISTENCY",
-  /** The role is unknown. */
+  /** The role is unknown, or the first node of a cluster is a learner. */
   CONFIG_ROLE: "CONFIG_ROLE",
   /** An empty batch was added to the outbox, or a pending write was dismissed. */
   CONFIG_OUTBOX: "CONFIG_OUTBOX",
@@ -484,9 +518,9 @@ export const ErrorCode = {
   CONFIG_VOID: "CONFIG_VOID",
   /** `reset_clock` was called, but the last command's time is not ahead of the leader's clock. */
   CONFIG_CLOCK: "CONFIG_CLOCK",
-  /** The last voter cannot be removed, nor become a learner. */
+  /** The last voter cannot be removed or demoted. */
   CONFIG_LAST_VOTER: "CONFIG_LAST_VOTER",
-  /** No member has this ID; the message lists the members. */
+  /** No member has this ID. */
   CONFIG_MEMBER: "CONFIG_MEMBER",
   /**
    * The change would leave too few reachable voters for a quorum, or the learner to promote is
@@ -528,8 +562,8 @@ export const ErrorCode = {
    */
   CORRUPTION_STARTUP_CHECK: "CORRUPTION_STARTUP_CHECK",
   /**
-   * This node has applied writes that its cluster does not have: members were restored from
-   * older copies, and the others went on without them.
+   * This node has applied writes that its cluster lacks, usually because members were restored
+   * from older copies.
    */
   CORRUPTION_HISTORY: "CORRUPTION_HISTORY",
   /** The cluster has voided a command that this node has applied: its data differs. */
@@ -538,13 +572,13 @@ export const ErrorCode = {
   CORRUPTION_IDENTITY: "CORRUPTION_IDENTITY",
   /** A received snapshot is damaged; the node keeps its old state. */
   CORRUPTION_SNAPSHOT: "CORRUPTION_SNAPSHOT",
+  /** A received snapshot is damaged; the node keeps its old state. */
+  BAD_IMAGE: "BAD_IMAGE",
   /**
-   * A log entry gave other results than on the release that first applied it, and was rolled
-   * back.
+   * A log entry gave different results than on the release that first applied it, and was
+   * rolled back.
    */
   CORRUPTION_DIGEST: "CORRUPTION_DIGEST",
-  /** A received snapshot was found to be damaged while it was decoded. */
-  BAD_IMAGE: "BAD_IMAGE",
   /** The database file is not one that Quorumlite wrote, or has lost its own tables. */
   NOT_A_REPLICA: "NOT_A_REPLICA",
   /** A stored record or another node's message cannot be decoded. */
@@ -566,7 +600,7 @@ export const ErrorCode = {
   /** The PRAGMA would change a fixed setting. */
   FORBIDDEN_PRAGMA: "FORBIDDEN_PRAGMA",
   /**
-   * The leader refused a write of the outbox before running it, and the reason was lost with
+   * The leader refused a write in the outbox before running it, and the reason was lost with
    * the connection.
    */
   OUTBOX_REFUSED: "OUTBOX_REFUSED",
@@ -616,7 +650,7 @@ export const ErrorCode = {
   FORBIDDEN_SECRET: "FORBIDDEN_SECRET",
   /** The backup store rejected the credentials or denied access. */
   FORBIDDEN_STORE: "FORBIDDEN_STORE",
-  /** The peer's certificate is not signed by the expected authority, or for another name. */
+  /** The peer's certificate has the wrong authority or host name. */
   FORBIDDEN_CERTIFICATE: "FORBIDDEN_CERTIFICATE",
   /** One side uses TLS, the other does not. */
   FORBIDDEN_TLS_MISMATCH: "FORBIDDEN_TLS_MISMATCH",
@@ -628,8 +662,7 @@ export const ErrorCode = {
   /** The node was removed from the cluster while it was joining. */
   FORBIDDEN_REMOVED: "FORBIDDEN_REMOVED",
   /**
-   * This node's build could compute different rows from the other nodes' (another feature
-   * version or fingerprint, or another SQLite below feature version 8), so they do not
+   * The nodes run incompatible builds, which could compute different rows, so they do not
    * replicate; reads at `none` and `session` still work.
    */
   FORBIDDEN_VERSION: "FORBIDDEN_VERSION",
@@ -642,39 +675,6 @@ export const ErrorCode = {
   FORBIDDEN_PROTOCOL: "FORBIDDEN_PROTOCOL",
   /** The node was closed. */
   CLOSED: "CLOSED",
-  /** Two data directories with one `node_id` are joining at the same time. */
-  MEMBER_REPLACED: "MEMBER_REPLACED",
-  /**
-   * A concurrent write changed a result that the transaction had read, its node lost the write
-   * lock while unreachable, or the process that owned the node stopped; nothing was applied.
-   */
-  CONFLICT: "CONFLICT",
-  /**
-   * A feed consumer is not the active one or was inactive for a while, or a transaction
-   * acknowledged a position twice.
-   */
-  CONFLICT_FEED: "CONFLICT_FEED",
-  /**
-   * The cluster no longer knows whether it applied this write of the outbox: it was added under
-   * another device's token, or comes from a very old backup.
-   */
-  OUTBOX_MAYBE_APPLIED: "OUTBOX_MAYBE_APPLIED",
-  /** A write of the outbox reached the log before the previous one had an outcome. */
-  OUTBOX_ORDER: "OUTBOX_ORDER",
-  /** A lock was lost before its release; a write that it guarded was not applied. */
-  LOCK_LOST: "LOCK_LOST",
-  /** Another file was loaded into the cluster during this load, which changed nothing. */
-  LOAD_SUPERSEDED: "LOAD_SUPERSEDED",
-  /**
-   * A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or other
-   * transactions.
-   */
-  CONFLICT_SNAPSHOT_GONE: "CONFLICT_SNAPSHOT_GONE",
-  /**
-   * A snapshot was offered to a node that is already ahead of it; only other nodes see this
-   * error.
-   */
-  IMAGE_TOO_OLD: "IMAGE_TOO_OLD",
   /** The query string or the body of an HTTP request is malformed. */
   HTTP_BAD_REQUEST: "HTTP_BAD_REQUEST",
   /** The HTTP credentials are missing or wrong, or the user lacks a permission. */

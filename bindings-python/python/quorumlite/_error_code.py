@@ -16,8 +16,8 @@ class ErrorCode:
     SQL_MULTIPLE_STATEMENTS: Final = "SQL_MULTIPLE_STATEMENTS"
     """The text has more than one statement."""
     SQL_SCRIPT: Final = "SQL_SCRIPT"
-    """A script ends inside a transaction, uses savepoints or is not text; the message names the
-    line. An HTTP request that ends inside a transaction has this code too."""
+    """A script is not text or uses savepoints, or a script or HTTP request ends inside a
+    transaction."""
     SQL_NUL: Final = "SQL_NUL"
     """The statement contains a NUL character, at which SQLite would stop reading."""
     SQL_PARAMETERS: Final = "SQL_PARAMETERS"
@@ -29,11 +29,12 @@ class ErrorCode:
     SQL_TOO_COMPLEX: Final = "SQL_TOO_COMPLEX"
     """Compiling the statement takes too much work, usually because of deeply nested views."""
     SQLITE_FULL: Final = "SQLITE_FULL"
-    """The write was not applied: the disks lack room, ``max_database_bytes`` is reached, or a
-    table has no AUTOINCREMENT rowids left. Its kind is ``Unavailable`` if this node lacks space
-    to open or for a temporary file, or if the leader is waiting for space."""
+    """The write was not applied: the disks are full, ``max_database_bytes`` is reached, or a
+    table has no AUTOINCREMENT rowids left. The kind is ``Unavailable`` if this node lacks space
+    to open or for a temporary file, or the leader is waiting for space."""
     COMMAND_VOIDED: Final = "COMMAND_VOIDED"
-    """The write was voided before any node applied it, and has no effect."""
+    """The cluster skipped the write, because it or another write in its log entry stalled or
+    crashed the nodes."""
     SQL_TOO_LONG: Final = "SQL_TOO_LONG"
     """A write, or a query in a transaction, exceeds the limit on steps or copied bytes; ``ALTER
     TABLE`` can do so if triggers or views are very long."""
@@ -44,17 +45,39 @@ class ErrorCode:
     SQL_TOO_MUCH_MEMORY: Final = "SQL_TOO_MUCH_MEMORY"
     """The statement builds more than 256 MiB of values or expands deeply nested views; or, on
     an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process)."""
-    HTTP_NOT_READY: Final = "HTTP_NOT_READY"
-    """``/readyz`` found that the node does not serve writes."""
+    MEMBER_REPLACED: Final = "MEMBER_REPLACED"
+    """Two data directories with one ``node_id`` are joining at the same time."""
+    CONFLICT: Final = "CONFLICT"
+    """A concurrent write changed a result that the transaction had read, its node lost the
+    write lock while unreachable, or the process that owned the node stopped; nothing was
+    applied."""
+    CONFLICT_FEED: Final = "CONFLICT_FEED"
+    """A feed consumer is not the active one or was inactive for a while, or a transaction
+    acknowledged a position twice."""
+    OUTBOX_MAYBE_APPLIED: Final = "OUTBOX_MAYBE_APPLIED"
+    """The cluster no longer knows whether it applied this write in the outbox: it was added
+    under another device's token, or comes from a very old backup."""
+    OUTBOX_ORDER: Final = "OUTBOX_ORDER"
+    """A write in the outbox reached the log before the previous one had an outcome."""
+    LOCK_LOST: Final = "LOCK_LOST"
+    """A lock was lost before its release; a write that it guarded was not applied."""
+    LOAD_SUPERSEDED: Final = "LOAD_SUPERSEDED"
+    """Another file was loaded into the cluster during this load, which changed nothing."""
+    CONFLICT_SNAPSHOT_GONE: Final = "CONFLICT_SNAPSHOT_GONE"
+    """A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or
+    other transactions."""
+    IMAGE_TOO_OLD: Final = "IMAGE_TOO_OLD"
+    """A snapshot was offered to a node that is already ahead of it; only other nodes see this
+    error."""
     NO_LEADER: Final = "NO_LEADER"
     """No leader was elected before the deadline; a majority of the voters must be running and
     connected."""
     OFFLINE: Final = "OFFLINE"
     """This dial-out replica cannot reach a member. Nothing was sent."""
     LEADER_CHANGED: Final = "LEADER_CHANGED"
-    """The leader changed during the call, and the call did not complete in time."""
+    """The leader changed during the call, and the new leader was not reached in time."""
     NOT_LEADER: Final = "NOT_LEADER"
-    """The contacted node is not the leader, and no leader was found in time."""
+    """The leader changed during the call, and the new leader was not reached in time."""
     NO_QUORUM: Final = "NO_QUORUM"
     """The leader cannot reach a majority of the voters."""
     MEMBERSHIP_CHANGING: Final = "MEMBERSHIP_CHANGING"
@@ -71,8 +94,9 @@ class ErrorCode:
     OUTBOX_STORAGE: Final = "OUTBOX_STORAGE"
     """The files of the outbox cannot be read or written."""
     STORAGE_FAILED: Final = "STORAGE_FAILED"
-    """A disk write or fsync failed and this node has stopped, or the disk is too full to open
-    it."""
+    """A disk operation failed and this node has stopped, or the disk is too full to open it."""
+    DISK_ERROR: Final = "DISK_ERROR"
+    """A disk operation failed and this node has stopped, or the disk is too full to open it."""
     STORAGE_REPLACED: Final = "STORAGE_REPLACED"
     """The data directory or one of its files was removed, moved or replaced while the node was
     open, or other code closed one of the node's file descriptors; files that still exist have
@@ -116,19 +140,19 @@ class ErrorCode:
     SCRIPT_READ: Final = "SCRIPT_READ"
     """A script cannot be read; the message gives the operating system's reason."""
     PEER_LOST: Final = "PEER_LOST"
-    """The connection to another node broke during a request."""
+    """The connection to another node broke or is overloaded."""
     PEER_SLOW: Final = "PEER_SLOW"
-    """Another node accepts requests more slowly than they are sent."""
+    """The connection to another node broke or is overloaded."""
     PEER_OTHER_NODE: Final = "PEER_OTHER_NODE"
     """An unexpected node responds at a member's address."""
     SNAPSHOT_NOT_READY: Final = "SNAPSHOT_NOT_READY"
-    """No snapshot can be sent yet."""
+    """A snapshot transfer between nodes was delayed or interrupted."""
     SNAPSHOT_DAMAGED: Final = "SNAPSHOT_DAMAGED"
-    """A snapshot chunk was damaged in transit."""
+    """A snapshot transfer between nodes was delayed or interrupted."""
     SNAPSHOT_REPLACED: Final = "SNAPSHOT_REPLACED"
-    """A newer snapshot transfer replaced this one."""
+    """A snapshot transfer between nodes was delayed or interrupted."""
     SNAPSHOT_INSTALLING: Final = "SNAPSHOT_INSTALLING"
-    """An earlier snapshot is still being installed."""
+    """A snapshot transfer between nodes was delayed or interrupted."""
     TOO_MANY_OPEN_FILES: Final = "TOO_MANY_OPEN_FILES"
     """The process has reached its limit on open files and connections; a node whose log or
     database was affected has stopped."""
@@ -136,8 +160,6 @@ class ErrorCode:
     """The operating system refused to start a thread."""
     NO_RANDOMNESS: Final = "NO_RANDOMNESS"
     """The operating system's random number generator failed."""
-    DISK_ERROR: Final = "DISK_ERROR"
-    """This node cannot read or write a database file, and has stopped."""
     TRANSACTION_LOST: Final = "TRANSACTION_LOST"
     """SQLite ended this node's transaction without giving a reason, and the node has
     stopped."""
@@ -147,6 +169,8 @@ class ErrorCode:
     """This node detected a bug in Quorumlite and stopped to protect its data."""
     INTERNAL: Final = "INTERNAL"
     """The contacted node failed unexpectedly."""
+    HTTP_NOT_READY: Final = "HTTP_NOT_READY"
+    """``/readyz`` found that the node does not serve writes."""
     TIMEOUT: Final = "TIMEOUT"
     """A read or a stream's next batch timed out, or a write timed out before it was proposed
     and has no effect."""
@@ -178,16 +202,15 @@ class ErrorCode:
     """A checkpoint interrupted a long read twice, or a stream once; rows already returned are
     correct but incomplete."""
     BUSY_READ_QUEUE: Final = "BUSY_READ_QUEUE"
-    """A read timed out waiting for a permit; a node runs four reads per core, and at least
-    16."""
+    """A read timed out waiting to start; a node runs four reads per core, and at least 16."""
     BUSY_DISK: Final = "BUSY_DISK"
     """The node named in the message lacks disk space to load a file, which takes several times
     the file's size; nothing was changed."""
     BUSY_STREAMS: Final = "BUSY_STREAMS"
-    """A stream timed out waiting for a permit, or its thread could not be started."""
+    """A stream timed out waiting for others to finish, or its thread could not be started."""
     BUSY_ATTACHED: Final = "BUSY_ATTACHED"
-    """The node's owner has 512 clients, or one client has 10,000 locks, or 100,000 calls in
-    flight or open objects (sessions, streams, live queries)."""
+    """The process that owns the node has 512 clients, or one client has 10,000 locks, or
+    100,000 running calls or open objects."""
     BUSY_STREAM_IDLE: Final = "BUSY_STREAM_IDLE"
     """A stream was not read within its ``idle_timeout`` (5 minutes by default); rows already
     returned are correct but incomplete."""
@@ -201,8 +224,9 @@ class ErrorCode:
     """"database is locked": the write lock did not become free in time, and nothing was
     applied. The message names the node that holds it."""
     BUSY_WRITE_LOCK_LOST: Final = "BUSY_WRITE_LOCK_LOST"
-    """A holder of the write lock exceeded its ``total_timeout``, or its ``idle_timeout`` while
-    others waited, or could not replicate a chunk. Nothing of it was applied."""
+    """A transaction lost the write lock: it exceeded its ``total_timeout``, or its
+    ``idle_timeout`` while others waited, or a part of it could not be replicated. Nothing was
+    applied."""
     BUSY_TEMP_TOO_LARGE: Final = "BUSY_TEMP_TOO_LARGE"
     """A session's temporary tables would exceed 64 MiB, or their copies for open savepoints 256
     MiB; the statement has no effect."""
@@ -264,12 +288,11 @@ class ErrorCode:
     """The process that owns the node runs a version that does not support this client or this
     call."""
     CONFIG_COMMAND: Final = "CONFIG_COMMAND"
-    """A command of the command line tool or its shell is used incorrectly."""
+    """The command line tool or its shell was used incorrectly."""
     CONFIG_IN_USE: Final = "CONFIG_IN_USE"
-    """The data directory is in use and cannot be shared: this call is ``exclusive``, either
-    side has no ``socket`` or is a check or a recovery, or this process has it open with a
-    different ``node_id``, ``listen``, HTTP option or ``rqlite_defaults``; or it is open with
-    another ``token``."""
+    """The data directory is already open and cannot be shared. This call is ``exclusive``; one
+    side has no ``socket``, or is a check or a recovery; the ``token`` differs; or, within one
+    process, ``node_id``, ``listen``, ``rqlite_defaults`` or an HTTP option differs."""
     CONFIG_SQL_FUNCTIONS: Final = "CONFIG_SQL_FUNCTIONS"
     """The application or a library overrides SQLite's functions or collations on every
     connection (``sqlite3_auto_extension``)."""
@@ -285,7 +308,7 @@ class ErrorCode:
     CONFIG_URL: Final = "CONFIG_URL"
     """A ``quorumlite:`` URL has a host, a fragment or an invalid option."""
     CONFIG_NEEDS_JOIN: Final = "CONFIG_NEEDS_JOIN"
-    """The directory began to join a cluster and did not finish."""
+    """The node did not finish joining a cluster."""
     CONFIG_NODE_ID: Final = "CONFIG_NODE_ID"
     """``node_id`` is not 1 to 64 characters from ``a-z A-Z 0-9 . _ -``, or belongs to another
     node."""
@@ -322,14 +345,13 @@ class ErrorCode:
     CONFIG_CERTIFICATE: Final = "CONFIG_CERTIFICATE"
     """A certificate or key cannot be read or used."""
     CONFIG_CERTIFICATES: Final = "CONFIG_CERTIFICATES"
-    """``ca``, ``cert`` and ``key`` were not given together, or were given along with
-    ``secret``."""
+    """``ca``, ``cert`` and ``key`` are incomplete, or are combined with ``secret``."""
     CONFIG_TIMEOUT: Final = "CONFIG_TIMEOUT"
     """A timeout is not positive, or exceeds one day."""
     CONFIG_CONSISTENCY: Final = "CONFIG_CONSISTENCY"
     """The consistency level is unknown."""
     CONFIG_ROLE: Final = "CONFIG_ROLE"
-    """The role is unknown."""
+    """The role is unknown, or the first node of a cluster is a learner."""
     CONFIG_OUTBOX: Final = "CONFIG_OUTBOX"
     """An empty batch was added to the outbox, or a pending write was dismissed."""
     CONFIG_KEY: Final = "CONFIG_KEY"
@@ -390,9 +412,9 @@ class ErrorCode:
     """``reset_clock`` was called, but the last command's time is not ahead of the leader's
     clock."""
     CONFIG_LAST_VOTER: Final = "CONFIG_LAST_VOTER"
-    """The last voter cannot be removed, nor become a learner."""
+    """The last voter cannot be removed or demoted."""
     CONFIG_MEMBER: Final = "CONFIG_MEMBER"
-    """No member has this ID; the message lists the members."""
+    """No member has this ID."""
     CONFIG_QUORUM: Final = "CONFIG_QUORUM"
     """The change would leave too few reachable voters for a quorum, or the learner to promote
     is unreachable; the message names the nodes."""
@@ -425,19 +447,19 @@ class ErrorCode:
     """The startup consistency check failed: the log, the database or the file ``node`` was
     copied or restored without the others."""
     CORRUPTION_HISTORY: Final = "CORRUPTION_HISTORY"
-    """This node has applied writes that its cluster does not have: members were restored from
-    older copies, and the others went on without them."""
+    """This node has applied writes that its cluster lacks, usually because members were
+    restored from older copies."""
     CORRUPTION_VOIDED: Final = "CORRUPTION_VOIDED"
     """The cluster has voided a command that this node has applied: its data differs."""
     CORRUPTION_IDENTITY: Final = "CORRUPTION_IDENTITY"
     """The directory's identity file is damaged, missing or from a newer release."""
     CORRUPTION_SNAPSHOT: Final = "CORRUPTION_SNAPSHOT"
     """A received snapshot is damaged; the node keeps its old state."""
-    CORRUPTION_DIGEST: Final = "CORRUPTION_DIGEST"
-    """A log entry gave other results than on the release that first applied it, and was rolled
-    back."""
     BAD_IMAGE: Final = "BAD_IMAGE"
-    """A received snapshot was found to be damaged while it was decoded."""
+    """A received snapshot is damaged; the node keeps its old state."""
+    CORRUPTION_DIGEST: Final = "CORRUPTION_DIGEST"
+    """A log entry gave different results than on the release that first applied it, and was
+    rolled back."""
     NOT_A_REPLICA: Final = "NOT_A_REPLICA"
     """The database file is not one that Quorumlite wrote, or has lost its own tables."""
     MALFORMED_MESSAGE: Final = "MALFORMED_MESSAGE"
@@ -457,7 +479,7 @@ class ErrorCode:
     FORBIDDEN_PRAGMA: Final = "FORBIDDEN_PRAGMA"
     """The PRAGMA would change a fixed setting."""
     OUTBOX_REFUSED: Final = "OUTBOX_REFUSED"
-    """The leader refused a write of the outbox before running it, and the reason was lost with
+    """The leader refused a write in the outbox before running it, and the reason was lost with
     the connection."""
     FORBIDDEN_TEMP: Final = "FORBIDDEN_TEMP"
     """The statement creates a temporary table or view outside a session, or a temporary trigger
@@ -494,7 +516,7 @@ class ErrorCode:
     FORBIDDEN_STORE: Final = "FORBIDDEN_STORE"
     """The backup store rejected the credentials or denied access."""
     FORBIDDEN_CERTIFICATE: Final = "FORBIDDEN_CERTIFICATE"
-    """The peer's certificate is not signed by the expected authority, or for another name."""
+    """The peer's certificate has the wrong authority or host name."""
     FORBIDDEN_TLS_MISMATCH: Final = "FORBIDDEN_TLS_MISMATCH"
     """One side uses TLS, the other does not."""
     FORBIDDEN_CLUSTER: Final = "FORBIDDEN_CLUSTER"
@@ -503,8 +525,7 @@ class ErrorCode:
     FORBIDDEN_REMOVED: Final = "FORBIDDEN_REMOVED"
     """The node was removed from the cluster while it was joining."""
     FORBIDDEN_VERSION: Final = "FORBIDDEN_VERSION"
-    """This node's build could compute different rows from the other nodes' (another feature
-    version or fingerprint, or another SQLite below feature version 8), so they do not
+    """The nodes run incompatible builds, which could compute different rows, so they do not
     replicate; reads at ``none`` and ``session`` still work."""
     FORBIDDEN_OTHER_NODE: Final = "FORBIDDEN_OTHER_NODE"
     """A member's address now belongs to a node of another cluster, or the member lost its
@@ -513,30 +534,6 @@ class ErrorCode:
     """The peer does not use a version of Quorumlite's protocol that this node supports."""
     CLOSED: Final = "CLOSED"
     """The node was closed."""
-    MEMBER_REPLACED: Final = "MEMBER_REPLACED"
-    """Two data directories with one ``node_id`` are joining at the same time."""
-    CONFLICT: Final = "CONFLICT"
-    """A concurrent write changed a result that the transaction had read, its node lost the
-    write lock while unreachable, or the process that owned the node stopped; nothing was
-    applied."""
-    CONFLICT_FEED: Final = "CONFLICT_FEED"
-    """A feed consumer is not the active one or was inactive for a while, or a transaction
-    acknowledged a position twice."""
-    OUTBOX_MAYBE_APPLIED: Final = "OUTBOX_MAYBE_APPLIED"
-    """The cluster no longer knows whether it applied this write of the outbox: it was added
-    under another device's token, or comes from a very old backup."""
-    OUTBOX_ORDER: Final = "OUTBOX_ORDER"
-    """A write of the outbox reached the log before the previous one had an outcome."""
-    LOCK_LOST: Final = "LOCK_LOST"
-    """A lock was lost before its release; a write that it guarded was not applied."""
-    LOAD_SUPERSEDED: Final = "LOAD_SUPERSEDED"
-    """Another file was loaded into the cluster during this load, which changed nothing."""
-    CONFLICT_SNAPSHOT_GONE: Final = "CONFLICT_SNAPSHOT_GONE"
-    """A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or
-    other transactions."""
-    IMAGE_TOO_OLD: Final = "IMAGE_TOO_OLD"
-    """A snapshot was offered to a node that is already ahead of it; only other nodes see this
-    error."""
     HTTP_BAD_REQUEST: Final = "HTTP_BAD_REQUEST"
     """The query string or the body of an HTTP request is malformed."""
     HTTP_UNAUTHORIZED: Final = "HTTP_UNAUTHORIZED"

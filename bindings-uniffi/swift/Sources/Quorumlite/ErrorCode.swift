@@ -10,8 +10,8 @@ public enum ErrorCode {
     public static let `sqlEmpty` = "SQL_EMPTY"
     /// The text has more than one statement.
     public static let `sqlMultipleStatements` = "SQL_MULTIPLE_STATEMENTS"
-    /// A script ends inside a transaction, uses savepoints or is not text; the message names
-    /// the line. An HTTP request that ends inside a transaction has this code too.
+    /// A script is not text or uses savepoints, or a script or HTTP request ends inside a
+    /// transaction.
     public static let `sqlScript` = "SQL_SCRIPT"
     /// The statement contains a NUL character, at which SQLite would stop reading.
     public static let `sqlNul` = "SQL_NUL"
@@ -23,11 +23,12 @@ public enum ErrorCode {
     public static let `sqlRowidExhausted` = "SQL_ROWID_EXHAUSTED"
     /// Compiling the statement takes too much work, usually because of deeply nested views.
     public static let `sqlTooComplex` = "SQL_TOO_COMPLEX"
-    /// The write was not applied: the disks lack room, `max_database_bytes` is reached, or a
-    /// table has no AUTOINCREMENT rowids left. Its kind is `Unavailable` if this node lacks
-    /// space to open or for a temporary file, or if the leader is waiting for space.
+    /// The write was not applied: the disks are full, `max_database_bytes` is reached, or a
+    /// table has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks
+    /// space to open or for a temporary file, or the leader is waiting for space.
     public static let `sqliteFull` = "SQLITE_FULL"
-    /// The write was voided before any node applied it, and has no effect.
+    /// The cluster skipped the write, because it or another write in its log entry stalled or
+    /// crashed the nodes.
     public static let `commandVoided` = "COMMAND_VOIDED"
     /// A write, or a query in a transaction, exceeds the limit on steps or copied bytes; `ALTER
     /// TABLE` can do so if triggers or views are very long.
@@ -39,16 +40,38 @@ public enum ErrorCode {
     /// The statement builds more than 256 MiB of values or expands deeply nested views; or, on
     /// an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
     public static let `sqlTooMuchMemory` = "SQL_TOO_MUCH_MEMORY"
-    /// `/readyz` found that the node does not serve writes.
-    public static let `httpNotReady` = "HTTP_NOT_READY"
+    /// Two data directories with one `node_id` are joining at the same time.
+    public static let `memberReplaced` = "MEMBER_REPLACED"
+    /// A concurrent write changed a result that the transaction had read, its node lost the
+    /// write lock while unreachable, or the process that owned the node stopped; nothing was
+    /// applied.
+    public static let `conflict` = "CONFLICT"
+    /// A feed consumer is not the active one or was inactive for a while, or a transaction
+    /// acknowledged a position twice.
+    public static let `conflictFeed` = "CONFLICT_FEED"
+    /// The cluster no longer knows whether it applied this write in the outbox: it was added
+    /// under another device's token, or comes from a very old backup.
+    public static let `outboxMaybeApplied` = "OUTBOX_MAYBE_APPLIED"
+    /// A write in the outbox reached the log before the previous one had an outcome.
+    public static let `outboxOrder` = "OUTBOX_ORDER"
+    /// A lock was lost before its release; a write that it guarded was not applied.
+    public static let `lockLost` = "LOCK_LOST"
+    /// Another file was loaded into the cluster during this load, which changed nothing.
+    public static let `loadSuperseded` = "LOAD_SUPERSEDED"
+    /// A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or
+    /// other transactions.
+    public static let `conflictSnapshotGone` = "CONFLICT_SNAPSHOT_GONE"
+    /// A snapshot was offered to a node that is already ahead of it; only other nodes see this
+    /// error.
+    public static let `imageTooOld` = "IMAGE_TOO_OLD"
     /// No leader was elected before the deadline; a majority of the voters must be running and
     /// connected.
     public static let `noLeader` = "NO_LEADER"
     /// This dial-out replica cannot reach a member. Nothing was sent.
     public static let `offline` = "OFFLINE"
-    /// The leader changed during the call, and the call did not complete in time.
+    /// The leader changed during the call, and the new leader was not reached in time.
     public static let `leaderChanged` = "LEADER_CHANGED"
-    /// The contacted node is not the leader, and no leader was found in time.
+    /// The leader changed during the call, and the new leader was not reached in time.
     public static let `notLeader` = "NOT_LEADER"
     /// The leader cannot reach a majority of the voters.
     public static let `noQuorum` = "NO_QUORUM"
@@ -65,9 +88,10 @@ public enum ErrorCode {
     public static let `stoppedMaybeApplied` = "STOPPED_MAYBE_APPLIED"
     /// The files of the outbox cannot be read or written.
     public static let `outboxStorage` = "OUTBOX_STORAGE"
-    /// A disk write or fsync failed and this node has stopped, or the disk is too full to open
-    /// it.
+    /// A disk operation failed and this node has stopped, or the disk is too full to open it.
     public static let `storageFailed` = "STORAGE_FAILED"
+    /// A disk operation failed and this node has stopped, or the disk is too full to open it.
+    public static let `diskError` = "DISK_ERROR"
     /// The data directory or one of its files was removed, moved or replaced while the node was
     /// open, or other code closed one of the node's file descriptors; files that still exist
     /// have every acknowledged write.
@@ -110,19 +134,19 @@ public enum ErrorCode {
     public static let `storeFailed` = "STORE_FAILED"
     /// A script cannot be read; the message gives the operating system's reason.
     public static let `scriptRead` = "SCRIPT_READ"
-    /// The connection to another node broke during a request.
+    /// The connection to another node broke or is overloaded.
     public static let `peerLost` = "PEER_LOST"
-    /// Another node accepts requests more slowly than they are sent.
+    /// The connection to another node broke or is overloaded.
     public static let `peerSlow` = "PEER_SLOW"
     /// An unexpected node responds at a member's address.
     public static let `peerOtherNode` = "PEER_OTHER_NODE"
-    /// No snapshot can be sent yet.
+    /// A snapshot transfer between nodes was delayed or interrupted.
     public static let `snapshotNotReady` = "SNAPSHOT_NOT_READY"
-    /// A snapshot chunk was damaged in transit.
+    /// A snapshot transfer between nodes was delayed or interrupted.
     public static let `snapshotDamaged` = "SNAPSHOT_DAMAGED"
-    /// A newer snapshot transfer replaced this one.
+    /// A snapshot transfer between nodes was delayed or interrupted.
     public static let `snapshotReplaced` = "SNAPSHOT_REPLACED"
-    /// An earlier snapshot is still being installed.
+    /// A snapshot transfer between nodes was delayed or interrupted.
     public static let `snapshotInstalling` = "SNAPSHOT_INSTALLING"
     /// The process has reached its limit on open files and connections; a node whose log or
     /// database was affected has stopped.
@@ -131,8 +155,6 @@ public enum ErrorCode {
     public static let `internalThreads` = "INTERNAL_THREADS"
     /// The operating system's random number generator failed.
     public static let `noRandomness` = "NO_RANDOMNESS"
-    /// This node cannot read or write a database file, and has stopped.
-    public static let `diskError` = "DISK_ERROR"
     /// SQLite ended this node's transaction without giving a reason, and the node has stopped.
     public static let `transactionLost` = "TRANSACTION_LOST"
     /// This node detected a bug in Quorumlite and stopped to protect its data.
@@ -141,6 +163,8 @@ public enum ErrorCode {
     public static let `indexOverflow` = "INDEX_OVERFLOW"
     /// The contacted node failed unexpectedly.
     public static let `internal` = "INTERNAL"
+    /// `/readyz` found that the node does not serve writes.
+    public static let `httpNotReady` = "HTTP_NOT_READY"
     /// A read or a stream's next batch timed out, or a write timed out before it was proposed
     /// and has no effect.
     public static let `timeout` = "TIMEOUT"
@@ -170,15 +194,15 @@ public enum ErrorCode {
     /// A checkpoint interrupted a long read twice, or a stream once; rows already returned are
     /// correct but incomplete.
     public static let `busyReadInterrupted` = "BUSY_READ_INTERRUPTED"
-    /// A read timed out waiting for a permit; a node runs four reads per core, and at least 16.
+    /// A read timed out waiting to start; a node runs four reads per core, and at least 16.
     public static let `busyReadQueue` = "BUSY_READ_QUEUE"
     /// The node named in the message lacks disk space to load a file, which takes several times
     /// the file's size; nothing was changed.
     public static let `busyDisk` = "BUSY_DISK"
-    /// A stream timed out waiting for a permit, or its thread could not be started.
+    /// A stream timed out waiting for others to finish, or its thread could not be started.
     public static let `busyStreams` = "BUSY_STREAMS"
-    /// The node's owner has 512 clients, or one client has 10,000 locks, or 100,000 calls in
-    /// flight or open objects (sessions, streams, live queries).
+    /// The process that owns the node has 512 clients, or one client has 10,000 locks, or
+    /// 100,000 running calls or open objects.
     public static let `busyAttached` = "BUSY_ATTACHED"
     /// A stream was not read within its `idle_timeout` (5 minutes by default); rows already
     /// returned are correct but incomplete.
@@ -192,8 +216,9 @@ public enum ErrorCode {
     /// "database is locked": the write lock did not become free in time, and nothing was
     /// applied. The message names the node that holds it.
     public static let `sqliteBusy` = "SQLITE_BUSY"
-    /// A holder of the write lock exceeded its `total_timeout`, or its `idle_timeout` while
-    /// others waited, or could not replicate a chunk. Nothing of it was applied.
+    /// A transaction lost the write lock: it exceeded its `total_timeout`, or its
+    /// `idle_timeout` while others waited, or a part of it could not be replicated. Nothing was
+    /// applied.
     public static let `busyWriteLockLost` = "BUSY_WRITE_LOCK_LOST"
     /// A session's temporary tables would exceed 64 MiB, or their copies for open savepoints
     /// 256 MiB; the statement has no effect.
@@ -254,12 +279,11 @@ public enum ErrorCode {
     /// The process that owns the node runs a version that does not support this client or this
     /// call.
     public static let `configAttach` = "CONFIG_ATTACH"
-    /// A command of the command line tool or its shell is used incorrectly.
+    /// The command line tool or its shell was used incorrectly.
     public static let `configCommand` = "CONFIG_COMMAND"
-    /// The data directory is in use and cannot be shared: this call is `exclusive`, either side
-    /// has no `socket` or is a check or a recovery, or this process has it open with a
-    /// different `node_id`, `listen`, HTTP option or `rqlite_defaults`; or it is open with
-    /// another `token`.
+    /// The data directory is already open and cannot be shared. This call is `exclusive`; one
+    /// side has no `socket`, or is a check or a recovery; the `token` differs; or, within one
+    /// process, `node_id`, `listen`, `rqlite_defaults` or an HTTP option differs.
     public static let `configInUse` = "CONFIG_IN_USE"
     /// The application or a library overrides SQLite's functions or collations on every
     /// connection (`sqlite3_auto_extension`).
@@ -274,7 +298,7 @@ public enum ErrorCode {
     public static let `configDriver` = "CONFIG_DRIVER"
     /// A `quorumlite:` URL has a host, a fragment or an invalid option.
     public static let `configUrl` = "CONFIG_URL"
-    /// The directory began to join a cluster and did not finish.
+    /// The node did not finish joining a cluster.
     public static let `configNeedsJoin` = "CONFIG_NEEDS_JOIN"
     /// `node_id` is not 1 to 64 characters from `a-z A-Z 0-9 . _ -`, or belongs to another
     /// node.
@@ -309,13 +333,13 @@ public enum ErrorCode {
     public static let `configSecret` = "CONFIG_SECRET"
     /// A certificate or key cannot be read or used.
     public static let `configCertificate` = "CONFIG_CERTIFICATE"
-    /// `ca`, `cert` and `key` were not given together, or were given along with `secret`.
+    /// `ca`, `cert` and `key` are incomplete, or are combined with `secret`.
     public static let `configCertificates` = "CONFIG_CERTIFICATES"
     /// A timeout is not positive, or exceeds one day.
     public static let `configTimeout` = "CONFIG_TIMEOUT"
     /// The consistency level is unknown.
     public static let `configConsistency` = "CONFIG_CONSISTENCY"
-    /// The role is unknown.
+    /// The role is unknown, or the first node of a cluster is a learner.
     public static let `configRole` = "CONFIG_ROLE"
     /// An empty batch was added to the outbox, or a pending write was dismissed.
     public static let `configOutbox` = "CONFIG_OUTBOX"
@@ -375,9 +399,9 @@ public enum ErrorCode {
     /// `reset_clock` was called, but the last command's time is not ahead of the leader's
     /// clock.
     public static let `configClock` = "CONFIG_CLOCK"
-    /// The last voter cannot be removed, nor become a learner.
+    /// The last voter cannot be removed or demoted.
     public static let `configLastVoter` = "CONFIG_LAST_VOTER"
-    /// No member has this ID; the message lists the members.
+    /// No member has this ID.
     public static let `configMember` = "CONFIG_MEMBER"
     /// The change would leave too few reachable voters for a quorum, or the learner to promote
     /// is unreachable; the message names the nodes.
@@ -408,8 +432,8 @@ public enum ErrorCode {
     /// The startup consistency check failed: the log, the database or the file `node` was
     /// copied or restored without the others.
     public static let `corruptionStartupCheck` = "CORRUPTION_STARTUP_CHECK"
-    /// This node has applied writes that its cluster does not have: members were restored from
-    /// older copies, and the others went on without them.
+    /// This node has applied writes that its cluster lacks, usually because members were
+    /// restored from older copies.
     public static let `corruptionHistory` = "CORRUPTION_HISTORY"
     /// The cluster has voided a command that this node has applied: its data differs.
     public static let `corruptionVoided` = "CORRUPTION_VOIDED"
@@ -417,11 +441,11 @@ public enum ErrorCode {
     public static let `corruptionIdentity` = "CORRUPTION_IDENTITY"
     /// A received snapshot is damaged; the node keeps its old state.
     public static let `corruptionSnapshot` = "CORRUPTION_SNAPSHOT"
-    /// A log entry gave other results than on the release that first applied it, and was rolled
-    /// back.
-    public static let `corruptionDigest` = "CORRUPTION_DIGEST"
-    /// A received snapshot was found to be damaged while it was decoded.
+    /// A received snapshot is damaged; the node keeps its old state.
     public static let `badImage` = "BAD_IMAGE"
+    /// A log entry gave different results than on the release that first applied it, and was
+    /// rolled back.
+    public static let `corruptionDigest` = "CORRUPTION_DIGEST"
     /// The database file is not one that Quorumlite wrote, or has lost its own tables.
     public static let `notAReplica` = "NOT_A_REPLICA"
     /// A stored record or another node's message cannot be decoded.
@@ -440,7 +464,7 @@ public enum ErrorCode {
     public static let `forbiddenVacuum` = "FORBIDDEN_VACUUM"
     /// The PRAGMA would change a fixed setting.
     public static let `forbiddenPragma` = "FORBIDDEN_PRAGMA"
-    /// The leader refused a write of the outbox before running it, and the reason was lost with
+    /// The leader refused a write in the outbox before running it, and the reason was lost with
     /// the connection.
     public static let `outboxRefused` = "OUTBOX_REFUSED"
     /// The statement creates a temporary table or view outside a session, or a temporary
@@ -477,7 +501,7 @@ public enum ErrorCode {
     public static let `forbiddenSecret` = "FORBIDDEN_SECRET"
     /// The backup store rejected the credentials or denied access.
     public static let `forbiddenStore` = "FORBIDDEN_STORE"
-    /// The peer's certificate is not signed by the expected authority, or for another name.
+    /// The peer's certificate has the wrong authority or host name.
     public static let `forbiddenCertificate` = "FORBIDDEN_CERTIFICATE"
     /// One side uses TLS, the other does not.
     public static let `forbiddenTlsMismatch` = "FORBIDDEN_TLS_MISMATCH"
@@ -486,8 +510,7 @@ public enum ErrorCode {
     public static let `forbiddenCluster` = "FORBIDDEN_CLUSTER"
     /// The node was removed from the cluster while it was joining.
     public static let `forbiddenRemoved` = "FORBIDDEN_REMOVED"
-    /// This node's build could compute different rows from the other nodes' (another feature
-    /// version or fingerprint, or another SQLite below feature version 8), so they do not
+    /// The nodes run incompatible builds, which could compute different rows, so they do not
     /// replicate; reads at `none` and `session` still work.
     public static let `forbiddenVersion` = "FORBIDDEN_VERSION"
     /// A member's address now belongs to a node of another cluster, or the member lost its
@@ -497,30 +520,6 @@ public enum ErrorCode {
     public static let `forbiddenProtocol` = "FORBIDDEN_PROTOCOL"
     /// The node was closed.
     public static let `closed` = "CLOSED"
-    /// Two data directories with one `node_id` are joining at the same time.
-    public static let `memberReplaced` = "MEMBER_REPLACED"
-    /// A concurrent write changed a result that the transaction had read, its node lost the
-    /// write lock while unreachable, or the process that owned the node stopped; nothing was
-    /// applied.
-    public static let `conflict` = "CONFLICT"
-    /// A feed consumer is not the active one or was inactive for a while, or a transaction
-    /// acknowledged a position twice.
-    public static let `conflictFeed` = "CONFLICT_FEED"
-    /// The cluster no longer knows whether it applied this write of the outbox: it was added
-    /// under another device's token, or comes from a very old backup.
-    public static let `outboxMaybeApplied` = "OUTBOX_MAYBE_APPLIED"
-    /// A write of the outbox reached the log before the previous one had an outcome.
-    public static let `outboxOrder` = "OUTBOX_ORDER"
-    /// A lock was lost before its release; a write that it guarded was not applied.
-    public static let `lockLost` = "LOCK_LOST"
-    /// Another file was loaded into the cluster during this load, which changed nothing.
-    public static let `loadSuperseded` = "LOAD_SUPERSEDED"
-    /// A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or
-    /// other transactions.
-    public static let `conflictSnapshotGone` = "CONFLICT_SNAPSHOT_GONE"
-    /// A snapshot was offered to a node that is already ahead of it; only other nodes see this
-    /// error.
-    public static let `imageTooOld` = "IMAGE_TOO_OLD"
     /// The query string or the body of an HTTP request is malformed.
     public static let `httpBadRequest` = "HTTP_BAD_REQUEST"
     /// The HTTP credentials are missing or wrong, or the user lacks a permission.

@@ -14,8 +14,8 @@ public object ErrorCode {
     /** The text has more than one statement. */
     public const val SQL_MULTIPLE_STATEMENTS: String = "SQL_MULTIPLE_STATEMENTS"
     /**
-     * A script ends inside a transaction, uses savepoints or is not text; the message names the
-     * line. An HTTP request that ends inside a transaction has this code too.
+     * A script is not text or uses savepoints, or a script or HTTP request ends inside a
+     * transaction.
      */
     public const val SQL_SCRIPT: String = "SQL_SCRIPT"
     /** The statement contains a NUL character, at which SQLite would stop reading. */
@@ -29,12 +29,15 @@ public object ErrorCode {
     /** Compiling the statement takes too much work, usually because of deeply nested views. */
     public const val SQL_TOO_COMPLEX: String = "SQL_TOO_COMPLEX"
     /**
-     * The write was not applied: the disks lack room, `max_database_bytes` is reached, or a
-     * table has no AUTOINCREMENT rowids left. Its kind is `Unavailable` if this node lacks
-     * space to open or for a temporary file, or if the leader is waiting for space.
+     * The write was not applied: the disks are full, `max_database_bytes` is reached, or a
+     * table has no AUTOINCREMENT rowids left. The kind is `Unavailable` if this node lacks
+     * space to open or for a temporary file, or the leader is waiting for space.
      */
     public const val SQLITE_FULL: String = "SQLITE_FULL"
-    /** The write was voided before any node applied it, and has no effect. */
+    /**
+     * The cluster skipped the write, because it or another write in its log entry stalled or
+     * crashed the nodes.
+     */
     public const val COMMAND_VOIDED: String = "COMMAND_VOIDED"
     /**
      * A write, or a query in a transaction, exceeds the limit on steps or copied bytes; `ALTER
@@ -50,8 +53,40 @@ public object ErrorCode {
      * an in-memory node, its temporary data exceeds 512 MiB (1 GiB for the whole process).
      */
     public const val SQL_TOO_MUCH_MEMORY: String = "SQL_TOO_MUCH_MEMORY"
-    /** `/readyz` found that the node does not serve writes. */
-    public const val HTTP_NOT_READY: String = "HTTP_NOT_READY"
+    /** Two data directories with one `node_id` are joining at the same time. */
+    public const val MEMBER_REPLACED: String = "MEMBER_REPLACED"
+    /**
+     * A concurrent write changed a result that the transaction had read, its node lost the
+     * write lock while unreachable, or the process that owned the node stopped; nothing was
+     * applied.
+     */
+    public const val CONFLICT: String = "CONFLICT"
+    /**
+     * A feed consumer is not the active one or was inactive for a while, or a transaction
+     * acknowledged a position twice.
+     */
+    public const val CONFLICT_FEED: String = "CONFLICT_FEED"
+    /**
+     * The cluster no longer knows whether it applied this write in the outbox: it was added
+     * under another device's token, or comes from a very old backup.
+     */
+    public const val OUTBOX_MAYBE_APPLIED: String = "OUTBOX_MAYBE_APPLIED"
+    /** A write in the outbox reached the log before the previous one had an outcome. */
+    public const val OUTBOX_ORDER: String = "OUTBOX_ORDER"
+    /** A lock was lost before its release; a write that it guarded was not applied. */
+    public const val LOCK_LOST: String = "LOCK_LOST"
+    /** Another file was loaded into the cluster during this load, which changed nothing. */
+    public const val LOAD_SUPERSEDED: String = "LOAD_SUPERSEDED"
+    /**
+     * A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or
+     * other transactions.
+     */
+    public const val CONFLICT_SNAPSHOT_GONE: String = "CONFLICT_SNAPSHOT_GONE"
+    /**
+     * A snapshot was offered to a node that is already ahead of it; only other nodes see this
+     * error.
+     */
+    public const val IMAGE_TOO_OLD: String = "IMAGE_TOO_OLD"
     /**
      * No leader was elected before the deadline; a majority of the voters must be running and
      * connected.
@@ -59,9 +94,9 @@ public object ErrorCode {
     public const val NO_LEADER: String = "NO_LEADER"
     /** This dial-out replica cannot reach a member. Nothing was sent. */
     public const val OFFLINE: String = "OFFLINE"
-    /** The leader changed during the call, and the call did not complete in time. */
+    /** The leader changed during the call, and the new leader was not reached in time. */
     public const val LEADER_CHANGED: String = "LEADER_CHANGED"
-    /** The contacted node is not the leader, and no leader was found in time. */
+    /** The leader changed during the call, and the new leader was not reached in time. */
     public const val NOT_LEADER: String = "NOT_LEADER"
     /** The leader cannot reach a majority of the voters. */
     public const val NO_QUORUM: String = "NO_QUORUM"
@@ -80,11 +115,10 @@ public object ErrorCode {
     public const val STOPPED_MAYBE_APPLIED: String = "STOPPED_MAYBE_APPLIED"
     /** The files of the outbox cannot be read or written. */
     public const val OUTBOX_STORAGE: String = "OUTBOX_STORAGE"
-    /**
-     * A disk write or fsync failed and this node has stopped, or the disk is too full to open
-     * it.
-     */
+    /** A disk operation failed and this node has stopped, or the disk is too full to open it. */
     public const val STORAGE_FAILED: String = "STORAGE_FAILED"
+    /** A disk operation failed and this node has stopped, or the disk is too full to open it. */
+    public const val DISK_ERROR: String = "DISK_ERROR"
     /**
      * The data directory or one of its files was removed, moved or replaced while the node was
      * open, or other code closed one of the node's file descriptors; files that still exist
@@ -141,19 +175,19 @@ public object ErrorCode {
     public const val STORE_FAILED: String = "STORE_FAILED"
     /** A script cannot be read; the message gives the operating system's reason. */
     public const val SCRIPT_READ: String = "SCRIPT_READ"
-    /** The connection to another node broke during a request. */
+    /** The connection to another node broke or is overloaded. */
     public const val PEER_LOST: String = "PEER_LOST"
-    /** Another node accepts requests more slowly than they are sent. */
+    /** The connection to another node broke or is overloaded. */
     public const val PEER_SLOW: String = "PEER_SLOW"
     /** An unexpected node responds at a member's address. */
     public const val PEER_OTHER_NODE: String = "PEER_OTHER_NODE"
-    /** No snapshot can be sent yet. */
+    /** A snapshot transfer between nodes was delayed or interrupted. */
     public const val SNAPSHOT_NOT_READY: String = "SNAPSHOT_NOT_READY"
-    /** A snapshot chunk was damaged in transit. */
+    /** A snapshot transfer between nodes was delayed or interrupted. */
     public const val SNAPSHOT_DAMAGED: String = "SNAPSHOT_DAMAGED"
-    /** A newer snapshot transfer replaced this one. */
+    /** A snapshot transfer between nodes was delayed or interrupted. */
     public const val SNAPSHOT_REPLACED: String = "SNAPSHOT_REPLACED"
-    /** An earlier snapshot is still being installed. */
+    /** A snapshot transfer between nodes was delayed or interrupted. */
     public const val SNAPSHOT_INSTALLING: String = "SNAPSHOT_INSTALLING"
     /**
      * The process has reached its limit on open files and connections; a node whose log or
@@ -164,8 +198,6 @@ public object ErrorCode {
     public const val INTERNAL_THREADS: String = "INTERNAL_THREADS"
     /** The operating system's random number generator failed. */
     public const val NO_RANDOMNESS: String = "NO_RANDOMNESS"
-    /** This node cannot read or write a database file, and has stopped. */
-    public const val DISK_ERROR: String = "DISK_ERROR"
     /** SQLite ended this node's transaction without giving a reason, and the node has stopped. */
     public const val TRANSACTION_LOST: String = "TRANSACTION_LOST"
     /** This node detected a bug in Quorumlite and stopped to protect its data. */
@@ -174,6 +206,8 @@ public object ErrorCode {
     public const val INDEX_OVERFLOW: String = "INDEX_OVERFLOW"
     /** The contacted node failed unexpectedly. */
     public const val INTERNAL: String = "INTERNAL"
+    /** `/readyz` found that the node does not serve writes. */
+    public const val HTTP_NOT_READY: String = "HTTP_NOT_READY"
     /**
      * A read or a stream's next batch timed out, or a write timed out before it was proposed
      * and has no effect.
@@ -213,20 +247,18 @@ public object ErrorCode {
      * correct but incomplete.
      */
     public const val BUSY_READ_INTERRUPTED: String = "BUSY_READ_INTERRUPTED"
-    /**
-     * A read timed out waiting for a permit; a node runs four reads per core, and at least 16.
-     */
+    /** A read timed out waiting to start; a node runs four reads per core, and at least 16. */
     public const val BUSY_READ_QUEUE: String = "BUSY_READ_QUEUE"
     /**
      * The node named in the message lacks disk space to load a file, which takes several times
      * the file's size; nothing was changed.
      */
     public const val BUSY_DISK: String = "BUSY_DISK"
-    /** A stream timed out waiting for a permit, or its thread could not be started. */
+    /** A stream timed out waiting for others to finish, or its thread could not be started. */
     public const val BUSY_STREAMS: String = "BUSY_STREAMS"
     /**
-     * The node's owner has 512 clients, or one client has 10,000 locks, or 100,000 calls in
-     * flight or open objects (sessions, streams, live queries).
+     * The process that owns the node has 512 clients, or one client has 10,000 locks, or
+     * 100,000 running calls or open objects.
      */
     public const val BUSY_ATTACHED: String = "BUSY_ATTACHED"
     /**
@@ -250,8 +282,8 @@ public object ErrorCode {
      */
     public const val SQLITE_BUSY: String = "SQLITE_BUSY"
     /**
-     * A holder of the write lock exceeded its `total_timeout`, or its `idle_timeout` while
-     * others waited, or could not replicate a chunk. Nothing of it was applied.
+     * A transaction lost the write lock: it exceeded its `total_timeout`, or its `idle_timeout`
+     * while others waited, or a part of it could not be replicated. Nothing was applied.
      */
     public const val BUSY_WRITE_LOCK_LOST: String = "BUSY_WRITE_LOCK_LOST"
     /**
@@ -337,13 +369,12 @@ public object ErrorCode {
      * call.
      */
     public const val CONFIG_ATTACH: String = "CONFIG_ATTACH"
-    /** A command of the command line tool or its shell is used incorrectly. */
+    /** The command line tool or its shell was used incorrectly. */
     public const val CONFIG_COMMAND: String = "CONFIG_COMMAND"
     /**
-     * The data directory is in use and cannot be shared: this call is `exclusive`, either side
-     * has no `socket` or is a check or a recovery, or this process has it open with a different
-     * `node_id`, `listen`, HTTP option or `rqlite_defaults`; or it is open with another
-     * `token`.
+     * The data directory is already open and cannot be shared. This call is `exclusive`; one
+     * side has no `socket`, or is a check or a recovery; the `token` differs; or, within one
+     * process, `node_id`, `listen`, `rqlite_defaults` or an HTTP option differs.
      */
     public const val CONFIG_IN_USE: String = "CONFIG_IN_USE"
     /**
@@ -367,7 +398,7 @@ public object ErrorCode {
     public const val CONFIG_DRIVER: String = "CONFIG_DRIVER"
     /** A `quorumlite:` URL has a host, a fragment or an invalid option. */
     public const val CONFIG_URL: String = "CONFIG_URL"
-    /** The directory began to join a cluster and did not finish. */
+    /** The node did not finish joining a cluster. */
     public const val CONFIG_NEEDS_JOIN: String = "CONFIG_NEEDS_JOIN"
     /**
      * `node_id` is not 1 to 64 characters from `a-z A-Z 0-9 . _ -`, or belongs to another node.
@@ -411,13 +442,13 @@ public object ErrorCode {
     public const val CONFIG_SECRET: String = "CONFIG_SECRET"
     /** A certificate or key cannot be read or used. */
     public const val CONFIG_CERTIFICATE: String = "CONFIG_CERTIFICATE"
-    /** `ca`, `cert` and `key` were not given together, or were given along with `secret`. */
+    /** `ca`, `cert` and `key` are incomplete, or are combined with `secret`. */
     public const val CONFIG_CERTIFICATES: String = "CONFIG_CERTIFICATES"
     /** A timeout is not positive, or exceeds one day. */
     public const val CONFIG_TIMEOUT: String = "CONFIG_TIMEOUT"
     /** The consistency level is unknown. */
     public const val CONFIG_CONSISTENCY: String = "CONFIG_CONSISTENCY"
-    /** The role is unknown. */
+    /** The role is unknown, or the first node of a cluster is a learner. */
     public const val CONFIG_ROLE: String = "CONFIG_ROLE"
     /** An empty batch was added to the outbox, or a pending write was dismissed. */
     public const val CONFIG_OUTBOX: String = "CONFIG_OUTBOX"
@@ -498,9 +529,9 @@ public object ErrorCode {
      * `reset_clock` was called, but the last command's time is not ahead of the leader's clock.
      */
     public const val CONFIG_CLOCK: String = "CONFIG_CLOCK"
-    /** The last voter cannot be removed, nor become a learner. */
+    /** The last voter cannot be removed or demoted. */
     public const val CONFIG_LAST_VOTER: String = "CONFIG_LAST_VOTER"
-    /** No member has this ID; the message lists the members. */
+    /** No member has this ID. */
     public const val CONFIG_MEMBER: String = "CONFIG_MEMBER"
     /**
      * The change would leave too few reachable voters for a quorum, or the learner to promote
@@ -542,8 +573,8 @@ public object ErrorCode {
      */
     public const val CORRUPTION_STARTUP_CHECK: String = "CORRUPTION_STARTUP_CHECK"
     /**
-     * This node has applied writes that its cluster does not have: members were restored from
-     * older copies, and the others went on without them.
+     * This node has applied writes that its cluster lacks, usually because members were
+     * restored from older copies.
      */
     public const val CORRUPTION_HISTORY: String = "CORRUPTION_HISTORY"
     /** The cluster has voided a command that this node has applied: its data differs. */
@@ -552,13 +583,13 @@ public object ErrorCode {
     public const val CORRUPTION_IDENTITY: String = "CORRUPTION_IDENTITY"
     /** A received snapshot is damaged; the node keeps its old state. */
     public const val CORRUPTION_SNAPSHOT: String = "CORRUPTION_SNAPSHOT"
+    /** A received snapshot is damaged; the node keeps its old state. */
+    public const val BAD_IMAGE: String = "BAD_IMAGE"
     /**
-     * A log entry gave other results than on the release that first applied it, and was rolled
-     * back.
+     * A log entry gave different results than on the release that first applied it, and was
+     * rolled back.
      */
     public const val CORRUPTION_DIGEST: String = "CORRUPTION_DIGEST"
-    /** A received snapshot was found to be damaged while it was decoded. */
-    public const val BAD_IMAGE: String = "BAD_IMAGE"
     /** The database file is not one that Quorumlite wrote, or has lost its own tables. */
     public const val NOT_A_REPLICA: String = "NOT_A_REPLICA"
     /** A stored record or another node's message cannot be decoded. */
@@ -580,7 +611,7 @@ public object ErrorCode {
     /** The PRAGMA would change a fixed setting. */
     public const val FORBIDDEN_PRAGMA: String = "FORBIDDEN_PRAGMA"
     /**
-     * The leader refused a write of the outbox before running it, and the reason was lost with
+     * The leader refused a write in the outbox before running it, and the reason was lost with
      * the connection.
      */
     public const val OUTBOX_REFUSED: String = "OUTBOX_REFUSED"
@@ -630,7 +661,7 @@ public object ErrorCode {
     public const val FORBIDDEN_SECRET: String = "FORBIDDEN_SECRET"
     /** The backup store rejected the credentials or denied access. */
     public const val FORBIDDEN_STORE: String = "FORBIDDEN_STORE"
-    /** The peer's certificate is not signed by the expected authority, or for another name. */
+    /** The peer's certificate has the wrong authority or host name. */
     public const val FORBIDDEN_CERTIFICATE: String = "FORBIDDEN_CERTIFICATE"
     /** One side uses TLS, the other does not. */
     public const val FORBIDDEN_TLS_MISMATCH: String = "FORBIDDEN_TLS_MISMATCH"
@@ -642,8 +673,7 @@ public object ErrorCode {
     /** The node was removed from the cluster while it was joining. */
     public const val FORBIDDEN_REMOVED: String = "FORBIDDEN_REMOVED"
     /**
-     * This node's build could compute different rows from the other nodes' (another feature
-     * version or fingerprint, or another SQLite below feature version 8), so they do not
+     * The nodes run incompatible builds, which could compute different rows, so they do not
      * replicate; reads at `none` and `session` still work.
      */
     public const val FORBIDDEN_VERSION: String = "FORBIDDEN_VERSION"
@@ -656,40 +686,6 @@ public object ErrorCode {
     public const val FORBIDDEN_PROTOCOL: String = "FORBIDDEN_PROTOCOL"
     /** The node was closed. */
     public const val CLOSED: String = "CLOSED"
-    /** Two data directories with one `node_id` are joining at the same time. */
-    public const val MEMBER_REPLACED: String = "MEMBER_REPLACED"
-    /**
-     * A concurrent write changed a result that the transaction had read, its node lost the
-     * write lock while unreachable, or the process that owned the node stopped; nothing was
-     * applied.
-     */
-    public const val CONFLICT: String = "CONFLICT"
-    /**
-     * A feed consumer is not the active one or was inactive for a while, or a transaction
-     * acknowledged a position twice.
-     */
-    public const val CONFLICT_FEED: String = "CONFLICT_FEED"
-    /**
-     * The cluster no longer knows whether it applied this write of the outbox: it was added
-     * under another device's token, or comes from a very old backup.
-     */
-    public const val OUTBOX_MAYBE_APPLIED: String = "OUTBOX_MAYBE_APPLIED"
-    /** A write of the outbox reached the log before the previous one had an outcome. */
-    public const val OUTBOX_ORDER: String = "OUTBOX_ORDER"
-    /** A lock was lost before its release; a write that it guarded was not applied. */
-    public const val LOCK_LOST: String = "LOCK_LOST"
-    /** Another file was loaded into the cluster during this load, which changed nothing. */
-    public const val LOAD_SUPERSEDED: String = "LOAD_SUPERSEDED"
-    /**
-     * A long or idle transaction lost its snapshot to a checkpoint, a snapshot transfer or
-     * other transactions.
-     */
-    public const val CONFLICT_SNAPSHOT_GONE: String = "CONFLICT_SNAPSHOT_GONE"
-    /**
-     * A snapshot was offered to a node that is already ahead of it; only other nodes see this
-     * error.
-     */
-    public const val IMAGE_TOO_OLD: String = "IMAGE_TOO_OLD"
     /** The query string or the body of an HTTP request is malformed. */
     public const val HTTP_BAD_REQUEST: String = "HTTP_BAD_REQUEST"
     /** The HTTP credentials are missing or wrong, or the user lacks a permission. */
