@@ -50,7 +50,8 @@ export class Lock {
   }
 
   private constructor(token: symbol, name: string, lock: NativeLock, node: NativeNode) {
-    if (token !== MADE_BY_NODE) throw new TypeError("Lock has no public constructor: use await node.lock(name)");
+    if (token !== MADE_BY_NODE)
+      throw new TypeError("Lock has no public constructor: use await node.lock(name)");
     this.name = name;
     this.token = lock.token;
     this.guard = lock.guard;

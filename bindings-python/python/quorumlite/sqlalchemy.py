@@ -72,9 +72,7 @@ class Dialect(SQLiteDialect_pysqlite):
             raise ConfigError(f"the URL has an unknown option: {', '.join(unknown)}")
         plain = URL.create(url.drivername, database=url.database, query=rest)
         if url.host or url.port or url.username:
-            raise ConfigError(
-                "the URL must name a local directory, without a host or user"
-            )
+            raise ConfigError("the URL must name a local directory, without a host or user")
         arguments, options = super().create_connect_args(plain)
         secret = {} if url.password is None else {"secret": str(url.password)}
         parsed = url_options(f"quorumlite:?{urlencode(ours, doseq=True)}")
