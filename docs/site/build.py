@@ -78,6 +78,8 @@ def build(target, book):
     for name in ("book.toml", "site.css"):
         shutil.copy(Path(__file__).with_name(name), book)
     subprocess.run(["mdbook-mermaid", "install", book], check=True, capture_output=True)
+    # The installed script looks for theme buttons that mdBook 0.5 has renamed.
+    (book / "mermaid-init.js").write_text('mermaid.initialize({ theme: "neutral" });')
     subprocess.run(["mdbook", "build", book, "--dest-dir", target / "site"], check=True)
     start = target / "site/index.html"
     start.write_text('<!doctype html><meta http-equiv="refresh" content="0; docs/index.html">')
