@@ -66,7 +66,7 @@ demo-build: $(STAMPS)/venv
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
 	python-test,docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),$(call with,KOTLIN,drivers-test),client-test
 SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-test) \
-	instructions example-test django-test $(call with,NODE,node-example-test console-test) \
+	instructions example-test guides-test django-test $(call with,NODE,node-example-test console-test) \
 	$(call with,KOTLIN,kotlin-slow-test kotlin-drivers-test kotlin-example-test $(call with,NODE,demo-mixed)) \
 	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,android-test)) \
 	$(call with,SWIFT,swift-lint swift-test swift-client-test swift-example-test swift-docs-test) \
@@ -181,12 +181,16 @@ bindings-build: python-build $(call with,NODE,node-build) $(call with,KOTLIN,kot
 bindings-lint: python-lint $(call with,NODE,node-lint)
 
 # One page at a time: they all use ports 7001 to 7003.
-docs-test: bindings-build ## Run the doctests and the tutorials
+docs-test: bindings-build ## Run the doctests, the tutorials and the other pages' examples
 	$(LINTED) cargo test $(CARGO_FLAGS) --workspace --doc
 	$(LINTED) $(BIN)/python packaging/pages.py rust
 	$(BIN)/python packaging/pages.py python --wheels .venv/wheels
+	$(BIN)/python packaging/snippets.py --quick
 	$(if $(HAVE_NODE),$(BIN)/python packaging/pages.py node)
 	$(if $(HAVE_KOTLIN),$(KOTLIN)/scripts/fresh.sh $(KOTLIN)/target/packages)
+
+guides-test: python-build ## Follow the how-to guides with real web servers
+	$(BIN)/python packaging/snippets.py docs/guides/*.md
 
 example-test: python-build $(STAMPS)/demo-data
 	$(TARGET)/debug/examples/hello | diff - examples/hello.expected

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import npm_registry
 import project
+import snippets
 from machine import Machine, kill
 from project import ROOT, PackagingError, run, say
 
@@ -27,7 +28,7 @@ WROTE_AND_READ = re.compile(
 
 
 def blocks(path):
-    return re.findall(r"^```(.+)\n((?:.*\n)*?)```$", path.read_text(), re.M)
+    return [(f"{b.language} {b.mark}".strip(), b.text) for b in snippets.blocks(path)]
 
 
 def code(language, mark):

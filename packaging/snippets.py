@@ -9,7 +9,7 @@ for setup and assertions that readers do not need. A word after the language cha
     output       must match what the previous block printed; `…` matches anything
     retry        repeats a shell block until it succeeds, for servers that are still starting
     from=PATH    must be an excerpt of that tested file, apart from indentation
-    untested     nothing
+    untested     skips the block
 
 The tutorials also test the installation, so pages.py runs them.
 """
@@ -32,8 +32,10 @@ from machine import kill
 from project import ROOT, PackagingError
 
 FENCE = re.compile(r"^( *)```(\S*) ?(.*)\n((?:.*\n)*?)\1```$", re.M)
-# Tutorials, and pages whose commands build or measure the repository.
-EXCLUDED = re.compile(r"getting-started-.*|applications|performance|platforms|testing")
+EXCLUDED = re.compile(
+    r"getting-started-.*|kotlin|node|rust|swift"  # run in the tutorials' projects
+    r"|applications|performance|platforms|testing"  # their commands build this repository
+)
 BLOCK_SECONDS = 90
 
 # Each interpreter reads a path, runs that file with its output in PATH.out and PATH.err, and prints
@@ -139,7 +141,7 @@ class Runner:
                 INTERPRETERS[language],
                 cwd=self.cwd,
                 # `pip install` may only confirm that the test environment has the packages.
-                env=os.environ | {"PATH": path, "PIP_NO_INDEX": "1", "REPOSITORY": str(ROOT)},
+                env=os.environ | {"PATH": path, "PIP_NO_INDEX": "1"},
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 text=True,
@@ -186,7 +188,7 @@ def main():
     parser.add_argument(
         "--quick",
         action="store_true",
-        help="only check the marks and excerpts of pages that start servers (those with `retry`)",
+        help="only check the marks and excerpts of docs/guides, which start web servers",
     )
     args = parser.parse_args()
     everything = [*ROOT.glob("docs/*.md"), *ROOT.glob("docs/*/*.md")]
@@ -194,11 +196,11 @@ def main():
     for page in args.pages or sorted(p for p in everything if not EXCLUDED.fullmatch(p.stem)):
         started = time.monotonic()
         try:
-            marks = [block.mark for block in steps(page)]
-            if marks and not (args.quick and "retry" in marks):
+            count = len(list(steps(page)))
+            if count and not (args.quick and page.parent.name == "guides"):
                 run(page)
                 seconds = time.monotonic() - started
-                print(f"{os.path.relpath(page)}: {len(marks)} blocks, {seconds:.1f} s", flush=True)
+                print(f"{os.path.relpath(page)}: {count} blocks, {seconds:.1f} s", flush=True)
         except PackagingError as failure:
             failures.append(str(failure))
     if failures:
