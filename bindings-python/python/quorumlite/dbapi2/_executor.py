@@ -208,8 +208,8 @@ class Executor:
             self.lost = None
             return
         what = (
-            "it is not known whether the transaction was committed ({}): call rollback(), then check "
-            "whether its writes are there before you run it again"
+            "it is not known whether the transaction was committed ({}): call rollback(), then "
+            "check whether its writes are there before you run it again"
             if self.lost.code.endswith("MAYBE_APPLIED")
             else "the transaction was rolled back by an error ({}): call rollback(), and run all "
             "of it again"
