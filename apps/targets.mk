@@ -9,3 +9,14 @@ apps: $(STAMPS)/apps-tools $(if $(HAVE_NODE),$(STAMPS)/node) ## Run real applica
 	$(if $(APPS_LIBRARIES),,cargo build $(CARGO_FLAGS) --release -p quorumlite-python -p quorumlite-node)
 	PATH="$$PATH:$(BIN)" $(BIN)/python apps/run.py --libraries $(or $(APPS_LIBRARIES),$(TARGET)/release) \
 		--table docs/applications.md $(APPS_FLAGS) $(APPS)
+
+SOAK := $(TARGET)/soak
+
+# Tests the wheel from `make packages`, or WHEEL (apps/soak/README.md).
+soak: weed ## Run a Django cluster under load and faults for an hour (WHEEL, SOAK_FLAGS)
+	rm -rf $(SOAK)
+	$(PYTHON) -m venv $(SOAK)/venv
+	$(SOAK)/venv/bin/pip install --quiet --no-index $(or $(WHEEL),--only-binary :all: --find-links dist/python quorumlite)
+	$(SOAK)/venv/bin/pip install --quiet --disable-pip-version-check --requirement apps/soak/requirements.txt
+	cd $(SOAK) && no_proxy='*' NO_PROXY='*' PYTHONPATH=$(CURDIR)/apps:$(CURDIR)/bindings-python/tests \
+		unshare --map-root-user --net --pid --kill-child --mount-proc $(SOAK)/venv/bin/python -m soak $(SOAK_FLAGS)

@@ -1,0 +1,1 @@
+"""A Django application on a cluster, under load and faults. See README.md."""

@@ -1,0 +1,162 @@
+"""Runs a Django application on three nodes under load and faults. See README.md."""
+
+import argparse
+import itertools
+import json
+import os
+import time
+import traceback
+from collections import Counter
+
+from . import checks, resources
+from .deployment import Deployment
+from .faults import FAULTS
+from .load import Load
+
+SAMPLES = 60
+
+
+def log(message):
+    print(time.strftime("%H:%M:%S", time.gmtime()), message, flush=True)
+
+
+def record(name, entries):
+    with open(f"{name}.jsonl", "a") as file:
+        file.writelines(json.dumps(entry) + "\n" for entry in entries)
+
+
+class Run:
+    def __init__(self, options):
+        self.options = options
+        self.seconds = options.minutes * 60
+        self.permissions = []
+        self.reported = 0
+        log(f"starting with {options.rows:,} rows; the logs are in {os.getcwd()}")
+        self.deployment = Deployment(options.rows, self.seconds)
+        self.machines = self.deployment.machines
+        self.load = Load(self.deployment, options.rate)
+
+    def allow(self, machines, clients, codes):
+        names = [machine.name for machine in machines]
+        self.permissions.append(checks.Permission(names, clients, codes, time.time()))
+
+    def report_requests(self):
+        """Summarizes the requests since the last call."""
+        requests = self.load.requests[self.reported :]
+        self.reported += len(requests)
+        record("requests", map(vars, requests))
+        load = os.getloadavg()[0]
+        slowest = max((request.end - request.start for request in requests), default=0)
+        log(f"  {len(requests)} requests, slowest {slowest:.1f} s, load average {load:.1f}")
+        failed = Counter(f"{r.machine} {r.code}" for r in requests if r.code)
+        if failed:
+            log("  failed: " + ", ".join(f"{name} ({n})" for name, n in sorted(failed.items())))
+        for violation in itertools.islice(checks.failures(requests, self.permissions), 10):
+            log(f"  NOT PERMITTED: {violation}")
+
+    def sample(self):
+        sample = resources.sample(self.deployment)
+        record("resources", [{"time": time.time()} | {" ".join(k): v for k, v in sample.items()}])
+        return sample
+
+    def inject(self, name, state):
+        victim = self.deployment.find(state)
+        log(f"{name}: {victim.name}, {state}")
+        try:
+            FAULTS[name](self, victim)
+            for machine in self.machines:
+                machine.wait_until_ready()
+            for permission in self.permissions:
+                permission.end = min(permission.end, time.time())
+            self.deployment.wait_until_healthy()
+            time.sleep(max(2, self.seconds / 360))
+            self.sample()
+        finally:
+            self.report_requests()
+
+    def inject_faults(self):
+        """Runs every fault once, and then repeats them for two thirds of the time."""
+        deadline = time.monotonic() + self.seconds * 2 / 3
+        states = itertools.cycle(self.options.victims)
+        state = next(states)
+        for name in self.options.faults:
+            self.inject(name, state)
+        repeated = [name for name in self.options.faults if name != "migration"]
+        while repeated:
+            state = next(states)
+            for name in repeated:
+                if time.monotonic() > deadline:
+                    return
+                self.inject(name, state)
+        time.sleep(max(0, deadline - time.monotonic()))
+
+    def measure(self):
+        """Samples resources for a third of the time, without restarts that would hide a leak."""
+        log("steady load without faults")
+        samples = []
+        for _ in range(SAMPLES):
+            time.sleep(self.seconds / 3 / SAMPLES)
+            samples.append(self.sample())
+        trends = sorted(checks.trends(samples).items())
+        for subject, group in itertools.groupby(trends, lambda trend: trend[0][0]):
+            log(f"  {subject}: " + ", ".join(f"{k[1]} {a:.0f} to {b:.0f}" for k, (a, b) in group))
+        return samples
+
+    def results(self):
+        """Runs the test. Yields the name of each check and its violations."""
+        deployment, requests, rows = self.deployment, self.load.requests, self.options.rows
+        self.inject_faults()
+        under_load = time.time()
+        samples = self.measure()
+        self.load.stop()
+        self.report_requests()
+        yield "requests failed only where permitted", checks.failures(requests, self.permissions)
+        yield "memory, descriptors, threads and disk overhead are flat", checks.flat(samples)
+
+        deployment.wait_until_healthy()
+        database, *copies = deployment.copies()
+        yield "no write was lost or doubled", checks.exactly_once(database, requests, rows)
+        yield "the nodes and the replica match", checks.same_content(database, *copies)
+        yield "the webhook's receiver matches", checks.webhook(database, deployment.receiver.mirror)
+
+        before_mistake = time.time()
+        time.sleep(1)
+        deployment.execute("DELETE FROM shop_payment WHERE id > ?", rows)
+        deployment.wait_until_healthy()
+        restored = deployment.restore("before-mistake", before_mistake)
+        yield "a restore undoes a mistaken DELETE", checks.same_content(database, restored)
+        restored = deployment.restore("under-load", under_load)
+        yield (
+            "a restore to a time under load is exact",
+            checks.exactly_once(restored, requests, rows, under_load),
+        )
+
+
+def main():
+    parser = argparse.ArgumentParser(
+        "soak", description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter
+    )
+    add, states = parser.add_argument, ["leader", "follower"]
+    add("--minutes", type=float, default=60, help="extended until each fault has run once")
+    add("--rows", type=int, default=1_000_000, help="the initial size of the migrated table")
+    add("--rate", type=float, default=40, help="requests per second, from all clients together")
+    add("--faults", nargs="*", choices=FAULTS, default=list(FAULTS), help="in this order")
+    add("--victims", nargs="+", choices=states, default=states, help="one for each round, in turn")
+    passed = True
+    for name, violations in Run(parser.parse_args()).results():
+        violations = list(violations)
+        log(f"FAILED {len(violations)} times: {name}" if violations else f"ok: {name}")
+        for violation in violations[:10]:
+            log(f"  {violation}")
+        passed = passed and not violations
+    return passed
+
+
+if __name__ == "__main__":
+    try:
+        status = 0 if main() else 1
+    except (Exception, KeyboardInterrupt):
+        traceback.print_exc()
+        status = 1
+    # Clients may still be waiting. The kernel ends all other processes of this PID namespace.
+    os._exit(status)

@@ -1,0 +1,165 @@
+"""What a run records, and the checks on it. Each check yields a message for each violation."""
+
+import contextlib
+import math
+import sqlite3
+from collections import Counter, defaultdict
+from dataclasses import dataclass
+from statistics import median
+
+from modes import content
+
+# docs/consistency.md: after any other error, a write has no effect.
+MAYBE_APPLIED = {"TIMEOUT_MAYBE_APPLIED", "PEER_TIMEOUT", "disconnected", "no response"}
+COLUMNS = {
+    "shop_account": ("id", "balance", "note"),
+    "shop_payment": ("id", "reference", "account_id", "amount"),
+}
+# How much each measurement may grow: a fraction, or a fixed amount if that is more.
+GROWTH = {"memory MiB": (0.1, 2), "descriptors": (0, 8), "threads": (0, 4)}
+# docs/operations.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast.
+DISK_OVERHEAD_MIB = 80
+
+
+@dataclass
+class Request:
+    client: str
+    machine: str
+    start: float
+    end: float
+    writes: str | None = None  # The reference of the payment that it creates.
+    code: str | None = None  # Why it failed.
+    message: str = ""
+
+
+@dataclass
+class Permission:
+    """Errors that may occur during a fault."""
+
+    machines: list[str]
+    clients: str
+    codes: list[str]
+    start: float
+    end: float = math.inf
+
+    def covers(self, request):
+        return (
+            request.machine in self.machines
+            and self.clients in request.client
+            and request.code in self.codes
+            and request.end >= self.start
+            and request.start <= self.end
+        )
+
+
+class Mirror:
+    """The rows that webhook requests describe. It skips repeated IDs, as docs/webhooks.md says."""
+
+    def __init__(self):
+        self.rows = {}
+        self.position = 0
+        self.seen = {}
+        self.violations = []
+
+    def receive(self, request_id, message):
+        digest = hash(repr(message))
+        if request_id in self.seen:
+            if self.seen[request_id] != digest:
+                self.violations.append(f"the request {request_id} was repeated with another body")
+            return
+        self.seen[request_id] = digest
+        for commit in message["payload"]:
+            if self.position and commit["index"] != self.position + 1:
+                self.violations.append(f"position {commit['index']} followed {self.position}")
+            self.position = commit["index"]
+            # The migration's RESET is ignored: reading the table again would hide earlier losses.
+            for event in commit["events"]:
+                if event["op"] in ("INSERT", "UPDATE"):
+                    table, row = event["table"], event["after"]
+                    self.rows[table, row["id"]] = tuple(row[name] for name in COLUMNS[table])
+
+
+def query(path, sql):
+    """Reads a copy of the database with Python's own SQLite."""
+    with contextlib.closing(sqlite3.connect(path)) as database:
+        return database.execute(sql).fetchall()
+
+
+def failures(requests, permissions):
+    for request in requests:
+        if request.code and not any(permission.covers(request) for permission in permissions):
+            seconds = request.end - request.start
+            yield f"{request.client} on {request.machine}, after {seconds:.1f} s: {request.message}"
+
+
+def exactly_once(path, requests, old_rows, time=math.inf):
+    """The database has the writes acknowledged before `time`, and no failed or later ones."""
+    required, possible = set(), set()
+    for request in requests:
+        if request.writes and request.start <= time and request.code in (None, *MAYBE_APPLIED):
+            possible.add(request.writes)
+            # The outbox acknowledges a write before it sends it, and is flushed at the end.
+            applied = math.inf if request.client == "outbox" else request.end
+            if request.code is None and applied <= time:
+                required.add(request.writes)
+    if not required:
+        yield "no write succeeded"
+    required.update(f"old-{number + 1:09}" for number in range(old_rows))
+    found = Counter(row[0] for row in query(path, "SELECT reference FROM shop_payment"))
+    yield from (f"{name} was lost" for name in required - found.keys())
+    yield from (f"{name} was applied {n} times" for name, n in found.items() if n > 1)
+    yield from (f"{name} should not exist" for name in found.keys() - required - possible)
+
+    sums = dict(query(path, "SELECT account_id, sum(amount) FROM shop_payment GROUP BY 1"))
+    for account, balance in query(path, "SELECT id, balance FROM shop_account"):
+        if balance != sums.get(account, 0):
+            yield f"the balance of account {account} is not the sum of its payments"
+    yield from (line for (line,) in query(path, "PRAGMA integrity_check") if line != "ok")
+
+
+def same_content(path, *copies):
+    schema = "SELECT sql FROM sqlite_master ORDER BY name"
+    expected = content(path), query(path, schema)
+    for copy in copies:
+        if (content(copy), query(copy, schema)) != expected:
+            yield f"{copy.name} differs from {path.name}"
+
+
+def webhook(path, mirror):
+    yield from mirror.violations
+    # Rows that have not changed since the feed was created have zeros in these columns.
+    expected = {
+        (table, row[0]): row
+        for table, changed in (("shop_account", "balance"), ("shop_payment", "amount"))
+        for row in query(path, f"SELECT {', '.join(COLUMNS[table])} FROM {table} WHERE {changed}")
+    }
+    for table, row in {key for key, _ in expected.items() ^ mirror.rows.items()}:
+        yield f"row {row} of {table} differs"
+
+
+def trends(samples):
+    """For each measurement, its median in the second and in the last quarter of the samples."""
+    series = defaultdict(list)
+    for sample in samples:
+        for key, value in sample.items():
+            series[key].append(value)
+    quarter = len(samples) // 4
+    return {
+        key: (median(values[quarter : 2 * quarter]), median(values[-quarter:]))
+        for key, values in series.items()
+        if len(values) == len(samples)
+    }
+
+
+def flat(samples):
+    """Each sample maps (process or machine, measurement) to a number."""
+    if any(sample.keys() != samples[0].keys() for sample in samples):
+        yield "a process ended without a fault"
+    for (subject, measurement), (early, late) in trends(samples).items():
+        if measurement == "disk overhead MiB":
+            limit = DISK_OVERHEAD_MIB
+        else:
+            fraction, amount = GROWTH[measurement]
+            limit = early + max(early * fraction, amount)
+        if late > limit:
+            yield f"{subject}: {measurement} went from {early:.0f} to {late:.0f}, above {limit:.0f}"

@@ -1,0 +1,187 @@
+"""The faults, and the errors that the documentation permits during each.
+
+A fault calls `allow(machines, clients, codes)`, where `clients` is "django", "http", "read",
+"write", two of those words, or "" for all. The permission ends when the fault's function returns
+and all nodes are ready. Any other failed request fails the run.
+"""
+
+import errno
+import mmap
+import os
+import random
+import secrets
+import signal
+import time
+
+import quorumlite
+from device_rig import ip
+from modes import CheckError, check, kill
+
+from .machines import wait_for
+from .resources import DATABASE
+
+# Longer than the timeouts of the node and of gunicorn, so that requests cannot wait for the end.
+OUTAGE_SECONDS = 35
+CONNECTION = ("refused", "disconnected")
+# docs/errors.md
+NO_MAJORITY = ("NO_LEADER", "NO_QUORUM", "TIMEOUT", "TIMEOUT_MAYBE_APPLIED", "PEER_TIMEOUT")
+
+
+def deploy(run, victim):
+    """Replaces the workers of one machine after another, as in docs/deployment.md."""
+    # docs/processes.md: the node's own ports are closed during a takeover.
+    run.allow(run.machines, "http", CONNECTION)
+    for machine in run.machines:
+        reload(machine)
+
+
+def reload(machine):
+    old = machine.workers()
+    machine.gunicorn.send_signal(signal.SIGHUP)
+    wait_for("the old workers to exit", lambda: not old & machine.workers())
+    machine.wait_until_ready()
+
+
+def migration(run, victim):
+    """Rebuilds the table that all clients write to. Reads must continue."""
+    # docs/sessions.md: writers wait for the write lock until their timeout.
+    run.allow(run.machines, "write", ["SQLITE_BUSY"])
+    victim.migrate("0002")
+
+
+def kill_worker(run, victim):
+    """Kills a worker that does not run the node."""
+    run.allow([victim], "django", ["disconnected"])
+    kill_process(victim, min(victim.workers() - {victim.status()["owner_pid"]}))
+
+
+def kill_owner(run, victim):
+    """Kills the worker that runs the node."""
+    # docs/processes.md
+    run.allow([victim], "http", CONNECTION)
+    run.allow([victim], "django", ["disconnected"])
+    run.allow([victim], "django write", ["CONFLICT"])
+    kill_process(victim, victim.status()["owner_pid"])
+
+
+def kill_process(machine, pid):
+    os.kill(pid, signal.SIGKILL)
+    wait_for("the worker to exit", lambda: pid not in machine.workers())
+
+
+def kill_machine(run, victim):
+    """Kills all processes of one machine."""
+    run.allow([victim], "", CONNECTION)
+    kill(victim.gunicorn)
+    time.sleep(OUTAGE_SECONDS)
+    victim.start()
+
+
+def kill_cluster(run, victim):
+    """Kills all processes of all machines."""
+    run.allow(run.machines, "", CONNECTION + NO_MAJORITY)
+    for machine in run.machines:
+        kill(machine.gunicorn)
+    for machine in run.machines:
+        machine.start()
+
+
+def rotation(run, victim):
+    """Rotates the secret as in docs/runbooks/upgrade.md. No request may fail."""
+    old, new = victim.options["secret"], secrets.token_hex(32)
+    for secret, accepted in (old, [new]), (new, [old]), (new, []):
+        for machine in run.machines:
+            machine.options |= {"secret": secret, "accepted_secrets": accepted}
+            restart(machine)
+    try:
+        quorumlite.open("old-secret", role="learner", join=run.deployment.peers, secret=old).close()
+    except quorumlite.Error as error:
+        check(error.code == "FORBIDDEN_SECRET", f"the old secret gives {error.code}: {error}")
+    else:
+        raise CheckError("the old secret still gives access")
+
+
+def restart(machine):
+    """Restarts gunicorn while a load balancer would send it no requests."""
+    machine.draining = True
+    wait_for("the last requests", lambda: not machine.in_flight)
+    machine.gunicorn.terminate()
+    machine.gunicorn.wait(60)
+    machine.start()
+    machine.wait_until_ready()
+    machine.draining = False
+
+
+def partition(run, victim):
+    """Drops the packets between one machine and the others. It still reaches everything else."""
+    run.allow([victim], "", NO_MAJORITY)
+    rules = [
+        f"from {source.address} to {target.address} blackhole"
+        for source in run.machines
+        for target in run.machines
+        if victim in (source, target)
+    ]
+    ip(*(f"rule add {rule}" for rule in rules))
+    time.sleep(OUTAGE_SECONDS)
+    check(victim.status()["not_serving"], "the node did not report the partition")
+    ip(*(f"rule delete {rule}" for rule in rules))
+
+
+def full_disk(run, victim):
+    """Takes all free space of one machine, and any that the node frees, until it has paused."""
+    # docs/runbooks/full-disk.md
+    run.allow([victim], "", ["SQLITE_FULL", "TIMEOUT"])
+    path = victim.disk / "filler"
+    with path.open("wb", buffering=0) as filler:
+
+        def paused():
+            try:
+                while True:
+                    filler.write(bytes(2**20))
+            except OSError as error:
+                if error.errno != errno.ENOSPC:
+                    raise
+            return victim.status()["not_serving"]
+
+        wait_for("the node to run out of space", paused)
+        for _ in range(OUTAGE_SECONDS):
+            paused()
+            time.sleep(1)
+    path.unlink()
+
+
+def flipped_bit(run, victim):
+    """Flips a bit of one value in the database file, and reads that row until it is repaired."""
+    # docs/runbooks/damaged-files.md and docs/runbooks/damaged-replica.md
+    run.allow([victim], "", ["SQLITE_IOERR_DATA", "REPLICA_DAMAGED"])
+    reference = f"old-{random.randint(1, run.deployment.rows):09}"
+    repairs = victim.metric("repairs_total")
+    victim.api("POST", "/snapshot")  # A later checkpoint must not overwrite the page.
+    path = victim.directory / DATABASE
+    with path.open("r+b") as file, mmap.mmap(file.fileno(), 0) as data:
+        # The value is in the table, in the index, and possibly in free pages.
+        while (offset := data.find(reference.encode())) >= 0:
+            data[offset] ^= 1
+
+    def repaired():
+        run.load.django_read(victim, reference)
+        return victim.metric("repairs_total") > repairs
+
+    wait_for("the repair", repaired, victim.options["check_interval"] + 120)
+
+
+FAULTS = {
+    fault.__name__.replace("_", "-"): fault
+    for fault in (
+        migration,
+        deploy,
+        kill_worker,
+        kill_owner,
+        kill_machine,
+        kill_cluster,
+        rotation,
+        partition,
+        full_disk,
+        flipped_bit,
+    )
+}

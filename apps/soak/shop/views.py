@@ -1,0 +1,36 @@
+import json
+import sys
+import traceback
+
+from django.db import transaction
+from django.http import JsonResponse
+from django.urls import path
+
+from .models import Account, Payment
+
+
+@transaction.atomic
+def pay(request):
+    payment = json.loads(request.body)
+    # The sum is computed in Python, so a failure of isolation leaves a wrong balance.
+    account = Account.objects.get(id=payment["account"])
+    account.balance += payment["amount"]
+    account.note = payment["note"]
+    account.save()
+    account.payment_set.create(reference=payment["reference"], amount=payment["amount"])
+    return JsonResponse({})
+
+
+def count(request, reference):
+    return JsonResponse({"count": Payment.objects.filter(reference=reference).count()})
+
+
+def handler500(request):
+    error = sys.exc_info()[1]
+    error = error.__cause__ or error
+    code = getattr(error, "code", type(error).__name__)
+    message = "".join(traceback.format_exception_only(error))
+    return JsonResponse({"code": code, "error": message}, status=500)
+
+
+urlpatterns = [path("payments", pay), path("payments/<reference>", count)]
