@@ -129,6 +129,35 @@ async fn close(nodes: &[Node]) {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_without_space_for_its_log_reports_that_and_blocks_no_writer() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((disks, _, nodes)) = cluster(dir.path(), &[200, 200, 32]).await else { return };
+    equal_content(&nodes.iter().collect::<Vec<_>>()).await;
+    fs::write(dir.path().join("2/filler"), vec![1; 32 << 20]).unwrap_err();
+    // This is more than the ballast and the WAL can provide, and does not compress.
+    let next = |x: &u64| Some(x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
+    let numbers = std::iter::successors(Some(1_u64), next);
+    let blob: Vec<u8> = numbers.flat_map(u64::to_le_bytes).take(3 << 20).collect();
+    nodes[0].execute("INSERT INTO t(x) VALUES (?)", params![blob]).await.unwrap();
+    let reason = || nodes[2].status().unwrap().not_serving.filter(|it| it.contains("disk is full"));
+    eventually("the follower reports its disk", || async { reason() }).await;
+
+    // At this level, the transaction asks for the write lock without catching up first.
+    let options = SessionOptions { consistency: Some(Consistency::None), ..Default::default() };
+    let session = nodes[2].session(options).unwrap();
+    let others = async {
+        for node in nodes[..2].iter().cycle().take(30) {
+            node.execute("DELETE FROM t WHERE id = 0", ()).await.unwrap();
+        }
+        disks[2].set("size=200m", 0).unwrap();
+    };
+    tokio::join!(session.execute("BEGIN IMMEDIATE", ()), others).0.unwrap();
+    session.execute("ROLLBACK", ()).await.unwrap();
+    assert_eq!(reason(), None);
+    close(&nodes).await;
+}
+
 async fn update_that_fits_nowhere(megabytes: &[u32]) {
     let rows = 320;
     let dir = tempfile::tempdir().unwrap();

@@ -106,6 +106,7 @@ pub(crate) fn start(recovery: &Arc<ApplyRecovery>, quota: Option<u64>, stop: Can
                 let database = recovery.consensus.database().clone();
                 _ = blocking::run(move || database.maintain_space()).await;
             }
+            recovery.consensus.database().recheck_refused_append();
             recovery.compare_space().await;
             recovery.observer.observe();
             // The only voter can write while it is suspended.

@@ -200,7 +200,7 @@ impl Reporter {
         if let Some(reason) = reason {
             return Some(reason.message().to_owned());
         }
-        if self.consensus.database().health().get().full_at.is_some() {
+        if self.consensus.database().health().get().is_full() {
             return self.consensus.database().space_warning();
         }
         if self.consensus.leadership.leader().is_some() {

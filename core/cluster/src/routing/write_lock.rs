@@ -80,16 +80,16 @@ impl Writes {
         mut limits: WaitLimits,
         may_inherit: bool,
     ) -> Result<(WriteGuard, Option<Arc<Snapshot>>)> {
-        // A paused replica cannot catch up. If it waited with the lock, no node could write.
+        // If a replica that cannot catch up waited with the lock, no node could write.
         let health = self.consensus.database().health();
         let (mut condition, timeout) = (health.watch(), limits.deadline - env::now());
         loop {
-            while health.get().is_paused() {
+            while !health.get().can_catch_up() {
                 health.check_sound()?;
                 self.replica.stopped().map_or(Ok(()), Err)?;
-                let resumed = condition.wait_for(|now| !now.is_paused());
+                let resumed = condition.wait_for(|now| now.can_catch_up());
                 let is_late = env::timeout_at(limits.deadline, resumed).await.is_err();
-                if is_late && health.get().full_at.is_some() {
+                if is_late && health.get().is_full() {
                     let message = "this node's disk is full: free space, or use another node";
                     return Err(Error::new(ErrorKind::Unavailable, "SQLITE_FULL", message));
                 } else if limits.long_running && !timeout.is_zero() {
@@ -102,7 +102,7 @@ impl Writes {
             tokio::select! {
                 biased;
                 acquired = self.acquire(limits, may_inherit) => return acquired,
-                _ = condition.wait_for(|now| now.is_paused()) => {}
+                _ = condition.wait_for(|now| !now.can_catch_up()) => {}
             }
         }
     }

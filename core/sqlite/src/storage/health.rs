@@ -26,12 +26,25 @@ pub struct Condition {
     pub damage: Option<String>,
     /// The replica is fetching pages, because that is faster than applying its backlog.
     pub skips_backlog: bool,
+    /// New log entries were refused for lack of disk space: the applied index then, and their size
+    /// in bytes. The entries that the log already has are still applied.
+    pub refused_append: Option<(u64, u64)>,
 }
 
 impl Condition {
     /// Whether committed entries must be deferred.
     pub fn is_paused(&self) -> bool {
-        *self != Condition::default()
+        self.full_at.is_some() || self.damage.is_some() || self.skips_backlog
+    }
+
+    /// Whether the replica needs disk space to catch up with the leader.
+    pub fn is_full(&self) -> bool {
+        self.full_at.is_some() || self.refused_append.is_some()
+    }
+
+    /// Whether the replica both stores and applies new entries.
+    pub fn can_catch_up(&self) -> bool {
+        *self == Condition::default()
     }
 }
 

@@ -122,9 +122,34 @@ impl Database {
     }
 
     /// Measures only the disk, and counts the ballast as free.
-    pub fn disk_with_ballast(&self) -> Option<Space> {
-        let disk = Space::at(&self.shared.files.folder)?;
-        Some(Space { free: disk.free + ballast::len(self.directory()), ..disk })
+    fn log_has_space(&self, bytes: u64) -> bool {
+        Space::at(&self.shared.files.folder).is_none_or(|disk| {
+            disk.free + ballast::len(self.directory()) >= bytes + disk.reserve() / 2
+        })
+    }
+
+    /// Whether the log may grow by `bytes`. If not, the node reports a full disk until
+    /// [`Database::recheck_refused_append`] finds otherwise.
+    pub fn admit_append(&self, bytes: u64) -> bool {
+        if self.log_has_space(bytes) {
+            return true;
+        }
+        if self.health().get().refused_append.is_none() {
+            tracing::warn!("the disk is full, so this node refuses log entries: free disk space");
+        }
+        let refused = Some((self.applied_index(), bytes));
+        self.health().update(|condition| condition.refused_append = refused);
+        self.space_task().notify_one();
+        false
+    }
+
+    /// Forgets a refused append once it would fit, or the replica has advanced without it.
+    pub fn recheck_refused_append(&self) {
+        if let Some((applied, bytes)) = self.health().get().refused_append
+            && (self.applied_index() > applied || self.log_has_space(bytes))
+        {
+            self.health().update(|condition| condition.refused_append = None);
+        }
     }
 
     /// Sets [`Usage::quota`].
@@ -135,7 +160,7 @@ impl Database {
     /// The text of `Status::space_warning`. Does no I/O.
     pub fn space_warning(&self) -> Option<String> {
         let paused = "the disk is full, so this node has paused: free space on that disk";
-        let paused = self.health().get().full_at.map(|_| paused);
+        let paused = self.health().get().is_full().then_some(paused);
         paused.or_else(|| self.usage().warning()).map(str::to_owned)
     }
 

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::disk::Space;
 use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::{Command, Database, mentions, no_space, tokens, verb};
 
@@ -119,11 +118,10 @@ impl SpaceCheck {
 /// space, with the purge that frees some queued behind it. Succeeds without yielding.
 pub(crate) async fn check_append(database: &Database, bytes: usize) -> Result<()> {
     const ALWAYS_ACCEPTED: usize = 4 << 10;
-    let is_short = |disk: Space| disk.free < bytes as u64 + disk.reserve() / 2;
-    if bytes <= ALWAYS_ACCEPTED || !database.disk_with_ballast().is_some_and(is_short) {
+    database.recheck_refused_append();
+    if bytes <= ALWAYS_ACCEPTED || database.admit_append(bytes as u64) {
         return Ok(());
     }
-    database.space_task().notify_one();
     // The leader resends at once.
     env::sleep(PURGE_TIME / 2).await;
     Err(no_space("this member has no disk space for more log entries"))
