@@ -7,6 +7,7 @@ mod args;
 mod bench;
 mod changes;
 mod check;
+mod command_line;
 mod connect;
 mod console;
 mod data;
@@ -40,7 +41,7 @@ use std::ffi::OsString;
 
 use clap::Parser;
 
-use args::{Cli, Command};
+use command_line::{Cli, Command};
 use failure::Failure;
 
 /// Runs the tool with `arguments` (without the program name) and returns the exit status.

@@ -8,7 +8,7 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 use serde_json::json;
 
-use crate::args::Cli;
+use crate::command_line::Cli;
 use crate::failure::Failure;
 
 /// Runs `quorumlite completions`.

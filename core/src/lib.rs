@@ -69,6 +69,7 @@ mod row_stream;
 mod script;
 mod server;
 mod session;
+mod sql_text;
 #[cfg(test)]
 mod tests;
 mod transaction;

@@ -7,7 +7,7 @@ use quorumlite::Node;
 use quorumlite::http::HttpOptions;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::EventLog;
+use crate::events::EventLog;
 
 pub type AppState = Arc<ServerState>;
 

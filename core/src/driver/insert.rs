@@ -4,7 +4,7 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::{identifier, tokens};
 
-use super::text::is_parameter;
+use crate::sql_text::is_parameter;
 
 /// Larger statements are no faster.
 const VALUES_PER_STATEMENT: usize = 500;

@@ -5,7 +5,6 @@ mod generated;
 mod insert;
 mod linger;
 mod relay;
-mod text;
 mod url;
 
 pub use insert::MultiRowInsert;
@@ -17,11 +16,10 @@ pub use quorumlite_sqlite::{
     Verb, first_keyword, first_statement, limit, location, mentions, offset_in, tokens, unquote,
 };
 pub use relay::{Call, CallbackRelay};
-pub use text::{is_blank, is_complete, split_at_parameters, split_script};
-pub(crate) use text::{is_parameter, numbered};
 pub use url::{UrlValue, connection_defaults, connection_options, parse_url};
 
 pub use crate::remote::blocking;
+pub use crate::sql_text::{is_blank, is_complete, split_at_parameters, split_script};
 pub use crate::watch::WrittenTables;
 use crate::{Consistency, Node};
 

@@ -14,7 +14,7 @@ use super::description_cache::{DescriptionCache, SCHEMA_VERSION};
 use super::limited::LimitedWrite;
 use super::local::LocalSession;
 use super::pragmas::{PragmaAction, pragma};
-use crate::driver::numbered;
+use crate::sql_text::numbered;
 
 impl LocalSession {
     pub(crate) async fn describe(&self, sql: impl Into<String>) -> Result<StatementInfo> {

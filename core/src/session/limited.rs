@@ -6,7 +6,7 @@
 use quorumlite_base::statement::Rows;
 use quorumlite_sqlite::{identifier, mentions, offset_in, outermost, split_first, tokens, verb};
 
-use crate::driver::is_parameter;
+use crate::sql_text::is_parameter;
 
 /// The key columns of table `?1` if it is WITHOUT ROWID (flagged 1), then all columns (flagged 0).
 pub(super) const COLUMNS: &str = "SELECT name, 1 FROM pragma_index_info(?1) UNION ALL SELECT name, 0 FROM pragma_table_xinfo(?1)";

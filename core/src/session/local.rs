@@ -21,9 +21,9 @@ use super::open::{Form, OpenTransaction};
 use super::options::SessionOptions;
 use super::pragmas::{PRAGMA_PREFIX, PragmaAction, Settings, pragma};
 use super::temporary::Temporary;
-use crate::driver::numbered;
 use crate::local::{LocalNode, ReadOptions};
 use crate::row_stream::RowStream;
+use crate::sql_text::numbered;
 use crate::transaction::TransactionResult;
 
 /// Clones share their state. [`Session`](crate::Session) documents the public calls.

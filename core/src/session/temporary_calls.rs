@@ -16,7 +16,7 @@ use super::control::Control;
 use super::limited::{COLUMNS, LimitedWrite};
 use super::local::{Inner, LocalSession, State};
 use super::temporary::InUse;
-use crate::driver::numbered;
+use crate::sql_text::numbered;
 use crate::transaction::TransactionResult;
 
 impl LocalSession {

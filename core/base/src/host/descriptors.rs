@@ -7,8 +7,7 @@ use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
 use rustix::fs::{Mode, OFlags};
-
-use crate::host::disk::is_too_many_files;
+use rustix::io::Errno;
 
 /// The lowest descriptor that our files may use.
 const FIRST: i32 = 3;
@@ -36,7 +35,7 @@ pub fn fill_standard() -> io::Result<()> {
 pub fn are_free(number: usize) -> bool {
     let pairs = (0..number.div_ceil(2)).map(|_| UnixStream::pair()).collect::<io::Result<Vec<_>>>();
     // Other errors, such as unsupported Unix sockets, say nothing about the limit.
-    !pairs.is_err_and(|e| e.raw_os_error().is_some_and(is_too_many_files))
+    !pairs.is_err_and(|e| matches!(Errno::from_io_error(&e), Some(Errno::MFILE | Errno::NFILE)))
 }
 
 pub(super) fn is_above_standard(opened: &impl AsRawFd) -> bool {

@@ -11,9 +11,9 @@ use quorumlite::{Backup, BackupFormat, BackupOptions, BackupStep, Error};
 use serde_json::{Value, json};
 
 use crate::cluster::catch_up;
-use crate::cluster::json::{respond, unix_ms};
 use crate::error::ApiError;
 use crate::flags::Flags;
+use crate::json::{respond, unix_ms};
 use crate::redirect;
 use crate::state::AppState;
 

@@ -9,9 +9,9 @@ use quorumlite::{Error, ErrorKind, LoadOptions, Upload, WriteOptions};
 use serde_json::{Value, json};
 
 use crate::cluster::catch_up;
-use crate::cluster::json::respond;
 use crate::error::ApiError;
 use crate::flags::Flags;
+use crate::json::respond;
 use crate::redirect;
 use crate::state::AppState;
 

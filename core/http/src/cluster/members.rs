@@ -6,9 +6,9 @@ use axum::response::{IntoResponse, Response};
 use quorumlite::{Error, Member, Role};
 use serde::Deserialize;
 
-use super::json::parse;
 use crate::error::ApiError;
 use crate::flags::{Flags, PathParameter};
+use crate::json::parse;
 use crate::redirect;
 use crate::state::AppState;
 

@@ -1,15 +1,12 @@
 //! Handlers that monitor a node and change its cluster.
 
-mod events;
 pub mod generated;
-pub mod json;
 mod members;
 mod monitoring;
 mod rqlite_status;
 mod storage;
 mod tokens;
 
-pub use events::EventLog;
 pub use members::{demote, promote, remove, transfer};
 pub use monitoring::{catch_up, metrics, openapi, overview, ready};
 pub use rqlite_status::{leader, nodes, status};

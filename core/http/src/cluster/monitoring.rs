@@ -9,9 +9,9 @@ use quorumlite::{Consistency, Error, Node, ReadOptions};
 use serde_json::{Map, Value, json};
 
 use super::generated;
-use super::json::{respond, unix_ms};
 use crate::error::ApiError;
 use crate::flags::Flags;
+use crate::json::{respond, unix_ms};
 use crate::state::AppState;
 
 /// `GET /readyz`.

@@ -7,9 +7,9 @@ use axum::response::Response;
 use quorumlite::{Member, Role, Status};
 use serde_json::{Value, json};
 
-use super::json::respond;
 use crate::error::ApiError;
 use crate::flags::Flags;
+use crate::json::respond;
 use crate::state::AppState;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,9 +5,9 @@ use axum::extract::State;
 use axum::response::Response;
 use serde_json::json;
 
-use super::json::respond;
 use crate::error::ApiError;
 use crate::flags::Flags;
+use crate::json::respond;
 use crate::state::AppState;
 
 /// `POST /snapshot`.

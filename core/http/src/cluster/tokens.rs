@@ -9,9 +9,9 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::generated;
-use super::json::{parse, respond};
 use crate::error::ApiError;
 use crate::flags::{Flags, PathParameter};
+use crate::json::{parse, respond};
 use crate::state::AppState;
 
 #[derive(Deserialize)]

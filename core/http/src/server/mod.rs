@@ -19,7 +19,7 @@ use quorumlite::http::{HttpOptions, Server};
 pub use router::Route;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::EventLog;
+use crate::events::EventLog;
 use crate::security::auth::Auth;
 use crate::security::browser::BrowserPolicy;
 use crate::security::tls;

@@ -13,9 +13,9 @@ use serde_json::json;
 use super::feeds::find;
 use super::sse::{self, begin_object, write_array, write_row};
 use crate::cluster::catch_up;
-use crate::cluster::json::unix_ms;
 use crate::error::ApiError;
 use crate::flags::{Flags, PathParameter};
+use crate::json::unix_ms;
 use crate::sql::values::{Conversion, Encoder};
 use crate::state::AppState;
 

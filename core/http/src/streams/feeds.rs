@@ -10,10 +10,10 @@ use quorumlite::{Error, FeedInfo, FeedOptions, Node, Webhook, WebhookFormat};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::cluster::json::{parse, respond};
 use crate::cluster::{catch_up, generated};
 use crate::error::ApiError;
 use crate::flags::{Flags, PathParameter};
+use crate::json::{parse, respond};
 use crate::state::AppState;
 
 #[derive(Deserialize)]

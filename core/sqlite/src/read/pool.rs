@@ -23,10 +23,10 @@ use crate::read::reader::Reader;
 use crate::read::temporary::tables::TemporaryRegistry;
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::error;
+use crate::runtime::health::Health;
 use crate::runtime::hidden_failures::note_stop;
 use crate::runtime::limits::PROGRESS_INSTRUCTIONS;
 use crate::state::settings::Switches;
-use crate::storage::health::Health;
 use crate::vfs::file_names::FileNames;
 
 /// A transaction younger than this is likely to end while a gate waits.

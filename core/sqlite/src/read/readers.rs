@@ -27,8 +27,8 @@ use crate::read::pool::{Pool, Shared};
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::context::{CallbackScope, ChangeCounters, Purpose};
 use crate::runtime::error::Failure;
+use crate::runtime::health::Health;
 use crate::state::settings::Switches;
-use crate::storage::health::Health;
 use crate::vfs::file_names::FileNames;
 
 /// Concurrent reads (and streams) per core. Having several lets fast reads overtake slow ones.

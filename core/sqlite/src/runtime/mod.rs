@@ -14,6 +14,7 @@ pub(crate) mod error;
 #[cfg(unix)]
 pub(crate) mod fork;
 pub(crate) mod generator;
+pub(crate) mod health;
 pub(crate) mod hidden_failures;
 pub(crate) mod internal;
 pub(crate) mod limits;

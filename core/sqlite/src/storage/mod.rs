@@ -12,7 +12,6 @@ pub(crate) mod digests;
 pub(crate) mod dump;
 mod erase;
 pub(crate) mod feeds;
-pub(crate) mod health;
 pub(crate) mod image;
 pub(crate) mod image_file;
 pub(crate) mod integrity;

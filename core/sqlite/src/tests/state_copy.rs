@@ -98,15 +98,15 @@ fn write_dump(copy: &Path, to: &Path) {
 #[test]
 fn a_copy_has_all_of_the_content_and_nothing_internal() {
     let mut r = replica();
-    let (copies, check_cancelled) = (Copies::new(), Cancel::new());
+    let (copies, cancel) = (Copies::new(), Cancel::new());
     let (copy, compact) = (copies.at("copy"), copies.at("compact"));
     r.execute(&["CREATE TABLE much AS SELECT zeroblob(1000000)"]).unwrap();
     r.execute(&["DROP TABLE much"]).unwrap();
     let (expected, index) = r.db.content_hash().unwrap();
-    assert_eq!(r.db.copy_to(&copy, &check_cancelled).unwrap(), index);
-    vacuum_copy(&copy, &compact, &check_cancelled).unwrap();
+    assert_eq!(r.db.copy_to(&copy, &cancel).unwrap(), index);
+    vacuum_copy(&copy, &compact, &cancel).unwrap();
     for file in [&copy, &compact] {
-        check_copy(file, &check_cancelled).unwrap();
+        check_copy(file, &cancel).unwrap();
         assert_eq!(hash(file), expected, "{}", file.display());
     }
     let length = |path: &Path| fs::metadata(path).unwrap().len();
@@ -139,11 +139,11 @@ fn a_copy_erases_internal_pages() {
 #[test]
 fn a_dump_round_trips() {
     let r = replica();
-    let (copies, check_cancelled) = (Copies::new(), Cancel::new());
+    let (copies, cancel) = (Copies::new(), Cancel::new());
     let [full, copy, text, loaded, again] =
         ["full", "copy", "text", "loaded", "again"].map(|name| copies.at(name));
-    r.db.copy_to(&full, &check_cancelled).unwrap();
-    vacuum_copy(&full, &copy, &check_cancelled).unwrap();
+    r.db.copy_to(&full, &cancel).unwrap();
+    vacuum_copy(&full, &copy, &cancel).unwrap();
     write_dump(&copy, &text);
     load(&text, &loaded);
     write_dump(&loaded, &again);

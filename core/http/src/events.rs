@@ -7,7 +7,7 @@ use quorumlite::Node;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::json::unix_ms;
+use crate::json::unix_ms;
 
 const CAPACITY: usize = 100;
 

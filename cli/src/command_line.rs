@@ -1,0 +1,214 @@
+//! [`Cli`]: the commands and their help texts.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Parser, Subcommand};
+
+use crate::args::{BackupArgs, BenchArgs, LoadArgs, MemberArgs, NodeArgs, ShellArgs};
+use crate::duration::seconds;
+use crate::environment::with_variable;
+
+/// Replicated SQLite inside your application: a SQL shell, backups, integrity checks and a server.
+///
+/// If a node is running in the data directory, a command attaches to it. Otherwise the command
+/// opens the directory until it finishes.
+#[derive(Debug, Parser)]
+#[command(name = "quorumlite", version, after_help = EXIT_STATUS)]
+pub struct Cli {
+    /// Print results and errors as JSON.
+    #[arg(long, global = true)]
+    pub json: bool,
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+const EXIT_STATUS: &str = "\
+Exit status: 0 done; 1 a statement failed; 2 an argument, an option or the directory is wrong; 3 unavailable, try again \
+later; 4 data is damaged; 130 interrupted; 141 the output pipe was closed.";
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Run SQL interactively, from standard input or from arguments.
+    #[command(after_help = "\
+Examples:
+  quorumlite shell data/app
+  quorumlite shell data/app 'SELECT count(*) FROM person'
+  quorumlite shell --mode csv data/app < report.sql > report.csv
+
+sqlite3-style options also work: -header, -csv, -box and so on.")]
+    #[command(args_override_self = true)]
+    Shell(ShellArgs),
+    /// Run a Python or Node.js application with its SQLite files replicated.
+    ///
+    /// The data of PATH is kept in PATH.quorumlite. An existing file is imported once and left
+    /// unchanged. Cluster options come from the same environment variables as for `serve`. The exit
+    /// status is the command's. See docs/existing-applications.md.
+    #[command(after_help = "\
+Examples:
+  quorumlite run --database db.sqlite3 -- python manage.py runserver
+  quorumlite run --database app.db -- node server.js")]
+    Run(crate::redirect::run::RunArgs),
+    /// Turn a database of `quorumlite run` back into a plain SQLite file.
+    ///
+    /// Stop the application first. The previous file and the data directory move to PATH.ejected.
+    #[command(after_help = "Example:\n  quorumlite eject app.db")]
+    Eject(crate::redirect::eject::EjectArgs),
+    /// Run a node without an application, until SIGINT or SIGTERM.
+    ///
+    /// The directory and every option of the node can also come from the environment: --http-users
+    /// is QUORUMLITE_HTTP_USERS. Separate the items of a list with commas.
+    #[command(mut_args(with_variable))]
+    #[command(after_help = "\
+Examples, serving HTTP and adding a third voter:
+  quorumlite serve data/n1 --http 127.0.0.1:4001
+  quorumlite serve data/n3 --listen 10.0.0.3:7001 --join 10.0.0.1:7001 --secret-file secret")]
+    Serve(NodeArgs),
+    /// Serve the web console for a data directory, until SIGINT or SIGTERM.
+    ///
+    /// The printed URL works only on this machine. It contains a token that gives full access.
+    #[command(after_help = "Example:\n  quorumlite console data/app")]
+    Console {
+        /// The port on 127.0.0.1. By default a free one is chosen.
+        #[arg(long, default_value_t = 0, hide_default_value = true)]
+        port: u16,
+        #[command(flatten)]
+        node: NodeArgs,
+    },
+    /// Hash a password for the HTTP users file.
+    ///
+    /// It prompts on a terminal, and otherwise reads the first line of standard input.
+    #[cfg(feature = "http")]
+    #[command(after_help = "Example:\n  quorumlite hash-password < password.txt")]
+    HashPassword,
+    /// Check that a node is running in the directory and can serve writes.
+    ///
+    /// The exit status is 0 if so, and 3 if not, for example without a leader. This never opens
+    /// the directory itself, so it is safe as the health check of a container.
+    #[command(after_help = "Example:\n  quorumlite health data/n1")]
+    Health {
+        /// The data directory.
+        #[arg(env = "QUORUMLITE_DIR", hide_env_values = true)]
+        dir: PathBuf,
+        /// How long to wait for the node's answer.
+        #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
+        timeout: Duration,
+    },
+    /// Write the database into a plain SQLite file.
+    #[command(after_help = "\
+Examples:
+  quorumlite backup data/app backup.db
+  quorumlite backup --compress data/app - | ssh vault 'cat > app.db.gz'")]
+    Backup(BackupArgs),
+    /// Print the database as SQL statements.
+    #[command(after_help = "Example:\n  quorumlite dump data/app | sqlite3 copy.db")]
+    Dump(NodeArgs),
+    /// Load an SQLite file, or run a script such as a dump.
+    ///
+    /// A database file replaces all content. A script adds to it, atomically unless the script has
+    /// its own transactions.
+    #[command(after_help = "\
+Examples:
+  quorumlite load data/new old.db
+  quorumlite load --replace data/app old.db
+  sqlite3 old.db .dump | quorumlite load data/app -")]
+    Load(LoadArgs),
+    /// Create a data directory from automatic backups, or list the backups.
+    ///
+    /// The result is a standalone database or the first node of a new cluster. Credentials and the
+    /// key (QUORUMLITE_BACKUP_KEY) come from the environment. See docs/backups.md.
+    #[command(after_help = "\
+Examples:
+  quorumlite restore s3://bucket/app
+  quorumlite restore s3://bucket/app data/n1
+  quorumlite restore s3://bucket/app data/n1 --to-time 2027-03-01T12:00:00Z")]
+    Restore(crate::restore::RestoreArgs),
+    /// Restore the latest backup into a temporary folder, and check it.
+    ///
+    /// Nothing is written to the store. The folder is in TMPDIR and needs space for the database.
+    #[command(after_help = "Example:\n  quorumlite verify s3://bucket/app")]
+    Verify(crate::restore::VerifyArgs),
+    /// Print changes as they are committed, one JSON object per line.
+    ///
+    /// Without --feed, this creates a temporary feed and drops it on exit. See docs/feeds.md.
+    #[command(after_help = "\
+Examples:
+  quorumlite changes data/app --table person
+  quorumlite changes data/app --feed audit >> audit.jsonl")]
+    Changes(crate::changes::ChangesArgs),
+    /// List the change feeds, or create, drop or resume one.
+    #[command(after_help = "\
+Examples:
+  quorumlite feeds data/app
+  quorumlite feeds data/app create audit --table person --snapshot
+  quorumlite feeds data/app drop audit")]
+    Feeds(crate::feeds::FeedsArgs),
+    /// List the device tokens, or issue or revoke one.
+    #[command(after_help = "\
+Examples:
+  quorumlite tokens data/app
+  quorumlite tokens data/app issue till-7 --rights write --expires 2592000
+  quorumlite tokens data/app revoke till-7")]
+    Tokens(crate::tokens::TokensArgs),
+    /// Show the node's status.
+    #[command(after_help = "Example:\n  quorumlite status --json data/app")]
+    Status(NodeArgs),
+    /// List the members of the node's cluster.
+    ///
+    /// A running node, or one opened with --listen, contacts each member. Otherwise the list comes
+    /// from the data directory.
+    #[command(after_help = "Example:\n  quorumlite members data/n1")]
+    Members(NodeArgs),
+    /// Remove a member from the node's cluster.
+    #[command(after_help = "Example:\n  quorumlite remove data/n1 n3")]
+    Remove {
+        #[command(flatten)]
+        member: MemberArgs,
+        /// Remove it even if too few remaining voters are reachable. Writes then wait for them.
+        #[arg(long, help_heading = None)]
+        force: bool,
+    },
+    /// Transfer leadership to another voter.
+    #[command(after_help = "Example:\n  quorumlite transfer data/n1 n2")]
+    Transfer(MemberArgs),
+    /// Measure how fast the node and its cluster read and write, without changing any data.
+    ///
+    /// The writes are replicated to all members but touch no table. They compete with the
+    /// application's load.
+    #[command(
+        after_help = "Example:\n  quorumlite bench data/n1 --clients 64 --consistency linearizable"
+    )]
+    Bench(BenchArgs),
+    /// Check a data directory for damage. Its node must not be running.
+    #[command(after_help = "Example:\n  quorumlite check data/n1 || echo 'restore it'")]
+    Check {
+        /// The data directory.
+        dir: PathBuf,
+    },
+    /// Start a new cluster from this directory after the old one has permanently lost its majority.
+    ///
+    /// Writes that only the lost nodes had are lost. A damaged directory is refused. Read
+    /// docs/runbooks/lost-quorum.md first.
+    #[command(after_help = "Example:\n  quorumlite recover data/n3")]
+    Recover {
+        /// The most up-to-date data directory, according to `quorumlite check`.
+        dir: PathBuf,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Print a shell completion script.
+    #[command(after_help = "\
+Example:
+  quorumlite completions bash > ~/.local/share/bash-completion/completions/quorumlite")]
+    Completions {
+        /// The target shell.
+        shell: clap_complete::Shell,
+    },
+    /// Print the manual page, or write it and those of all commands into a directory.
+    #[command(after_help = "Example:\n  quorumlite man ~/.local/share/man/man1")]
+    Man {
+        /// The output directory.
+        dir: Option<PathBuf>,
+    },
+}
