@@ -1,9 +1,8 @@
-//! SQLite that lives inside the application and keeps a quorum of copies.
+//! Replicated SQLite inside your application, for high availability without a database server.
 //!
-//! A [`Node`] runs Raft and SQLite in this process. Alone, it is an embedded database that needs no
-//! network. With [`Config::listen`] it is a member of a cluster: every write is on disk on a
-//! majority of the voters when [`Node::execute`] returns, and every node has a full copy to read
-//! from.
+//! A [`Node`] runs SQLite and Raft in this process. Alone, it is an embedded database that needs no
+//! network. In a [cluster](Node::open), every node has a full replica to read from, and a write
+//! returns once a majority of the voters has it on disk.
 //!
 //! ```
 //! use quorumlite::{Config, Node, params};
@@ -24,29 +23,31 @@
 //! # }
 //! ```
 //!
-//! A cluster takes an address and a secret that all its nodes share; the first node has no `join`:
+//! | To | Use |
+//! |---|---|
+//! | write | [`Node::execute`], [`Node::execute_batch`], [`Node::enqueue`] |
+//! | read | [`Node::query`], [`Node::query_stream`] |
+//! | read and write atomically | [`Node::transaction`], [`Node::session`] |
+//! | react to changes | [`Node::watch`], [`Node::feed`] |
+//! | change the schema | [`Node::migrate`] |
+//! | run a job on one node at a time | [`Node::lock`] |
+//! | back up and restore | [`Node::backup`], [`Node::load`], [`Config::backups`] |
+//! | monitor the cluster | [`Node::status`], [`Node::events`] |
 //!
-//! ```no_run
-//! # use quorumlite::{Config, Node};
-//! # async fn cluster() -> quorumlite::Result<()> {
-//! let first = Config::new("data/n1").listen("10.0.0.1:7001").secret("a long random text");
-//! let second = Config::new("data/n2")
-//!     .listen("10.0.0.2:7001")
-//!     .join(["10.0.0.1:7001"])
-//!     .secret("a long random text");
-//! # Node::open(first).await?; Node::open(second).await?; Ok(()) }
-//! ```
+//! # Errors and cancellation
 //!
-//! [`Node::transaction`] reads, decides and writes, on any node, and holds nobody up.
-//! [`Node::watch`] returns a query's result again whenever it changes.
+//! Every failure is an [`Error`]. The "Errors" sections name its [`ErrorKind`], such as `Busy`, and
+//! sometimes its [code](Error::code), such as `BUSY_QUEUE`. `docs/errors.md` lists all codes.
 //!
-//! The database file belongs to the node: another SQLite library that opens it meanwhile, in this
-//! process or another one, finds it locked. What else the crate does in a process is in
-//! `docs/embedding.md`; see also [`host`].
+//! Dropping the future of a read stops the read. Dropping the future of a write only stops the
+//! wait: **the write may still be applied**.
 //!
-//! A write that is cancelled (its future dropped) is not undone: it may still be applied. A read
-//! ends, here or on the node that carries it out; see also [`Cancel`].
+//! # Other SQLite libraries
+//!
+//! While a node is open, its database file is locked against other SQLite libraries, in this
+//! process and others. `docs/embedding.md` describes the node's threads, signals and files.
 
+#![warn(clippy::missing_errors_doc)]
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(not(test), forbid(unsafe_code))]
 

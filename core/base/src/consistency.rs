@@ -12,8 +12,8 @@ pub enum Consistency {
     Session,
     /// Reads on the presumed leader, without confirming its leadership.
     Weak,
-    /// Sees every write acknowledged before the read began. Concurrent reads share one quorum
-    /// round.
+    /// Sees every write acknowledged before the read began, and everything that an earlier read
+    /// saw on any node. Concurrent reads share one round trip to a quorum.
     Linearizable,
     /// Sees the same as a linearizable read, but goes through the log.
     Strong,

@@ -1,6 +1,6 @@
 //! [`ConnectionSettings`]: the options of a connection that change what SQL means.
 
-/// One option. The discriminants are stored in the log.
+/// A SQLite setting that each session may choose. The discriminants are stored in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConnectionSetting {

@@ -203,12 +203,12 @@ impl Rows {
         self.rows.iter().map(|values| Row { columns: self.columns(), values })
     }
 
-    /// The bare values, row by row.
+    /// Consumes the result, and returns the values of each row in column order.
     pub fn into_values(self) -> Vec<Vec<Value>> {
         self.rows
     }
 
-    /// The bare values, row by row.
+    /// The values of each row, in column order.
     pub fn values(&self) -> &[Vec<Value>] {
         &self.rows
     }

@@ -23,7 +23,7 @@ use crate::http_options::HttpOptions;
 use crate::import_file::ImportFile;
 use crate::webhook::WebhookOptions;
 
-/// The options for opening a node. Every default is safe.
+/// The options for opening a node. Only the data directory is required.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     #[doc(hidden)]

@@ -31,17 +31,6 @@ use crate::lock::{Lock, LockOptions, Queues, release_abandoned, try_lock};
 /// cluster, and the others are standbys.
 ///
 /// Clones are the same consumer. Dropping the last one closes it in the background.
-///
-/// ```
-/// # async fn print(node: quorumlite::Node) -> quorumlite::Result<()> {
-/// node.create_feed("audit", Default::default()).await?;
-/// let feed = node.feed("audit").await?;
-/// while let Some(commit) = feed.next(None).await? {
-///     println!("{:?}", commit.changes);
-///     feed.ack(commit.position).await?;
-/// }
-/// # Ok(()) }
-/// ```
 #[derive(Clone)]
 pub struct Feed(Arc<Consumer>);
 

@@ -47,6 +47,19 @@ impl Node {
     /// A database that a newer application has migrated further is not an error: see
     /// [`MigrationReport::newer`].
     ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// let migrations = vec![
+    ///     Migration::sql(1, "people", "CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT)"),
+    ///     Migration::sql(2, "email", "ALTER TABLE person ADD COLUMN email TEXT"),
+    /// ];
+    /// let report = node.migrate(migrations, MigrateOptions::default()).await?;
+    /// assert_eq!(report.applied, [1, 2]);
+    /// # node.close().await }
+    /// ```
+    ///
     /// # Errors
     /// The error of the first failed migration; earlier ones stay applied. `Config`, before
     /// anything is applied, if the history does not match (`CONFIG_MIGRATION_CHANGED`, `_MISSING`,
@@ -60,7 +73,7 @@ impl Node {
         self.migrator(migrations.into(), options).run()
     }
 
-    /// See [`Migrator`]. Does nothing before its first step.
+    /// Like [`Node::migrate`], one step at a time. Nothing runs before [`Migrator::next`].
     pub fn migrator(&self, migrations: Migrations, options: MigrateOptions) -> Migrator {
         let timeout = options.timeout.unwrap_or(TIMEOUT);
         let mut transaction_options = bulk::transaction_options(Some(timeout));

@@ -29,6 +29,15 @@ impl Node {
     /// The result is a plain SQLite file, readable only by this user, with the same pages, rowids,
     /// `user_version` and `application_id`. Quorumlite's internal tables are removed.
     ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # async fn example(node: Node) -> Result<()> {
+    /// let options = BackupOptions { overwrite: true, ..Default::default() };
+    /// let summary = node.backup("backup.db", options).await?;
+    /// println!("{} bytes, up to log index {}", summary.bytes, summary.index);
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `Config` if the file exists and `overwrite` is off (`CONFIG_BACKUP_EXISTS`) or cannot be
     /// created (`CONFIG_BACKUP_PATH`). `Unavailable` (`BACKUP_FAILED`) if the disk is full or
@@ -166,6 +175,16 @@ impl Node {
     /// needs about four times its size in free space. At the end, writes pause for about the time
     /// of two copies. Members and settings are kept, but not idempotency keys. Any
     /// [warnings about the settings](Node::load_warnings) are logged and returned.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # async fn example(node: Node) -> Result<()> {
+    /// let summary = node.load("backup.db", LoadOptions::default()).await?;
+    /// for warning in summary.warnings {
+    ///     eprintln!("{warning}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `Config` (`CONFIG_LOAD`) if the file is unreadable or damaged; the statement's error for a

@@ -30,7 +30,7 @@ impl Node {
     /// Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_FEED_UNKNOWN`); as [`Node::execute`].
+    /// `Config` (`CONFIG_FEED_UNKNOWN`) if there is no such feed. Otherwise as [`Node::execute`].
     pub fn drop_feed(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
         let name = name.to_owned();
         boxed(async move { catalog::remove(&self.backend, &name).await })
@@ -55,6 +55,18 @@ impl Node {
 
     /// Opens a consumer of the feed `name`, which starts after the last acknowledgement. If another
     /// consumer is active, this call does not wait for it: it returns a standby.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # async fn example(node: Node) -> Result<()> {
+    /// node.create_feed("audit", FeedOptions::default()).await?;
+    /// let feed = node.feed("audit").await?;
+    /// while let Some(commit) = feed.next(None).await? {
+    ///     println!("{:?}", commit.changes);
+    ///     feed.ack(commit.position).await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `Config`: `CONFIG_FEED_UNKNOWN`, or `CONFIG_FEED` if the feed has a webhook. `Unavailable`

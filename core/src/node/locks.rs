@@ -13,6 +13,18 @@ impl Node {
     /// Afterwards this handle's reads see every write of earlier holders. Dropping the future
     /// releases anything it has acquired.
     ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// let lock = node.lock("cleanup", LockOptions::default()).await?;
+    /// // The guard makes the batch fail if the lock was lost.
+    /// node.execute_batch([lock.guard(), "DELETE FROM person WHERE name IS NULL".into()]).await?;
+    /// lock.release().await?;
+    /// # node.close().await }
+    /// ```
+    ///
     /// # Errors
     /// `Timeout` (`TIMEOUT_LOCK`) if the lock was not acquired in time; `Config` (`CONFIG_LOCK`) if
     /// the name is not 1 to 255 bytes or `ttl` is out of range; `Unavailable`; `Closed`.

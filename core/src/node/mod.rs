@@ -30,11 +30,13 @@ use crate::local::LocalNode;
 use crate::lock::Queues;
 use crate::watch::LazyDispatcher;
 
-/// A member of a cluster, or a standalone database.
+/// A member of a cluster, or a standalone database. Create one with [`Node::open`].
 ///
-/// Clones are the same handle: they share the session, and closing one closes all. Opening the same
-/// directory again in this process gives another handle, with a session of its own, to the same
-/// node. So does opening it in another process: see [`Node::open`].
+/// Clones are the same handle, so closing one closes all. Opening the directory again, in this
+/// process or another one, gives an independent handle to the same node.
+///
+/// A `timeout` of `None` means [`Config::timeout`](crate::Config::timeout), 10 seconds by default.
+/// After [`Node::close`], calls fail with `Closed`.
 #[derive(Clone)]
 pub struct Node {
     pub(crate) backend: Backend,

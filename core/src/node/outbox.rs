@@ -52,6 +52,18 @@ pub struct OutboxWrite {
 impl Outbox {
     /// Adds a write, and returns its ID once it is on this node's disk. Needs no network.
     ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// let outbox = node.outbox();
+    /// outbox.add("INSERT INTO person(name) VALUES (?)", params!["ann"]).await?;
+    /// outbox.flush(None).await?;
+    /// assert!(outbox.rejected().await?.is_empty());
+    /// # node.close().await }
+    /// ```
+    ///
     /// # Errors
     /// `Forbidden` or `Sql` if the text alone shows that it cannot run; `Busy` beyond 16 MiB.
     pub async fn add(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<u64> {
@@ -90,11 +102,17 @@ impl Outbox {
 
     /// The writes without a known outcome, oldest first. An applied write stays in this list until
     /// local reads show it.
+    ///
+    /// # Errors
+    /// `Unavailable` (`OUTBOX_STORAGE`) if the outbox cannot be read.
     pub async fn pending(&self) -> Result<Vec<OutboxWrite>> {
         self.list(Call::Pending(Empty {})).await
     }
 
     /// The rejected writes, oldest first. They stay on disk until they are dismissed.
+    ///
+    /// # Errors
+    /// `Unavailable` (`OUTBOX_STORAGE`) if the outbox cannot be read.
     pub async fn rejected(&self) -> Result<Vec<OutboxWrite>> {
         self.list(Call::Rejected(Empty {})).await
     }

@@ -9,15 +9,49 @@ use crate::row_stream::RowStream;
 use crate::watch::{Watch, WrittenTables, written_tables};
 
 impl Node {
-    /// Reads with the node's default consistency.
+    /// Runs one SQL statement that only reads, and returns all its rows.
+    ///
+    /// It uses the node's [consistency level](crate::Consistency). By default, the local replica
+    /// answers, and the result includes this handle's earlier writes.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// # node.execute("INSERT INTO person(name) VALUES ('ann')", ()).await?;
+    /// let sql = "SELECT id, name FROM person WHERE name = :name";
+    /// let rows = node.query(sql, named_params! { "name": "ann" }).await?;
+    /// let row = rows.get(0).expect("ann exists");
+    /// assert_eq!(row[0].as_i64(), Some(1));
+    /// assert_eq!(row.get("name").and_then(Value::as_str), Some("ann"));
+    /// # node.close().await }
+    /// ```
     ///
     /// # Errors
-    /// `Sql` and `Forbidden` for the statement; `Timeout` and `Unavailable` depending on the level.
+    /// - `Sql` if the statement or its parameters are invalid.
+    /// - `Forbidden` if the statement writes.
+    /// - `Busy` (`BUSY_RESULT_TOO_LARGE`) if the result exceeds 64 MiB: use [`Node::query_stream`].
+    /// - `Unavailable` if the consistency level needs a leader or a quorum, and there is none.
+    /// - `Timeout` if the deadline passed.
     pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
         self.query_with(Statement::new(sql, params), ReadOptions::default()).await
     }
 
     /// Like [`Node::query`], with options. Dropping the future cancels the read.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # async fn example(node: Node) -> Result<()> {
+    /// let consistency = Some(Consistency::Linearizable);
+    /// let options = ReadOptions { consistency, ..Default::default() };
+    /// let rows = node.query_with("SELECT count(*) FROM person".into(), options).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Node::query`], and `Unavailable` (`STALE`) if the local data is older than
+    /// [`ReadOptions::max_staleness`].
     pub fn query_with(
         &self,
         statement: Statement,
@@ -33,6 +67,19 @@ impl Node {
     /// of concurrent writes, or when another node or a backup needs a copy of the database, so
     /// avoid long pauses (see [`ReadOptions::idle_timeout`]). It ends when dropped or closed, or
     /// when the node closes.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// # node.execute("INSERT INTO person(name) VALUES ('ann')", ()).await?;
+    /// let stream = node.query_stream("SELECT * FROM person".into(), Default::default()).await?;
+    /// while let Some(rows) = stream.next_batch().await? {
+    ///     println!("{:?}", rows.values());
+    /// }
+    /// # node.close().await }
+    /// ```
     ///
     /// # Errors
     /// As [`Node::query`], and `Busy` (`BUSY_STREAMS`) if too many streams stay open until the

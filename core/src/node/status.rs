@@ -32,6 +32,14 @@ impl Node {
     /// On a runtime with one thread, waiting needs a spare connection, which closes after ten idle
     /// seconds. Without one, this returns the last answer at once and requests a new one.
     ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # async fn example(node: Node) -> Result<()> {
+    /// let status = node.status()?;
+    /// println!("{} is {}; the leader is {:?}", status.node_id, status.state, status.leader_id);
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `Closed`.
     pub fn status(&self) -> Result<Status> {
@@ -66,6 +74,16 @@ impl Node {
     /// When another process takes over the node, the stream again reports the current leader and
     /// faults. Other events during the takeover may be missing. So may the first ones, in the cases
     /// where [`Node::status`] returns the last answer.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # async fn example(node: Node) -> Result<()> {
+    /// let events = node.events()?;
+    /// while let Some(event) = events.next().await {
+    ///     println!("{}: {}", event.kind, event.message);
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `Closed`.

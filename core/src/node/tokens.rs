@@ -51,7 +51,7 @@ impl Node {
     /// connections when it applies the revocation. The device keeps the data that it has.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_TOKEN_UNKNOWN`); as [`Node::execute`].
+    /// `Config` (`CONFIG_TOKEN_UNKNOWN`) if there is no such token. Otherwise as [`Node::execute`].
     pub fn revoke_token(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
         let name = name.to_owned();
         boxed(async move {

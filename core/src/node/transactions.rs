@@ -50,7 +50,11 @@ impl Node {
         self.transaction_with(TransactionOptions::default(), work).await
     }
 
-    /// As [`Node::transaction`], with options.
+    /// Like [`Node::transaction`], with options.
+    ///
+    /// # Errors
+    /// As [`Node::transaction`], and `Config` (`CONFIG_KEY_COMMITTED`) if a transaction with the
+    /// same idempotency key has already committed.
     pub async fn transaction_with<T, F, Fut>(
         &self,
         options: TransactionOptions,
@@ -63,13 +67,24 @@ impl Node {
         self.attempts(options).run(work).await
     }
 
-    /// See [`Attempts`].
+    /// Returns the retry policy of [`Node::transaction`], for callers that write their own loop.
     pub fn attempts(&self, options: TransactionOptions) -> Attempts {
         Attempts::new(&self.backend, options)
     }
 
     /// Begins a [`Transaction`], which holds no resources before its first statement. If the commit
     /// fails with `Conflict`, run it again; [`Node::transaction`] does that automatically.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// let tx = node.begin(TransactionOptions::default())?;
+    /// tx.execute("INSERT INTO person(name) VALUES (?)", params!["ann"]).await?;
+    /// tx.commit().await?;
+    /// # node.close().await }
+    /// ```
     ///
     /// # Errors
     /// `Closed`; `Config` for an invalid idempotency key.
@@ -78,6 +93,19 @@ impl Node {
     }
 
     /// Opens a [`Session`], a SQLite-style connection. There is no limit on their number.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// let session = node.session(SessionOptions::default())?;
+    /// session.execute("BEGIN", ()).await?;
+    /// session.execute("INSERT INTO person(name) VALUES (?)", params!["ann"]).await?;
+    /// session.execute("COMMIT", ()).await?;
+    /// assert_eq!(session.last_insert_rowid(), 1);
+    /// # node.close().await }
+    /// ```
     ///
     /// # Errors
     /// `Closed`.

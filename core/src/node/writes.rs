@@ -21,12 +21,33 @@ use crate::script::ScriptSummary;
 use crate::write_queue::{QueuedWrite, only_result};
 
 impl Node {
-    /// Runs one write, on any node. On return it is durable on a majority of the voters and
-    /// applied. It is retried across a failover and never applied twice.
+    /// Runs one SQL statement that writes. Any node accepts it. On return, the write is on the
+    /// disks of a majority of the voters. It is retried across a failover and never applied twice.
+    ///
+    /// `params` is `()`, [`params!`](crate::params) for `?`, or
+    /// [`named_params!`](crate::named_params) for `:name`.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// let result = node.execute("INSERT INTO person(name) VALUES (?)", params!["ann"]).await?;
+    /// assert_eq!((result.rows_affected, result.last_insert_rowid), (1, 1));
+    ///
+    /// let duplicate = node.execute("INSERT INTO person(name) VALUES ('ann')", ()).await;
+    /// assert_eq!(duplicate.unwrap_err().kind(), ErrorKind::Constraint);
+    /// # node.close().await }
+    /// ```
     ///
     /// # Errors
-    /// `Sql`, `Constraint` and `Forbidden` for the statement; `Unavailable` and `Timeout` for the
-    /// cluster (a `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may still be applied).
+    /// - `Sql` if the statement or its parameters are invalid.
+    /// - `Constraint` if the data violates a constraint.
+    /// - `Forbidden` if the statement cannot be replicated, such as ATTACH.
+    /// - `Busy` if a transaction held the write lock for too long, or the statement exceeds 16 MiB.
+    /// - `Unavailable` if there is no leader or no quorum.
+    /// - `Timeout` if the deadline passed. Check [`Error::maybe_applied`] before you retry, or use
+    ///   an [idempotency key](WriteOptions::key).
     pub async fn execute(
         &self,
         sql: impl Into<String>,
@@ -36,7 +57,24 @@ impl Node {
         only_result(self.backend.write(Arc::new([statement]), WriteOptions::default()).await)
     }
 
-    /// Like [`Node::execute`], with options.
+    /// Like [`Node::execute`], with a timeout or an idempotency key.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// let insert = Statement::new("INSERT INTO person(name) VALUES (?)", params!["ann"]);
+    /// let options = WriteOptions { key: Some("signup-17".into()), ..Default::default() };
+    /// let first = node.execute_with(insert.clone(), options.clone()).await?;
+    /// // Repeating the call writes nothing and returns the first result.
+    /// assert_eq!(node.execute_with(insert, options).await?, first);
+    /// # node.close().await }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Node::execute`], and `Config` if the key is invalid (`CONFIG_KEY`) or belongs to
+    /// another write (`CONFIG_KEY_REUSED`).
     pub async fn execute_with(
         &self,
         statement: Statement,
@@ -51,6 +89,18 @@ impl Node {
     /// holds the write lock, and has no default time limit. Repeating such a batch with its
     /// idempotency key fails with `CONFIG_KEY_COMMITTED` instead of returning the first results.
     ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// let insert = "INSERT INTO person(name) VALUES (?)";
+    /// let batch = [(insert, params!["ann"]), (insert, params!["bob"])];
+    /// let results = node.execute_batch(batch).await?;
+    /// assert_eq!(results[1].last_insert_rowid, 2);
+    /// # node.close().await }
+    /// ```
+    ///
     /// # Errors
     /// As [`Node::execute`]; the message names the statement that failed, counted from 1.
     /// `Conflict` if a large batch lost the write lock, in which case nothing was applied.
@@ -63,6 +113,9 @@ impl Node {
     }
 
     /// Like [`Node::execute_batch`], with options.
+    ///
+    /// # Errors
+    /// As [`Node::execute_batch`] and [`Node::execute_with`].
     pub async fn execute_batch_with(
         &self,
         statements: Vec<Statement>,
@@ -100,6 +153,19 @@ impl Node {
     ///
     /// This waits while the queue holds 16,384 writes or 16 MiB.
     ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// for name in ["ann", "bob"] {
+    ///     node.enqueue("INSERT INTO person(name) VALUES (?)", params![name]).await?;
+    /// }
+    /// node.flush(None).await?;
+    /// assert_eq!(node.query("SELECT * FROM person", ()).await?.len(), 2);
+    /// # node.close().await }
+    /// ```
+    ///
     /// # Errors
     /// `Busy` (`BUSY_QUEUE`) if the queue stayed full, so the write was not queued; `Closed`.
     pub async fn enqueue(
@@ -113,6 +179,9 @@ impl Node {
     /// Like [`Node::enqueue`], with options; the timeout limits the wait for queue capacity. The
     /// call fixes the write's order, not the first poll, and needs no runtime unless the queue is
     /// full. Dropping the future while it waits discards the write.
+    ///
+    /// # Errors
+    /// As [`Node::enqueue`], and `Config` (`CONFIG_KEY`) if the key is invalid.
     pub fn enqueue_with(
         &self,
         statement: Statement,
@@ -133,7 +202,7 @@ impl Node {
     }
 
     /// Runs a SQL script, such as a `.dump`. Unless it has its own BEGIN and COMMIT, it is one
-    /// transaction.
+    /// transaction. The timeout applies to each write, and is 60 seconds by default.
     ///
     /// Each transaction is atomic at any size. One that is too large or too long for a single write
     /// holds the write lock, and runs for as long as it makes progress. PRAGMAs behave as in a
@@ -141,6 +210,16 @@ impl Node {
     ///
     /// A dump that writes SQLite's own tables or needs its default settings runs on a copy of the
     /// database, which is then [loaded](Node::load). That is atomic, and resets change feeds.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// let script = "CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new'), ('sale');";
+    /// let summary = node.execute_script(script, WriteOptions::default()).await?;
+    /// assert_eq!((summary.statements, summary.rows_affected), (2, 2));
+    /// # node.close().await }
+    /// ```
     ///
     /// # Errors
     /// The error of the first failed statement, with its line. `Sql` (`SQL_SCRIPT`) if the script

@@ -29,13 +29,26 @@ use crate::remote::Dialer;
 const MAX_REFUSALS: u32 = 20;
 
 impl Node {
-    /// Opens a data directory: a standalone database, the first node of a cluster, or a node that
-    /// joins one. `:memory:` stands for a standalone database without files, which is gone with its
-    /// last handle. Returns when the node can serve. Must be called on a tokio runtime, which has
-    /// to live as long as the node.
+    /// Opens a data directory as a standalone database or as a member of a cluster, and returns
+    /// when the node is ready. The directory `:memory:` gives a standalone database without files,
+    /// which is discarded with its last handle.
+    ///
+    /// Call it on a tokio runtime that lives as long as the node.
     ///
     /// The first process that opens a directory owns the node. Later ones are its clients, with the
-    /// same API, and one of them takes over when the owner ends (`docs/processes.md`).
+    /// same API, and one of them takes over when the owner exits (`docs/processes.md`).
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # async fn example() -> Result<()> {
+    /// let standalone = Node::open(Config::new("data/app")).await?;
+    ///
+    /// // Each member has its own `listen` address, and the same `peers` and `secret`.
+    /// let peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"];
+    /// let config = Config::new("data/n1").listen(peers[0]).peers(peers).secret("a long secret");
+    /// let member = Node::open(config).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `Config` for invalid options or an unusable directory, `Forbidden` if the cluster rejects

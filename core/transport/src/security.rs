@@ -5,7 +5,7 @@ use std::path::PathBuf;
 /// How the connections between nodes are protected.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub enum Security {
-    /// Plain TCP: only on loopback, unless [`Config::insecure`] says otherwise.
+    /// Plain TCP: only on loopback, unless `Config::insecure` is set.
     #[default]
     Plain,
     /// Mutual TLS from shared secrets: the one that this node presents, and others that it accepts.

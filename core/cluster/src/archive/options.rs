@@ -95,15 +95,15 @@ impl Backups {
 /// [`Config::restore`](crate::config::Config::restore) and `docs/backups.md`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Restore {
-    /// Like [`Backups::url`]; or the path of one full backup out of a store, or of an SQLite file.
+    /// The same as [`Backups::url`], or the path of a single full backup or of a SQLite file.
     pub url: String,
-    /// Like [`Backups::options`].
+    /// The store options, as for [`Backups::options`].
     pub options: BTreeMap<String, String>,
-    /// Like [`Backups::key`].
+    /// The key with which the backups were encrypted, if any.
     pub key: Option<String>,
     /// Restore up to this log index instead of the latest state.
     pub to_index: Option<u64>,
-    /// Restore up to this time, by the leaders' clocks, instead of the latest state.
+    /// For point-in-time recovery: restore the state as of this time, by the leaders' clocks.
     pub to_time: Option<SystemTime>,
     /// The ID of the cluster to restore, if the store holds several.
     pub cluster: Option<String>,
