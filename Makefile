@@ -229,7 +229,7 @@ python-lint: $(STAMPS)/python-tools
 
 python-test: python-build ## Test the Python package (PYTEST_FLAGS='-k fork')
 	$(PYTEST) -m 'not release and not slow'
-	$(BIN)/python -m pytest --quiet apps/soak packaging docs/site core/codegen conformance/test_api_surface.py
+	$(BIN)/python -m pytest --quiet apps/soak packaging docs/site core/codegen conformance/test_api_*.py
 	$(BIN)/python conformance/check_with_sqlite3.py
 
 # Django 6 needs Python 3.12+. python-test covers Django 5.2.

@@ -94,21 +94,24 @@ def source(language: Language) -> str:
     return "\n".join(path.read_text("utf-8") for path in sorted(ROOT.glob(language.files)))
 
 
-def verbs(language: Language, handle: str) -> set[str]:
-    """The public members of a type, including inherited ones."""
+@cache
+def verbs(language: Language, handle: str) -> dict[str, re.Match[str]]:
+    """The first declaration of each public member of a type, including inherited members."""
     # A declaration continues over indented and blank lines, and the end of a parameter list.
     declaration = rf"^{language.header.replace('TYPE', handle)}.*\n(?:(?:[ )].*)?\n)*"
     body = "".join(re.findall(declaration, source(language), re.MULTILINE))
-    names = ("".join(groups) for groups in re.findall(language.member, body, re.MULTILINE))
-    found = {re.sub("(?<=[a-z])(?=[A-Z])", "_", name).lower() for name in names}
+    found = {}
+    for member in re.finditer(language.member, body, re.MULTILINE):
+        name = re.sub("(?<=[a-z])(?=[A-Z])", "_", "".join(member.groups(""))).lower()
+        found.setdefault(name, member)
     bases = re.match(r"class \w+\(([^)]*)|export class .* extends (\w+)", body)
     for base in re.findall(r"(?:Async)?(\w+)", bases[1] or bases[2]) if bases else []:
-        found |= verbs(language, base)
+        found = verbs(language, base) | found
     return found
 
 
 def missing(language: Language, handle: str) -> set[str]:
-    present = verbs(language, handle)
+    present = set(verbs(language, handle))
     wanted = {OVERLOAD.sub("", verb) for verb in verbs(CORE, handle)}
     assert wanted, f"the core has no {handle}"
     return {verb for verb in wanted if present.isdisjoint([verb, *SPELLINGS.get(verb, "").split()])}

@@ -10,7 +10,7 @@ import type { CheckReport, Recovery } from "./types.js";
  * other, and the directory's identity. Nothing changes apart from SQLite's own crash recovery.
  * Damage is reported as findings.
  *
- * @throws {QuorumliteError} `Config` if the directory is in use or holds no node.
+ * @throws {@link QuorumliteError} `Config` if the directory is in use or holds no node.
  */
 export async function check(dir: string | URL): Promise<CheckReport> {
   return unwrap(await native.check(directory(dir)));
@@ -22,7 +22,7 @@ export async function check(dir: string | URL): Promise<CheckReport> {
  * up-to-date directory (see `CheckReport`) and keep a copy of it. Then open the node and join empty
  * directories to it; old members are refused. If the process crashes midway, call this again.
  *
- * @throws {QuorumliteError} `Config` if the directory is in use or holds no member; `Corruption` if
+ * @throws {@link QuorumliteError} `Config` if the directory is in use or holds no member; `Corruption` if
  * it is damaged.
  */
 export async function recoverLostQuorum(dir: string | URL): Promise<Recovery> {

@@ -2,7 +2,7 @@
 
 import { OPTIONS } from "./generated/options.js";
 
-/** The category of a `QuorumliteError`; the README has a table. */
+/** The category of a `QuorumliteError`; docs/errors.md says how to handle each. */
 export type ErrorKind =
   | "Sql"
   | "Constraint"
@@ -49,7 +49,7 @@ function withJavaScriptNames(message: string): string {
   return message.replace(SNAKE_CASE, (word) => NAMES.get(word) ?? word);
 }
 
-/** Every error of a node. Wrong types of arguments are a `TypeError` or `RangeError` instead. */
+/** An error from a node. Invalid arguments cause a `TypeError` or `RangeError` instead. */
 export class QuorumliteError extends Error {
   /** The error category, which determines how to handle it. */
   readonly kind: ErrorKind;
@@ -80,6 +80,7 @@ export class QuorumliteError extends Error {
 
 /** The call's `AbortSignal` fired; `cause` is its reason. A write may still be applied. */
 export class AbortError extends Error {
+  /** The same code as in the abort errors of Node.js. */
   readonly code = "ABORT_ERR";
 
   constructor(reason: unknown) {

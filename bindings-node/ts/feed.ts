@@ -36,7 +36,7 @@ export class Feed<R = Row> extends Subscription<Commit<R>> {
   /**
    * Durably acknowledges all commits up to `position`. Repeating it does nothing.
    *
-   * @throws {QuorumliteError} `CONFLICT_FEED` if this consumer is not the active one; `CONFIG_FEED`
+   * @throws {@link QuorumliteError} `CONFLICT_FEED` if this consumer is not the active one; `CONFIG_FEED`
    * if the feed has not reached `position`; `Closed` after `close` or an abort.
    */
   async ack(position: number, options?: SignalOptions): Promise<void> {
@@ -50,7 +50,9 @@ export class Feed<R = Row> extends Subscription<Commit<R>> {
    * transaction take effect exactly once, because it fails with `CONFLICT_FEED` if this consumer is
    * no longer active or `position` is already acknowledged.
    *
-   * @throws {QuorumliteError} `CONFLICT_FEED` on a standby; `Closed` after `close` or an abort.
+   * @throws {@link QuorumliteError}
+   * - `Conflict` if this consumer is a standby (`CONFLICT_FEED`).
+   * - `Closed` if this consumer is closed.
    */
   ackStatement(position: number): string {
     return unwrap(this.#native.ackStatement(checkPosition(position, "position")));

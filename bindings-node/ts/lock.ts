@@ -10,15 +10,15 @@ import type { SignalOptions } from "./types.js";
 export interface LockOptions extends SignalOptions {
   /** Milliseconds after the last renewal at which the lock expires: 100 ms to a day, 15 s by default. */
   ttlMs?: number | undefined;
-  /** How long to wait for it; by default the node's timeout. */
+  /** Milliseconds to wait for the lock; by default the node's timeout. */
   timeoutMs?: number | undefined;
 }
 
 /** The holder of a lock. */
 export interface LockHolder {
-  /** The node on which it was taken. */
+  /** The node on which the lock was acquired. */
   nodeId: string;
-  /** Its fencing token. */
+  /** The holder's fencing token. */
   token: number;
 }
 
@@ -32,7 +32,7 @@ let make: (name: string, from: NativeLock, node: NativeNode) => Lock;
  * process alive.
  */
 export class Lock {
-  /** Its name. */
+  /** The lock's name. */
   readonly name: string;
   /** The fencing token: greater than that of every earlier holder. */
   readonly token: number;
@@ -71,7 +71,7 @@ export class Lock {
   /**
    * Releases the lock. Further calls do nothing.
    *
-   * @throws {QuorumliteError} `LOCK_LOST` if it had expired, so another holder may have had it.
+   * @throws {@link QuorumliteError} `LOCK_LOST` if it had expired, so another holder may have had it.
    */
   async release(): Promise<void> {
     await call(undefined, () => this.#native.lock.release());

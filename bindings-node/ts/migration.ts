@@ -9,21 +9,24 @@ import type { Dates, SignalOptions } from "./types.js";
 
 type Run = (tx: Transaction) => unknown;
 
-/** One numbered change of the database: a text of SQL statements, or a function that may be called more than once. */
+/** One numbered change of the database: a SQL script, or a function that may be called more than once. */
 export type Migration = {
   /** A non-negative integer that orders the migrations. */
   version: number;
   /** A descriptive name. It is recorded and must not change. */
   name: string;
-  /** Foreign keys are off while it runs, and checked at its end: for rebuilding a table. */
+  /** Disables foreign keys during the migration and checks them at its end. Use it to rebuild a table. */
   foreignKeysOff?: boolean | undefined;
 } & ({ sql: string; run?: undefined } | { run: Run; sql?: undefined });
 
-/** How migrations are applied. */
+/** Options of `migrate`. */
 export interface MigrateOptions extends SignalOptions {
-  /** Runs all that are pending in one transaction on this node, and rolls it back. */
+  /** Runs all pending migrations in one transaction on this node, and rolls it back. */
   dryRun?: boolean | undefined;
-  /** Milliseconds to wait for other callers, and for each migration; 10 minutes by default. */
+  /**
+   * Milliseconds for each migration, and for waiting on another caller. By default a migration runs
+   * as long as it makes progress, and the wait ends after 10 minutes.
+   */
   timeoutMs?: number | undefined;
 }
 

@@ -119,8 +119,19 @@ function signalOption(options: unknown, name: string) {
  *
  * An open node does not keep the process alive; a pending call does, until its timeout.
  *
- * @throws {QuorumliteError} `Config` for invalid options; `Unavailable` or `Timeout` if the node
- * cannot join.
+ * @throws {@link QuorumliteError}
+ * - `Config` if an option is invalid, or the directory cannot be used.
+ * - `Unavailable` if the cluster cannot be reached in time.
+ * - `Forbidden` if the cluster rejects this node, for example because of a wrong secret.
+ * - `Corruption` if the directory is damaged.
+ * @example
+ * ```ts
+ * const standalone = await open("data/app");
+ *
+ * // Each member has its own `listen` address, and the same `peers` and `secret`.
+ * const peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"];
+ * const member = await open("data/n1", { listen: peers[0], peers, secret: "a long secret" });
+ * ```
  */
 export async function open(dir: string | URL, options?: OpenOptions): Promise<Node> {
   const { native: checked, dates, signal } = check.openOptions(dir, options);
@@ -138,7 +149,8 @@ export async function open(dir: string | URL, options?: OpenOptions): Promise<No
  *
  * A write that is aborted or times out **may still be applied**. Any call that needs the cluster
  * may reject with a `QuorumliteError` of kind `Unavailable` or `Timeout`, and with `Closed` after
- * `close`.
+ * `close`. Invalid arguments cause a `TypeError` or `RangeError`, and an aborted `signal` causes an
+ * `AbortError`. All durations are in milliseconds.
  */
 export class Node {
   readonly #native: NativeNode;
@@ -163,8 +175,20 @@ export class Node {
    * Runs one write on the cluster and waits until it is committed. Any node accepts writes. A write
    * is retried across leader changes and applied at most once.
    *
-   * @throws {QuorumliteError} `Sql` for invalid SQL; `Constraint`; `Timeout`, whose `code` says
-   * whether the write may still be applied.
+   * @throws {@link QuorumliteError}
+   * - `Sql` if the SQL or its parameters are invalid.
+   * - `Constraint` if the data violates a constraint.
+   * - `Forbidden` if the statement cannot be replicated.
+   * - `Busy` if a transaction held the write lock too long, or the statement exceeds 16 MiB.
+   * - `Unavailable` if there is no leader or no quorum.
+   * - `Timeout` if the deadline passed. The error code says whether the write may still be applied.
+   *   Retrying with the same `key` is safe.
+   * - `Config` if the key belongs to another write (`CONFIG_KEY_REUSED`).
+   * @example
+   * ```ts
+   * const result = await node.execute("INSERT INTO person(name) VALUES (?)", ["ann"]);
+   * console.log(result.rowsAffected, result.lastInsertRowid);
+   * ```
    */
   async execute<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -181,7 +205,14 @@ export class Node {
   /**
    * Runs several statements as one atomic write, with one result each.
    *
-   * @throws {QuorumliteError} As for `execute`.
+   * @throws {@link QuorumliteError} As for `execute`. The message names the statement that failed.
+   * @example
+   * ```ts
+   * await node.executeBatch([
+   *   ["INSERT INTO person(name) VALUES (?)", ["ann"]],
+   *   "DELETE FROM person WHERE name IS NULL",
+   * ]);
+   * ```
    */
   async executeBatch(
     statements: Iterable<Statement> & object,
@@ -203,8 +234,15 @@ export class Node {
    * The queue is in memory, so unsent writes are lost if the process dies. `close` drains it for up
    * to 5 seconds.
    *
-   * @throws {QuorumliteError} `Busy` if the queue (16,384 writes or 16 MiB) stays full for
-   * `timeoutMs`.
+   * @throws {@link QuorumliteError} `Busy` if the queue stayed full (16,384 writes or 16 MiB) until
+   * the timeout. The write was not queued.
+   * @example
+   * ```ts
+   * for (const name of ["ann", "bob"]) {
+   *   await node.enqueue("INSERT INTO person(name) VALUES (?)", [name]);
+   * }
+   * await node.flush();
+   * ```
    */
   async enqueue<P extends object = object>(
     sql: string | Sql,
@@ -223,18 +261,33 @@ export class Node {
     return outboxOf(this.#native, this.#dates);
   }
 
-  /** Waits until every write queued so far has succeeded or failed. */
+  /**
+   * Waits until every write queued so far has succeeded or failed.
+   *
+   * @throws {@link QuorumliteError} `Timeout` if some writes are unfinished at the timeout. They
+   * stay queued.
+   */
   async flush(options?: CallOptions): Promise<void> {
     const { timeout, signal } = callOptions(options, "flush");
     await call(signal, (cancel) => this.#native.flush(timeout, cancel));
   }
 
   /**
-   * Runs a query and returns all its rows. Aborting stops it, also on the leader. Very short reads
-   * run inline and large results are converted in chunks, so the event loop stays responsive.
+   * Runs a query and returns all its rows, as objects keyed by column name. `params` is an array for
+   * `?`, or an object for `:name`. The row type `R` is not checked at run time.
    *
-   * @throws {QuorumliteError} `Sql` for invalid SQL; `Busy` if the result is too large: use
-   * `queryStream`.
+   * @throws {@link QuorumliteError}
+   * - `Sql` if the SQL or its parameters are invalid.
+   * - `Forbidden` if the statement writes.
+   * - `Busy` if the result exceeds 64 MiB. Use `queryStream` instead.
+   * - `Unavailable` if the consistency level or the staleness limit cannot be met.
+   * - `Timeout` if the deadline passed.
+   * @example
+   * ```ts
+   * const select = "SELECT id, name FROM person WHERE name = :name";
+   * const rows = await node.query<{ id: number; name: string }>(select, { name: "ann" });
+   * console.log(rows[0]); // { id: 1, name: 'ann' }
+   * ```
    */
   async query<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -256,7 +309,7 @@ export class Node {
    * Runs a query synchronously. It blocks the event loop for microseconds for a small local read,
    * and up to `timeoutMs` otherwise.
    *
-   * @throws {QuorumliteError} As for `query`.
+   * @throws {@link QuorumliteError} As for `query`.
    */
   querySync<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -271,8 +324,19 @@ export class Node {
   }
 
   /**
-   * Streams a result of any size from one snapshot, in bounded memory: `for await (const row of
-   * await node.queryStream(sql))`. `timeoutMs` applies to each fetch.
+   * Streams a result of any size from one snapshot, in bounded memory. `timeoutMs` applies to each
+   * fetch.
+   *
+   * @throws {@link QuorumliteError}
+   * - `Busy` if too many streams are open, or this one was idle or delayed a checkpoint for too
+   *   long.
+   * - Other kinds as for `query`.
+   * @example
+   * ```ts
+   * for await (const row of await node.queryStream("SELECT name FROM person")) {
+   *   console.log(row.name);
+   * }
+   * ```
    */
   async queryStream<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -295,11 +359,19 @@ export class Node {
   }
 
   /**
-   * Starts a live query: `for await (const rows of await node.watch(sql))`. It yields the result at
-   * once, and again whenever a write on any node has changed it. A slow consumer gets only the
-   * newest result.
+   * Starts a live query. It yields the result at once, and again whenever a write on any node has
+   * changed it. A slow consumer gets only the newest result.
    *
-   * @throws {QuorumliteError} As for `query`.
+   * @throws {@link QuorumliteError}
+   * - `Sql` if the query is invalid, or becomes invalid after a schema change.
+   * - `Forbidden` if the statement writes.
+   * - `Closed` if the node closes during the iteration.
+   * @example
+   * ```ts
+   * for await (const rows of await node.watch("SELECT name FROM person")) {
+   *   console.log(rows.map((row) => row.name));
+   * }
+   * ```
    */
   async watch<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -311,18 +383,25 @@ export class Node {
   }
 
   /**
-   * Runs `work` in a transaction, commits, and returns its result:
-   *
-   *     const left = await node.transaction(async (tx) => {
-   *       const [{ balance }] = await tx.query("SELECT balance FROM account WHERE id = 1");
-   *       await tx.execute("UPDATE account SET balance = ? WHERE id = 1", [balance - 30]);
-   *       return balance - 30;
-   *     });
+   * Runs `work` in a transaction, commits, and returns its result.
    *
    * **`work` may run more than once**: it is retried if another write changed what it read, so its
    * other side effects must be safe to repeat. An exception rolls back and is rethrown.
    *
-   * @throws {QuorumliteError} `Conflict` if the last attempt also conflicted.
+   * @throws {@link QuorumliteError}
+   * - `Conflict` if the last attempt also conflicted. Nothing was applied.
+   * - `Timeout` if the deadline passed. The error code says whether the commit may still be
+   *   applied.
+   * - `Config` if a transaction with this `key` has already committed (`CONFIG_KEY_COMMITTED`).
+   * @example
+   * ```ts
+   * const paid = await node.transaction(async (tx) => {
+   *   const [row] = await tx.query<{ balance: number }>("SELECT balance FROM account WHERE id = 1");
+   *   if (!row || row.balance < 30) return false;
+   *   await tx.execute("UPDATE account SET balance = ? WHERE id = 1", [row.balance - 30]);
+   *   return true;
+   * });
+   * ```
    */
   async transaction<T>(
     work: (tx: Transaction) => T | PromiseLike<T>,
@@ -353,6 +432,18 @@ export class Node {
   /**
    * Opens a SQLite-style connection that accepts BEGIN and COMMIT as SQL. For application code,
    * `transaction` is simpler.
+   *
+   * @example
+   * ```ts
+   * const session = node.session();
+   * try {
+   *   await session.execute("BEGIN");
+   *   await session.execute("INSERT INTO person(name) VALUES (?)", ["ann"]);
+   *   await session.execute("COMMIT");
+   * } finally {
+   *   await session.close();
+   * }
+   * ```
    */
   session(options?: SessionOptions): Session {
     return toSession(unwrap(this.#native.session(sessionOptions(options))), this.#dates);
@@ -363,7 +454,13 @@ export class Node {
    * transaction, whatever its size.
    * `timeoutMs` applies to each write, 60 seconds by default.
    *
-   * @throws {QuorumliteError} As for `execute`; the message names the line.
+   * @throws {@link QuorumliteError}
+   * - `Sql` if the script is invalid, uses savepoints or ends inside a transaction.
+   * - Other kinds as for `execute`. The message names the line.
+   * @example
+   * ```ts
+   * await node.executeScript("CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');");
+   * ```
    */
   async executeScript(script: string, options?: CallOptions): Promise<ScriptSummary> {
     const text = check.text(script, "script");
@@ -374,7 +471,9 @@ export class Node {
   /**
    * Runs a script from a file of any size.
    *
-   * @throws {QuorumliteError} `SCRIPT_READ` if the file cannot be read.
+   * @throws {@link QuorumliteError}
+   * - `Unavailable` if the file cannot be read (`SCRIPT_READ`).
+   * - Other kinds as for `executeScript`.
    */
   async executeScriptFile(path: string | URL, options?: CallOptions): Promise<ScriptSummary> {
     const file = check.path(path, "path");
@@ -389,7 +488,15 @@ export class Node {
    * For a stream, the backup is first staged and verified in the data directory. The stream is not
    * ended.
    *
-   * @throws {QuorumliteError} `CONFIG_BACKUP_EXISTS`; `BACKUP_FAILED` if the disk is full or fails.
+   * @throws {@link QuorumliteError}
+   * - `Config` if the file exists without `overwrite`, or cannot be created.
+   * - `Unavailable` if the disk is full or has failed (`BACKUP_FAILED`).
+   * - `Busy` if reads or writes prevented a snapshot (`BUSY_IMAGE`).
+   * - `Corruption` if the local database is damaged.
+   * @example
+   * ```ts
+   * const { bytes, index } = await node.backup("backup.db", { overwrite: true });
+   * ```
    */
   async backup(path: string | URL | BackupTarget, options?: BackupOptions): Promise<BackupSummary> {
     return backup(this.#native, path, options);
@@ -399,6 +506,16 @@ export class Node {
    * Replaces the database on all nodes with a SQLite file, optionally gzipped. The old contents
    * stay readable and writable until the switch. A file that cannot be replicated is refused before
    * anything changes. A stream is read to its end first.
+   *
+   * @throws {@link QuorumliteError}
+   * - `Config` if the file is unreadable or damaged (`CONFIG_LOAD`).
+   * - `Busy` if a node lacks the disk space, about four times the file size (`BUSY_DISK`).
+   * - `Conflict` if another file was loaded at the same time (`LOAD_SUPERSEDED`).
+   * - Other kinds as for `execute`.
+   * @example
+   * ```ts
+   * await node.load("backup.db");
+   * ```
    */
   async load(
     path: string | URL | AsyncIterable<Uint8Array>,
@@ -416,15 +533,26 @@ export class Node {
     return summary;
   }
 
-  /** Returns this node's view of itself and its cluster, without waiting. */
+  /**
+   * Returns this node's view of itself and its cluster, without waiting.
+   *
+   * @example
+   * ```ts
+   * const { state, leaderId, members } = node.status();
+   * ```
+   */
   status(): Status {
     return unwrap(this.#native.status());
   }
 
   /**
-   * Subscribes to changes of leader, membership, reachability and health: `for await (const event
-   * of node.events())`. The stream starts with the current leader and problems, and ends when the
-   * node closes.
+   * Subscribes to changes of leader, membership, reachability and health. The stream starts with
+   * the current leader and problems, and ends when the node closes.
+   *
+   * @example
+   * ```ts
+   * for await (const event of node.events()) console.log(event.kind, event.message);
+   * ```
    */
   events(): EventStream {
     return toEvents(unwrap(this.#native.events()));
@@ -436,7 +564,7 @@ export class Node {
    *
    * @param name The device's name: 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its
    * token is replaced and the device keeps its outbox.
-   * @throws {QuorumliteError} `CONFIG_TOKEN` if an argument is invalid, or the node has no secret or
+   * @throws {@link QuorumliteError} `CONFIG_TOKEN` if an argument is invalid, or the node has no secret or
    * certificates.
    */
   async issueToken(name: string, options?: TokenOptions): Promise<string> {
@@ -454,7 +582,7 @@ export class Node {
   /**
    * Revokes a token and disconnects its device, which keeps the data that it has.
    *
-   * @throws {QuorumliteError} `CONFIG_TOKEN_UNKNOWN`.
+   * @throws {@link QuorumliteError} `Config` if there is no such token (`CONFIG_TOKEN_UNKNOWN`).
    */
   async revokeToken(name: string, options?: SignalOptions): Promise<void> {
     const signal = signalOption(options, "revokeToken");
@@ -463,7 +591,11 @@ export class Node {
     );
   }
 
-  /** Lists the device tokens by name, including expired ones. */
+  /**
+   * Lists the device tokens by name, including expired ones.
+   *
+   * @throws {@link QuorumliteError} `Unavailable` if the node's consistency level cannot be met.
+   */
   async tokens(options?: SignalOptions): Promise<TokenInfo[]> {
     return call(signalOption(options, "tokens"), (cancel) => native.tokens(this.#native, cancel));
   }
@@ -472,7 +604,7 @@ export class Node {
    * Creates a feed, which records each later change until it is acknowledged. Does nothing if the
    * feed exists with the same definition, so every instance may call it at start.
    *
-   * @throws {QuorumliteError} `CONFIG_FEED` for an invalid name, table, size limit or webhook;
+   * @throws {@link QuorumliteError} `CONFIG_FEED` for an invalid name, table, size limit or webhook;
    * `CONFIG_FEED_EXISTS` if the feed has another definition.
    */
   async createFeed(name: string, options?: FeedOptions): Promise<void> {
@@ -482,7 +614,7 @@ export class Node {
   /**
    * Deletes a feed and its records.
    *
-   * @throws {QuorumliteError} `CONFIG_FEED_UNKNOWN`.
+   * @throws {@link QuorumliteError} `Config` if there is no such feed (`CONFIG_FEED_UNKNOWN`).
    */
   async dropFeed(name: string, options?: SignalOptions): Promise<void> {
     const signal = signalOption(options, "dropFeed");
@@ -492,7 +624,7 @@ export class Node {
   /**
    * Lets a cluster that was restored from a backup send a feed's webhook.
    *
-   * @throws {QuorumliteError} `CONFIG_FEED_UNKNOWN`.
+   * @throws {@link QuorumliteError} `Config` if there is no such feed (`CONFIG_FEED_UNKNOWN`).
    */
   async resumeFeed(name: string, options?: SignalOptions): Promise<void> {
     const signal = signalOption(options, "resumeFeed");
@@ -501,7 +633,11 @@ export class Node {
     );
   }
 
-  /** Lists the feeds and their lag, by name. */
+  /**
+   * Lists the feeds and their lag, by name.
+   *
+   * @throws {@link QuorumliteError} `Unavailable` if the node's consistency level cannot be met.
+   */
   async feeds(options?: SignalOptions): Promise<FeedInfo[]> {
     return call(signalOption(options, "feeds"), (cancel) => native.feeds(this.#native, cancel));
   }
@@ -510,23 +646,50 @@ export class Node {
    * Opens a consumer that starts after the feed's last acknowledgement. If another consumer is
    * active, this call does not wait: it returns a standby.
    *
-   * @throws {QuorumliteError} `CONFIG_FEED_UNKNOWN`; `CONFIG_FEED` if the feed has a webhook.
+   * @throws {@link QuorumliteError} `Config` if there is no such feed (`CONFIG_FEED_UNKNOWN`), or
+   * it has a webhook.
+   * @example
+   * ```ts
+   * await node.createFeed("audit", { tables: ["person"] });
+   * const feed = await node.feed("audit");
+   * for await (const commit of feed) {
+   *   for (const change of commit.changes) console.log(change.op, change.after);
+   *   await feed.ack(commit.position);
+   * }
+   * ```
    */
   async feed<R = Row>(name: string, options?: SubscriptionOptions): Promise<Feed<R>> {
     return openFeed<R>(this.#native, check.text(name, "name"), signalOption(options, "feed"));
   }
 
   /**
-   * Acquires a cluster-wide lock: `await using lock = await node.lock("report")`. Locks are not
-   * reentrant.
+   * Acquires a cluster-wide lock. Locks are not reentrant.
    *
-   * @throws {QuorumliteError} `TIMEOUT_LOCK` if the lock does not become free in time.
+   * @throws {@link QuorumliteError}
+   * - `Timeout` if the lock was not acquired in time (`TIMEOUT_LOCK`).
+   * - `Config` if the name or the time to live is out of range (`CONFIG_LOCK`).
+   * @example
+   * ```ts
+   * const lock = await node.lock("cleanup", { ttlMs: 30_000 });
+   * try {
+   *   // The guard makes the batch fail if the lock was lost.
+   *   await node.executeBatch([lock.guard, "DELETE FROM person WHERE name IS NULL"]);
+   * } finally {
+   *   await lock.release();
+   * }
+   * ```
    */
   async lock(name: string, options?: LockOptions): Promise<Lock> {
     return (await locks.takeLock(this.#native, name, options, true)) as Lock;
   }
 
-  /** Like `lock`, but returns null if the lock is already held. */
+  /**
+   * Like `lock`, but returns null if the lock is already held.
+   *
+   * @throws {@link QuorumliteError}
+   * - `Config` if the name or the time to live is out of range (`CONFIG_LOCK`).
+   * - `Timeout` if the cluster did not answer in time.
+   */
   async tryLock(name: string, options?: LockOptions): Promise<Lock | null> {
     return locks.takeLock(this.#native, name, options, false);
   }
@@ -534,7 +697,9 @@ export class Node {
   /**
    * Runs `work` while holding a lock, then releases it.
    *
-   * @throws {QuorumliteError} `LOCK_LOST` if the lock expired first.
+   * @throws {@link QuorumliteError}
+   * - `Timeout` if the lock was not acquired in time (`TIMEOUT_LOCK`).
+   * - `Conflict` if the lock was lost before the work ended (`LOCK_LOST`).
    */
   async withLock<T>(
     name: string,
@@ -547,12 +712,22 @@ export class Node {
     return locks.whileHeld(await this.lock(name, options), work);
   }
 
-  /** Returns a lock's holder at the node's consistency level, or null if it is free. */
+  /**
+   * Returns a lock's holder at the node's consistency level, or null if it is free.
+   *
+   * @throws {@link QuorumliteError} `Config` if the name is not 1 to 255 bytes long
+   * (`CONFIG_LOCK`).
+   */
   async lockHolder(name: string, options?: SignalOptions): Promise<LockHolder | null> {
     return locks.lockHolder(this.#native, name, signalOption(options, "lockHolder"));
   }
 
-  /** Yields a lock's holder, then each change until the node closes. A brief holder may be skipped. */
+  /**
+   * Yields a lock's holder, then each change until the node closes. A brief holder may be skipped.
+   *
+   * @throws {@link QuorumliteError} `Config` if the name is not 1 to 255 bytes long
+   * (`CONFIG_LOCK`).
+   */
   watchLock(name: string, options?: SignalOptions): AsyncGenerator<LockHolder | null, void> {
     return locks.watchLock(this.#native, name, signalOption(options, "watchLock"));
   }
@@ -562,8 +737,18 @@ export class Node {
    * Each is atomic and is applied once per cluster, even with concurrent callers. Afterwards this
    * node reads the new schema.
    *
-   * @throws {QuorumliteError} `Config` if an applied migration is changed or missing, or a new one
-   * precedes it.
+   * @throws {@link QuorumliteError}
+   * - `Config` if the migrations are unreadable, an applied one was changed or removed, or a new
+   *   one precedes an applied one.
+   * - `Timeout` if another caller is still migrating (`TIMEOUT_LOCK`).
+   * - Other kinds if a migration fails. Earlier ones stay applied, and retrying is safe.
+   * @example
+   * ```ts
+   * const { applied } = await node.migrate([
+   *   { version: 1, name: "notes", sql: "CREATE TABLE note(id INTEGER PRIMARY KEY)" },
+   *   { version: 2, name: "body", sql: "ALTER TABLE note ADD COLUMN body TEXT" },
+   * ]);
+   * ```
    */
   async migrate(
     migrations: string | URL | readonly Migration[],
@@ -583,7 +768,12 @@ export class Node {
     return call(signal, (cancel) => this.#native.members(cancel));
   }
 
-  /** Waits for a leader and returns its node ID. */
+  /**
+   * Waits for a leader and returns its node ID.
+   *
+   * @throws {@link QuorumliteError} `Unavailable` if there is still no leader at the timeout
+   * (`NO_LEADER`).
+   */
   async waitForLeader(options?: CallOptions): Promise<string> {
     const { timeout, signal } = callOptions(options, "waitForLeader");
     return call(signal, (cancel) => this.#native.waitForLeader(timeout, cancel));
@@ -592,8 +782,9 @@ export class Node {
   /**
    * Makes another voter the leader.
    *
-   * @throws {QuorumliteError} `Config` if it is not a reachable, up-to-date voter;
-   * `TRANSFER_FAILED` if it did not take over.
+   * @throws {@link QuorumliteError}
+   * - `Config` if the target is not a voter, is unreachable, or lags behind.
+   * - `Unavailable` if the target did not take over (`TRANSFER_FAILED`).
    */
   async transferLeadership(nodeId: string, options?: CallOptions): Promise<void> {
     check.text(nodeId, "nodeId");
@@ -606,15 +797,20 @@ export class Node {
   /**
    * Makes a learner a voter once it has caught up.
    *
-   * @throws {QuorumliteError} `Config` if it is not a reachable member, or the count of
-   * `keepVoters` is reached.
+   * @throws {@link QuorumliteError} `Config` if the target is not a reachable member, or the
+   * cluster already has the number of voters set by `keepVoters`.
    */
   async promote(nodeId: string, options?: CallOptions): Promise<void> {
     check.text(nodeId, "nodeId");
     await this.#admin("promote", { nodeId, ...callOptions(options, "promote") });
   }
 
-  /** Makes a voter a learner, until it is promoted again. */
+  /**
+   * Makes a voter a learner, until it is promoted again.
+   *
+   * @throws {@link QuorumliteError} `Config` if the node is not a member, is the last voter, or is
+   * needed for a quorum.
+   */
   async demote(nodeId: string, options?: MemberOptions): Promise<void> {
     check.text(nodeId, "nodeId");
     await this.#admin("demote", { nodeId, ...memberOptions(options, "demote") });
@@ -624,15 +820,20 @@ export class Node {
    * Removes a member. That node keeps its data and reports `NOT_A_MEMBER`. Close it; it can rejoin
    * if it is opened with `join`.
    *
-   * @throws {QuorumliteError} `Config` if it is not a member, is the last voter, or is needed for a
-   * quorum.
+   * @throws {@link QuorumliteError} `Config` if the node is not a member, is the last voter, or is
+   * needed for a quorum.
    */
   async removeMember(nodeId: string, options?: MemberOptions): Promise<void> {
     check.text(nodeId, "nodeId");
     await this.#admin("remove_member", { nodeId, ...memberOptions(options, "removeMember") });
   }
 
-  /** Removes this node from its cluster; then close it. */
+  /**
+   * Removes this node from its cluster; then close it.
+   *
+   * @throws {@link QuorumliteError} `Config` if this node is the last voter, or is needed for a
+   * quorum.
+   */
   async leave(options?: MemberOptions): Promise<void> {
     await this.#admin("leave", memberOptions(options, "leave"));
   }
@@ -642,7 +843,7 @@ export class Node {
    * this off. Additional members are learners; one of them replaces an unreachable voter until that
    * voter returns.
    *
-   * @throws {QuorumliteError} `CONFIG_VOTERS` for invalid values.
+   * @throws {@link QuorumliteError} `Config` if the values are invalid (`CONFIG_VOTERS`).
    */
   async keepVoters(voters: number | null, options?: VoterOptions): Promise<void> {
     const count = check.optional(voters, "voters", check.count);
@@ -659,18 +860,30 @@ export class Node {
   /**
    * Makes all nodes skip the log entry in `status().halted`, which none could apply, and waits
    * until this node has.
+   *
+   * @throws {@link QuorumliteError} `Config` if a node has applied that entry, or none has halted
+   * at it (`CONFIG_VOID`).
    */
   async voidCommand(index: number, options?: VoidOptions): Promise<void> {
     const at = check.logIndex(index, "index");
     await this.#admin("void_command", { index: at, ...memberOptions(options, "voidCommand") });
   }
 
-  /** Retries, on this node only, the command that halted it. */
+  /**
+   * Retries, on this node only, the command that halted it.
+   *
+   * @throws {@link QuorumliteError} If the command stops the node again.
+   */
   async retryApply(options?: CallOptions): Promise<void> {
     await this.#admin("retry_apply", callOptions(options, "retryApply"));
   }
 
-  /** Moves `CURRENT_TIMESTAMP` back to the leader's clock. */
+  /**
+   * Moves `CURRENT_TIMESTAMP` back to the leader's clock.
+   *
+   * @throws {@link QuorumliteError} `Config` if the cluster's time is not ahead of the leader's
+   * clock (`CONFIG_CLOCK`).
+   */
   async resetClock(options?: CallOptions): Promise<void> {
     await this.#admin("reset_clock", callOptions(options, "resetClock"));
   }
@@ -680,12 +893,18 @@ export class Node {
    *
    * Local reads and live queries keep working. Calls that need another node fail with
    * `SUSPENDED` by their timeout. This affects all handles of the node.
+   *
+   * @throws {@link QuorumliteError} `Unavailable` if the node has stopped after a failure.
    */
   async suspend(options?: CallOptions): Promise<void> {
     await this.#admin("suspend", callOptions(options, "suspend"));
   }
 
-  /** Ends a suspension. The node reconnects and catches up in the background. Idempotent. */
+  /**
+   * Ends a suspension. The node reconnects and catches up in the background. Idempotent.
+   *
+   * @throws {@link QuorumliteError} `Unavailable` if the node has stopped after a failure.
+   */
   async resume(options?: CallOptions): Promise<void> {
     await this.#admin("resume", callOptions(options, "resume"));
   }
@@ -694,7 +913,11 @@ export class Node {
     return call(args.signal, (cancel) => this.#native.admin(name, args, cancel));
   }
 
-  /** Hashes the logical content of the local database: equal on nodes at the same index. */
+  /**
+   * Hashes the logical content of the local database: equal on nodes at the same index.
+   *
+   * @throws {@link QuorumliteError} `Corruption` if the local database is damaged.
+   */
   async contentHash(options?: SignalOptions): Promise<ContentHash> {
     const signal = signalOption(options, "contentHash");
     return call(signal, (cancel) => this.#native.contentHash(cancel));
@@ -704,7 +927,7 @@ export class Node {
    * Stops the node and releases its directory. Further calls wait for the same shutdown. Handles
    * from other calls to `open` keep working.
    *
-   * @throws {QuorumliteError} `QUEUE_NOT_WRITTEN` if the node closed before its queued writes
+   * @throws {@link QuorumliteError} `QUEUE_NOT_WRITTEN` if the node closed before its queued writes
    * finished.
    */
   close(): Promise<void> {

@@ -26,30 +26,51 @@ export interface Outbox {
   /**
    * Adds a write, and returns its ID once it is on this node's disk. Needs no network.
    *
-   * @throws {QuorumliteError} `Forbidden` if the statement cannot be replicated.
+   * @throws {@link QuorumliteError}
+   * - `Forbidden` if the statement cannot be replicated.
+   * - `Unavailable` if the disk is full or has failed (`OUTBOX_STORAGE`).
+   * @example
+   * ```ts
+   * await node.outbox.add("INSERT INTO person(name) VALUES (?)", ["ann"]);
+   * console.log((await node.outbox.pending()).length, "writes are waiting");
+   * ```
    */
   add<P extends object = object>(sql: string | Sql, params?: Bindable<P> | null): Promise<number>;
 
-  /** Like `add`, for several statements that are applied or rejected together. */
+  /**
+   * Like `add`, for several statements that are applied or rejected together.
+   *
+   * @throws {@link QuorumliteError}
+   * - `Config` if there is no statement (`CONFIG_OUTBOX`).
+   * - Other kinds as for `add`.
+   */
   addBatch(statements: Iterable<Statement> & object): Promise<number>;
 
-  /** The writes without a known outcome, oldest first. An applied one stays until reads show it. */
+  /**
+   * The writes without a known outcome, oldest first. An applied one stays until reads show it.
+   *
+   * @throws {@link QuorumliteError} `Unavailable` if the outbox cannot be read (`OUTBOX_STORAGE`).
+   */
   pending(): Promise<OutboxWrite[]>;
 
-  /** The rejected writes, oldest first. They stay on disk until they are dismissed. */
+  /**
+   * The rejected writes, oldest first. They stay on disk until they are dismissed.
+   *
+   * @throws {@link QuorumliteError} `Unavailable` if the outbox cannot be read (`OUTBOX_STORAGE`).
+   */
   rejected(): Promise<OutboxWrite[]>;
 
   /**
    * Deletes a rejected write, if it exists.
    *
-   * @throws {QuorumliteError} `Config` if the write is pending.
+   * @throws {@link QuorumliteError} `Config` if the write is pending.
    */
   dismiss(id: number): Promise<void>;
 
   /**
    * Waits until every write that is pending now has been applied or rejected.
    *
-   * @throws {QuorumliteError} `Timeout` if some are still pending, which does not cancel them.
+   * @throws {@link QuorumliteError} `Timeout` if some are still pending, which does not cancel them.
    */
   flush(options?: CallOptions): Promise<void>;
 }

@@ -1,4 +1,4 @@
-/** `QueuedWrite`: a write that `node.enqueue` has taken. */
+/** `QueuedWrite`: a write that `node.enqueue` has accepted. */
 
 import * as check from "./arguments.js";
 import type { NativeQueuedWrite } from "./native.js";
@@ -27,7 +27,12 @@ export class QueuedWrite {
     this.#native = from;
   }
 
-  /** Waits for the write, then returns its result or rejects with its error. */
+  /**
+   * Waits for the write, then returns its result or rejects with its error.
+   *
+   * @throws {@link QuorumliteError} As for `Node.execute`, except that the write is retried without
+   * a timeout.
+   */
   async wait<R = Row>(options?: SignalOptions): Promise<ExecuteResult<R>> {
     const signal = check.signal(check.options(options, "wait", ["signal"]).signal);
     return toResult<R>(await call(signal, (cancel) => this.#native.wait(cancel)));

@@ -85,8 +85,12 @@ export class Session {
    * Runs one statement of any kind. A query's result is in `rows`. Most errors leave the
    * transaction open; check `inTransaction`.
    *
-   * @throws {QuorumliteError} `Sql`; `Constraint`; `Busy` (`SQLITE_BUSY`) after the busy timeout;
-   * `Conflict` if what the transaction read has changed: roll back and retry from BEGIN.
+   * @throws {@link QuorumliteError}
+   * - `Sql` if the SQL or its parameters are invalid.
+   * - `Constraint` if the data violates a constraint.
+   * - `Forbidden` if the statement cannot be replicated.
+   * - `Busy` if the write lock was not free within `PRAGMA busy_timeout` (`SQLITE_BUSY`).
+   * - `Conflict` if another write changed what the transaction read. Roll back and retry.
    */
   async execute<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -144,7 +148,11 @@ export class Session {
     }
   }
 
-  /** Runs several writes atomically, with one result each. */
+  /**
+   * Runs several writes atomically, with one result each.
+   *
+   * @throws {@link QuorumliteError} As for `execute`.
+   */
   async executeBatch(
     statements: Iterable<Statement> & object,
     options?: SignalOptions,
@@ -157,7 +165,11 @@ export class Session {
     return Promise.all(results.map((result) => toTransactionResult<Row>(result)));
   }
 
-  /** Returns a statement's parameters and result columns without running it. */
+  /**
+   * Returns a statement's parameters and result columns without running it.
+   *
+   * @throws {@link QuorumliteError} `Sql` if the statement does not compile.
+   */
   async describe(sql: string, options?: SignalOptions): Promise<StatementInfo> {
     const statement = check.text(sql, "sql");
     const signal = signalOption(options, "describe");

@@ -64,7 +64,7 @@ export class Subscription<T> implements AsyncIterable<T> {
    * Returns the next value, or null at the timeout or after `close`. Concurrent calls run one at a
    * time, in order. An error does not close the subscription.
    *
-   * @throws {QuorumliteError} `Closed` if the node was closed.
+   * @throws {@link QuorumliteError} `Closed` if the node was closed.
    */
   async next(options?: NextOptions): Promise<T | null> {
     const { timeoutMs } = check.options(options, "next", ["timeoutMs"]);

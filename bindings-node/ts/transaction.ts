@@ -54,7 +54,15 @@ export class Transaction {
     this.#signal = signal;
   }
 
-  /** Runs a query that sees this transaction's writes. */
+  /**
+   * Runs a query that sees this transaction's writes.
+   *
+   * @throws {@link QuorumliteError}
+   * - `Sql` if the SQL or its parameters are invalid.
+   * - `Forbidden` if the statement writes, or its result could differ between nodes.
+   * - `Busy` if the transaction exceeded its idle or total timeout.
+   * - `Conflict` if the transaction lost its snapshot, for example to a checkpoint.
+   */
   async query<R = Row, P extends object = object>(
     sql: string | Sql,
     params?: Bindable<P> | null,
@@ -66,7 +74,11 @@ export class Transaction {
     return toRows<R>(rows);
   }
 
-  /** Streams a result of any size. Read it before the transaction ends. */
+  /**
+   * Streams a result of any size. Read it before the transaction ends.
+   *
+   * @throws {@link QuorumliteError} As for `query`.
+   */
   async queryStream<R = Row, P extends object = object>(
     sql: string | Sql,
     params?: Bindable<P> | null,
@@ -82,7 +94,15 @@ export class Transaction {
     return toStream<R>(opened, this.#signal);
   }
 
-  /** Runs one write. */
+  /**
+   * Runs one write.
+   *
+   * @throws {@link QuorumliteError}
+   * - `Sql` if the SQL or its parameters are invalid.
+   * - `Constraint` if the data violates a constraint.
+   * - `Forbidden` if the statement cannot be replicated.
+   * - `Busy` if the write lock was not free in time, or the transaction took too long.
+   */
   async execute<R = Row, P extends object = object>(
     sql: string | Sql,
     params?: Bindable<P> | null,
@@ -94,7 +114,11 @@ export class Transaction {
     return toTransactionResult<R>(result);
   }
 
-  /** Runs several writes atomically, with one result each. */
+  /**
+   * Runs several writes atomically, with one result each.
+   *
+   * @throws {@link QuorumliteError} As for `execute`.
+   */
   async executeBatch(statements: Iterable<Statement> & object): Promise<TransactionResult[]> {
     const { sqls, params } = check.statements(statements, this.#dates);
     const results = await this.#inOrder(() =>
@@ -106,6 +130,9 @@ export class Transaction {
   /**
    * Runs `work` in a savepoint and returns its result. An exception rolls back to the savepoint and
    * is rethrown; the transaction continues if it is caught. Savepoints must nest, not overlap.
+   *
+   * @throws {@link QuorumliteError} `Config` if savepoints overlap instead of nesting
+   * (`CONFIG_SAVEPOINT`).
    */
   async savepoint<T>(work: (tx: Transaction) => T | PromiseLike<T>): Promise<T> {
     if (typeof work !== "function") {

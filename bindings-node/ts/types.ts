@@ -6,16 +6,16 @@ import type { Backups, Consistency, NodeOptions, Rights } from "./generated/type
 
 export type * from "./generated/types.js";
 
-/** The location of backups, as `Backups` and `Restore` both name it. */
+/** The options that `Backups` and `Restore` have in common. */
 export type Store = Pick<Backups, "url" | "options" | "key">;
 
 /**
- * A value that SQLite stores, as it comes out: NULL, INTEGER (a `bigint` where a `number` would
+ * A value in a result: NULL, INTEGER (a `bigint` where a `number` would
  * lose precision, or always with the option `bigint`), REAL, TEXT, BLOB.
  */
 export type Value = null | number | bigint | string | Bytes;
 
-/** A `Buffer`; to a program without the types of Node.js, the `Uint8Array` that it is. */
+/** A `Buffer`. Without `@types/node`, it is typed as its base class `Uint8Array`. */
 export type Bytes = typeof globalThis extends {
   Buffer: { isBuffer(value: unknown): value is infer B };
 }
@@ -25,7 +25,7 @@ export type Bytes = typeof globalThis extends {
 /**
  * A value that can be bound. A boolean is 0 or 1. A safe integer (`Number.isSafeInteger`, but not
  * -0) binds as INTEGER, every other number as REAL; `NaN` becomes NULL. JavaScript does not tell
- * 1.0 from 1: say `real(1)` where it must be a REAL. A `bigint` must fit in 64 bits. A `Date` needs the
+ * 1.0 from 1: use `real(1)` to bind a REAL. A `bigint` must fit in 64 bits. A `Date` needs the
  * option `dates`.
  */
 export type Param = null | boolean | number | bigint | string | Uint8Array | Real | Date;
@@ -35,6 +35,7 @@ export type Dates = "iso" | "ms" | "seconds";
 
 /** A number that binds as REAL even if it is an integer; created by `real()`. */
 export interface Real {
+  /** The number to bind. */
   readonly value: number;
 }
 
@@ -44,9 +45,11 @@ export type Params = readonly Param[] | { readonly [name: string]: Param };
 /** `Params` for a type `P` of your own, also an `interface`: each of its members must be a value that can be bound. */
 export type Bindable<P> = P & { readonly [K in keyof P]: Param };
 
-/** A statement with its parameters, as the tag `sql` makes it. */
+/** A statement with its parameters, such as the result of the `sql` template tag. */
 export interface Sql {
+  /** Exactly one SQL statement. */
   readonly sql: string;
+  /** An array for `?`, or an object for `:name`. */
   readonly params?: object | null | undefined;
 }
 
@@ -56,16 +59,16 @@ export interface Sql {
  */
 export type Statement = string | Sql | readonly (string | object | null | undefined)[];
 
-/** One row: its columns by name. Of two columns with one name the last wins; see `Rows.arrays`. */
+/** One row, keyed by column name. If two columns share a name, the last one wins; see `Rows.arrays`. */
 export type Row = { [column: string]: Value };
 
-/** The rows of a result: an array of objects, with the columns beside it. */
+/** The rows of a result: an array of objects, with extra properties that describe the columns. */
 export type Rows<R = Row> = R[] & {
   /** The names of the columns, in order. */
   readonly columns: readonly string[];
   /** The type of each column as written in CREATE TABLE; null for an expression, and where it is not known. */
   readonly declaredTypes: readonly (string | null)[];
-  /** The rows once more, each an array of values in the order of the columns. */
+  /** The same rows as arrays of values, in column order. */
   readonly arrays: readonly (readonly Value[])[];
 };
 
@@ -90,7 +93,7 @@ export interface TransactionResult<R = Row> {
   readonly rowsAffected: number;
   /**
    * The rowid of the last row that this statement inserted; 0 if it inserted none. Inside SQL,
-   * `last_insert_rowid()` says the same, and is no reason for a conflict.
+   * `last_insert_rowid()` returns the same value without causing a conflict.
    */
   readonly lastInsertRowid: number | bigint;
   /** The rows of a RETURNING clause. */
@@ -111,31 +114,34 @@ export interface StatementInfo {
 
 /** A result column. An expression has only a name. */
 export interface ColumnInfo {
+  /** The column's name in the result. */
   name: string;
   /** The type as written in CREATE TABLE. */
   declaredType: string | null;
   /** The column's name in its source table. */
   origin: string | null;
+  /** The source table. */
   table: string | null;
+  /** The source database, such as `main`. */
   database: string | null;
 }
 
 /** The result of `executeScript`. */
 export interface ScriptSummary {
-  /** The statements that were run. */
+  /** The number of statements that ran. */
   statements: number;
-  /** The rows that they inserted, updated or deleted. */
+  /** The number of rows that they inserted, updated or deleted. */
   rowsAffected: number;
   /** The log index of the last write. */
   index: number;
-  /** The number of replicated writes: one per transaction, unless a transaction was split. */
+  /** The number of transactions that wrote. */
   commands: number;
 }
 
 /** Options of `backup`. */
 export interface BackupOptions extends SignalOptions {
   /**
-   * `sqlite`, the default: a database file. `sql`: a text of statements, for the `sqlite3` shell and for
+   * `sqlite`, the default: a database file. `sql`: a SQL script, for the `sqlite3` shell and for
    * `executeScriptFile`.
    */
   format?: "sqlite" | "sql";
@@ -143,7 +149,7 @@ export interface BackupOptions extends SignalOptions {
   overwrite?: boolean;
   /** Leaves out free pages, at the cost of a second copy. */
   vacuum?: boolean;
-  /** Whether it is compressed with gzip; `load`, `boot` and `executeScriptFile` take it as it is. */
+  /** Compresses with gzip. `load`, `boot` and `executeScriptFile` accept compressed files. */
   compress?: boolean;
   /** A log index that the backup must include, such as that of another node's write. */
   after?: number;
@@ -174,7 +180,7 @@ export type BackupTarget =
 export interface BackupSummary {
   /** The log index that the file's contents correspond to. */
   index: number;
-  /** The file size. */
+  /** The file size in bytes. */
   bytes: number;
   /** After a load: how the schema behaves differently here than with the defaults of SQLite. */
   warnings?: string[];
@@ -185,9 +191,11 @@ export type LogLevel = "error" | "warning" | "info" | "debug" | "off";
 
 /** A log record. */
 export interface LogRecord {
+  /** The severity. */
   level: Exclude<LogLevel, "off">;
+  /** The text of the record. */
   message: string;
-  /** The part of the library that logs. */
+  /** The module that logged the record. */
   target: string;
   /** The node that the record concerns, if known. */
   nodeId: string | null;
@@ -207,7 +215,7 @@ export interface OpenOptions extends NodeOptions {
 
 /** Options of every call. */
 export interface CallOptions {
-  /** Milliseconds; by default the node's. */
+  /** The timeout in milliseconds. The default is the `timeoutMs` given to `open`, or 10,000. */
   timeoutMs?: number | undefined;
   /** Rejects the call immediately with an `AbortError`. A write may still be applied. */
   signal?: AbortSignal | undefined;
@@ -235,20 +243,20 @@ export type TransactionMode = "optimistic" | "deferred" | "immediate";
 
 /** Options of `transaction`; `timeoutMs` is for each of its calls, and an aborted `signal` rolls it back. */
 export interface TransactionOptions extends CallOptions {
-  /** How often the callback runs again after conflicts, at most; 10 by default. */
+  /** The maximum number of retries after a conflict; 10 by default. */
   retries?: number | undefined;
   /** Allows only reads, all from one snapshot. */
   readOnly?: boolean | undefined;
   /** `"optimistic"` by default. It takes the write lock after two conflicts, or if it grows large. */
   mode?: TransactionMode | undefined;
-  /** How fresh the state is that it reads; by default the node's level. */
+  /** The consistency level of the snapshot; by default the node's level. */
   consistency?: Consistency | undefined;
   /** Milliseconds without a statement before it can lose its snapshot or the write lock; 5,000 by default. */
   idleTimeoutMs?: number | undefined;
   /** Milliseconds in total before the snapshot is released; 60,000 by default. */
   totalTimeoutMs?: number | undefined;
   /**
-   * An idempotency key, as that of a write. A transaction whose key has committed before is not run again: it
+   * An idempotency key, as for a write. A transaction whose key has committed before is not run again: it
    * rejects with the code `CONFIG_KEY_COMMITTED`.
    */
   key?: string | undefined;
@@ -256,7 +264,7 @@ export interface TransactionOptions extends CallOptions {
 
 /** Options of `session`. */
 export interface SessionOptions {
-  /** How fresh its reads are, and the state at which a transaction begins; by default the node's level. */
+  /** The consistency level of reads and transaction snapshots; by default the node's level. */
   consistency?: Consistency | undefined;
   /**
    * Milliseconds for each statement. By default, writes and transactions run as long as they make
@@ -274,7 +282,7 @@ export interface SessionOptions {
   idleTimeoutMs?: number | undefined;
   /** Milliseconds that a transaction may last; unlimited by default. */
   totalTimeoutMs?: number | undefined;
-  /** It sees at least this log index: the `index` of another session, on any node. */
+  /** A log index that every read must include, such as the `index` of a session on another node. */
   after?: number | undefined;
   /** Outside a transaction, replaces invalid UTF-8 in TEXT with U+FFFD instead of failing. */
   lossyText?: boolean | undefined;
@@ -305,7 +313,7 @@ export type SignalOptions = Pick<CallOptions, "signal">;
 
 /** Options of `queryStream`. */
 export interface StreamOptions extends QueryOptions {
-  /** Milliseconds without a fetch before the stream fails with `Busy`. An open stream delays checkpoints. */
+  /** Milliseconds without a fetch before the stream fails with `Busy`; 300,000 by default. */
   idleTimeoutMs?: number | undefined;
 }
 

@@ -350,7 +350,7 @@ def test_public_names_are_documented() -> None:
                 assert getattr(cls, name).__doc__, f"{cls}.{name}"
     for printed in (quorumlite.__doc__, quorumlite.aio.__doc__):
         assert printed is not None
-        assert "ancelled does not mean not written" in printed
+        assert "may still be applied" in printed
     assert quorumlite.open.__doc__ is not None
     assert "another SQLite" in quorumlite.open.__doc__
 

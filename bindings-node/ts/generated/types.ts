@@ -15,7 +15,7 @@ export type EventKind = "leader_changed" | "member_joined" | "member_removed" | 
 /** The severity of a `Finding`. */
 export type Severity = "error" | "note";
 
-/** The options for opening a node. Every default is safe. */
+/** The options for opening a node. Only the data directory is required. */
 export interface NodeOptions {
   /**
    * The node's name in its cluster: 1 to 64 characters from `a-z A-Z 0-9 . _ -`. By default a
@@ -259,15 +259,15 @@ export interface Backups {
  * The backup from which an empty directory is initialized. See `restore` and `docs/backups.md`.
  */
 export interface Restore {
-  /** Like `Backups.url`; or the path of one full backup out of a store, or of an SQLite file. */
+  /** The same as `Backups.url`, or the path of a single full backup or of a SQLite file. */
   url: string | URL;
-  /** Like `Backups.options`. */
+  /** The store options, as for `Backups.options`. */
   options?: Readonly<Record<string, string>> | undefined;
-  /** Like `Backups.key`. */
+  /** The key with which the backups were encrypted, if any. */
   key?: string | undefined;
   /** Restore up to this log index instead of the latest state. */
   toIndex?: number | undefined;
-  /** Restore up to this time, by the leaders' clocks, instead of the latest state. */
+  /** For point-in-time recovery: restore the state as of this time, by the leaders' clocks. */
   toTime?: Date | undefined;
   /** The ID of the cluster to restore, if the store holds several. */
   cluster?: string | undefined;

@@ -1,4 +1,4 @@
-"""SQLite that lives inside your process and keeps a quorum of copies.
+"""Replicated SQLite inside your application.
 
     import quorumlite
 
@@ -7,14 +7,13 @@
         node.execute("INSERT INTO t(name) VALUES (?)", ["ann"])
         print(node.query("SELECT * FROM t")[0]["name"])
 
-``quorumlite.aio`` is the same for asyncio and trio. Every exception derives from
-``quorumlite.Error``.
+Start with ``open`` and ``Node``. ``quorumlite.aio`` has the same API for asyncio and trio. Database
+errors derive from ``quorumlite.Error``. All durations are in seconds.
 
-While a node is open, another SQLite, Python's own ``sqlite3`` included, finds its database file
-locked and leaves it alone: read through the node.
+While a node is open, its database file is locked against other SQLite libraries, including
+Python's ``sqlite3``. Read through the node instead.
 
-**Cancelled does not mean not written**: a call that is interrupted, cancelled or timed out may
-still be applied.
+A write that is interrupted, is cancelled or times out **may still be applied**.
 """
 
 from abc import ABCMeta as _ABCMeta

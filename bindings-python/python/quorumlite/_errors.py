@@ -16,7 +16,7 @@ class Error(standard.Error):
     """
 
     kind: str
-    """What to do about it, one word, the same in every language: ``Sql``, ``Constraint``,
+    """The category of the error, the same in every language: ``Sql``, ``Constraint``,
     ``Conflict``, ``Unavailable``, ``Timeout``, ``Busy``, ``Config``, ``Corruption``, ``Closed``,
     ``Forbidden``."""
 
@@ -85,7 +85,7 @@ class TimeoutError(OperationalError, builtins.TimeoutError):
 
 
 class BusyError(OperationalError):
-    """A limit was reached: back off, or send less at once."""
+    """The database is locked, or a limit was reached: back off, or send less at once."""
 
 
 class ProgrammingError(DatabaseError, standard.ProgrammingError):
@@ -117,7 +117,7 @@ class NotSupportedError(DatabaseError, standard.NotSupportedError):
 
 
 class ForbiddenError(NotSupportedError):
-    """The statement cannot be replicated, or the peer may not take part."""
+    """The statement cannot be replicated, or the peer is not authorized."""
 
 
 # Native code looks the classes up here, and makes exceptions without calling `__init__`

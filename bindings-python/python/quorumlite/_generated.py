@@ -434,12 +434,13 @@ class Restore:
     ``docs/backups.md``.
 
     Args:
-        url: Like ``Backups.url``; or the path of one full backup out of a store, or of an
-            SQLite file.
-        options: Like ``Backups.options``.
-        key: Like ``Backups.key``.
+        url: The same as ``Backups.url``, or the path of a single full backup or of a SQLite
+            file.
+        options: The store options, as for ``Backups.options``.
+        key: The key with which the backups were encrypted, if any.
         to_index: Restore up to this log index instead of the latest state.
-        to_time: Restore up to this time, by the leaders' clocks, instead of the latest state.
+        to_time: For point-in-time recovery: restore the state as of this time, by the leaders'
+            clocks.
         cluster: The ID of the cluster to restore, if the store holds several.
         or_empty: Start with an empty database if the store is reachable and has no backup. By
             default that is an error.

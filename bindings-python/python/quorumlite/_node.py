@@ -26,9 +26,22 @@ def open(dir: Path, **options: Unpack[Options]) -> Node:
     database file locked: read through the node.
 
     Raises:
-        ConfigError: An option is invalid, or options contradict each other.
-        TimeoutError: The node could not join or find a leader in time.
-        Error: The directory cannot be used; the message says why.
+        ConfigError: An option is invalid, or the directory cannot be used.
+        UnavailableError: The cluster cannot be reached in time.
+        ForbiddenError: The cluster rejects this node, for example because of a wrong secret.
+        CorruptionError: The directory is damaged.
+
+    Examples:
+        >>> with quorumlite.open("data/app") as standalone:
+        ...     standalone.query("SELECT 1 + 1")[0][0]
+        2
+
+        Each member of a cluster has its own ``listen``, and the same ``peers`` and ``secret``:
+
+        >>> peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"]
+        >>> member = quorumlite.open(
+        ...     "data/n1", listen=peers[0], peers=peers, secret="a long secret"
+        ... )  # doctest: +SKIP
     """
     _exit.prepare()
     return Node._of(_quorumlite.open({"dir": dir, **options}).wait(), os.fspath(dir))

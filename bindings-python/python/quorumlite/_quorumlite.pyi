@@ -391,10 +391,14 @@ def _start_logging(level: object, emit: object) -> None: ...
 
 @final
 class Rows(Sequence[Row]):
+    """The result of a query: an immutable sequence of ``Row``."""
+
     @property
-    def columns(self) -> tuple[str, ...]: ...
+    def columns(self) -> tuple[str, ...]:
+        """The column names, in order."""
     @property
-    def declared_types(self) -> tuple[str | None, ...]: ...
+    def declared_types(self) -> tuple[str | None, ...]:
+        """Each column's type in CREATE TABLE; ``None`` for an expression, or if unknown."""
     def __len__(self) -> int: ...
     @overload
     def __getitem__(self, index: int, /) -> Row: ...
@@ -422,7 +426,13 @@ class RowsIterator(Iterator[Row]):
 
 @final
 class Row(Sequence[Any]):
-    def keys(self) -> tuple[str, ...]: ...
+    """One row: use ``row[0]``, ``row["name"]``, ``dict(row)``, or unpack it like a tuple.
+
+    Each value is an ``int``, ``float``, ``str``, ``bytes`` or ``None``.
+    """
+
+    def keys(self) -> tuple[str, ...]:
+        """Return the column names, in order."""
     def __len__(self) -> int: ...
     @overload
     def __getitem__(self, index: int | str, /) -> Any: ...
@@ -445,26 +455,40 @@ class Row(Sequence[Any]):
 
 @final
 class Result:
+    """The result of a write."""
+
     @property
-    def rows_affected(self) -> int: ...
+    def rows_affected(self) -> int:
+        """The number of rows that the statement itself inserted, updated or deleted."""
     @property
-    def last_insert_rowid(self) -> int: ...
+    def last_insert_rowid(self) -> int:
+        """The rowid of the last row that the statement inserted, or 0."""
     @property
-    def index(self) -> int: ...
+    def index(self) -> int:
+        """The log index at which the write was applied."""
     @property
-    def rows(self) -> Rows: ...
+    def rows(self) -> Rows:
+        """The rows of a RETURNING clause."""
     def __copy__(self) -> Result: ...
     def __deepcopy__(self, _memo: object) -> Result: ...
     def __reduce__(self) -> tuple[Any, ...]: ...
 
 @final
 class TransactionResult:
+    """The result of a statement in a transaction or session.
+
+    In an optimistic transaction, reading a counter before the commit can cause a conflict.
+    """
+
     @property
-    def rows_affected(self) -> int: ...
+    def rows_affected(self) -> int:
+        """The number of rows that the statement itself inserted, updated or deleted."""
     @property
-    def last_insert_rowid(self) -> int: ...
+    def last_insert_rowid(self) -> int:
+        """The rowid of the last row that the statement inserted, or 0."""
     @property
-    def rows(self) -> Rows: ...
+    def rows(self) -> Rows:
+        """The rows of a query or a RETURNING clause."""
 
 def _row(columns: object, values: object, /) -> Row: ...
 def _rows(columns: object, rows: object, /) -> Rows: ...

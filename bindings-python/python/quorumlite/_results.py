@@ -41,11 +41,13 @@ class ScriptSummary(Record):
     """The result of ``execute_script``."""
 
     statements: int
+    """The number of statements that ran."""
     rows_affected: int
+    """The number of rows that they inserted, updated or deleted."""
     index: int
     """The log index of the last write."""
     commands: int
-    """The number of replicated writes: one per transaction, unless a transaction was split."""
+    """The number of transactions that wrote."""
 
 
 @final

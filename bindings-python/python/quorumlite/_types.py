@@ -45,4 +45,4 @@ class BackupSummary(Record):
     index: int
     """The log index that the file's contents correspond to."""
     bytes: int
-    """The file size."""
+    """The file size in bytes."""

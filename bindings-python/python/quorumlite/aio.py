@@ -1,8 +1,7 @@
 """The API for asyncio and trio: ``await aio.open(...)`` returns an ``AsyncNode``.
 
-**Cancelled does not mean not written.** Cancellation (``task.cancel()``, ``asyncio.timeout``, a
-cancel scope) only stops the wait for a write, which may still be applied in full. A read stops
-immediately, also on the leader.
+Cancellation (``task.cancel()``, ``asyncio.timeout``, a cancel scope) stops a read immediately. For
+a write it only stops the wait, so the write **may still be applied**.
 
 ``connect`` and its classes follow aiosqlite's API: see docs/python.md.
 """
@@ -97,7 +96,13 @@ _DBAPI2_NAMES = frozenset(
 def open(dir: Path, **options: Unpack[Options]) -> Request[AsyncNode]:
     """Open a node; see ``quorumlite.open`` for details and errors.
 
-    ``node = await aio.open(dir)``, or ``async with aio.open(dir) as node``, which closes it again.
+    Await the result, or use ``async with``, which closes the node at the end of the block.
+
+    Examples:
+        >>> async with quorumlite.aio.open("data/app") as standalone:
+        ...     rows = await standalone.query("SELECT 1 + 1")
+        >>> rows[0][0]
+        2
     """
 
     async def opened() -> AsyncNode:

@@ -23,7 +23,7 @@ impl Node {
     /// includes everything this handle has written or read. Reads and writes pause briefly at most.
     ///
     /// It works on any node, even without a leader. The file is built, checked and synced in a
-    /// folder beside `path`; [`BackupFormat::Sql`] also needs space there for a copy of the
+    /// folder beside `path`; the SQL format also needs space there for a copy of the
     /// database. If another process owns the node, it builds the file in the data directory first.
     ///
     /// The result is a plain SQLite file, readable only by this user, with the same pages, rowids,

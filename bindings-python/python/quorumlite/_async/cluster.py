@@ -16,7 +16,13 @@ class AsyncClusterMethods(Handle[NativeNode]):
     __slots__ = ()
 
     def status(self) -> Status:
-        """Return this node's view of itself and its cluster, without waiting."""
+        """Return this node's view of itself and its cluster, without waiting.
+
+        Examples:
+            >>> status = node.status()
+            >>> status.state, len(status.members)
+            ('leader', 1)
+        """
         return make_status(self._native.status())
 
     def events(self) -> AsyncEventStream:
@@ -24,6 +30,12 @@ class AsyncClusterMethods(Handle[NativeNode]):
 
         The stream starts with the current leader, if any, and current problems. Iteration then
         waits for each new event until the node closes.
+
+        Examples:
+            >>> async for event in node.events():
+            ...     print(event.kind)
+            ...     break  # Otherwise the loop waits for the next event.
+            leader_changed
         """
         return AsyncEventStream._wrap(self._native.events())
 
@@ -36,11 +48,19 @@ class AsyncClusterMethods(Handle[NativeNode]):
         return [make_member(fields) for fields in await run(self._native.members)]
 
     async def content_hash(self) -> ContentHash:
-        """Hash the local database's logical content. Nodes at the same log index agree."""
+        """Hash the local database's logical content. Nodes at the same log index agree.
+
+        Raises:
+            CorruptionError: The local database is damaged.
+        """
         return make_content_hash(await run(self._native.content_hash))
 
     async def wait_for_leader(self, timeout: float | None = None) -> str:
-        """Wait up to ``timeout`` seconds for a leader, and return its node ID."""
+        """Wait up to ``timeout`` seconds for a leader, and return its node ID.
+
+        Raises:
+            UnavailableError: There is still no leader at the timeout (``NO_LEADER``).
+        """
         return await run(self._native.wait_for_leader, timeout)
 
     async def transfer_leadership(self, node_id: str, *, timeout: float | None = None) -> None:
@@ -57,26 +77,39 @@ class AsyncClusterMethods(Handle[NativeNode]):
 
         Local reads and live queries keep working. Calls that need another node fail with
         ``SUSPENDED`` by their timeout. This affects all handles of the node. Idempotent.
+
+        Raises:
+            UnavailableError: The node has stopped after a failure.
         """
         await run(self._native.admin, "suspend", {}, None)
 
     async def resume(self) -> None:
-        """End a suspension. The node reconnects and catches up in the background. Idempotent."""
+        """End a suspension. The node reconnects and catches up in the background. Idempotent.
+
+        Raises:
+            UnavailableError: The node has stopped after a failure.
+        """
         await run(self._native.admin, "resume", {}, None)
 
     async def promote(self, node_id: str, *, timeout: float | None = None) -> None:
         """Make a learner a voter once it has caught up, waiting up to ``timeout`` seconds.
 
         Raises:
-            ConfigError: The target is not a reachable member, or the cluster already has the
-                number of voters set by ``keep_voters``.
+            ConfigError: The target is not a reachable member, or the cluster already has the number
+                of voters set by ``keep_voters``.
         """
         await run(self._native.admin, "promote", {"node_id": node_id}, timeout)
 
     async def demote(
         self, node_id: str, *, force: bool = False, timeout: float | None = None
     ) -> None:
-        """Make a voter a learner. Arguments and errors are as for ``remove_member``."""
+        """Make a voter a learner.
+
+        ``force`` and ``timeout`` (seconds) are as for ``remove_member``.
+
+        Raises:
+            ConfigError: The node is not a member, is the last voter, or is needed for a quorum.
+        """
         await run(self._native.admin, "demote", {"node_id": node_id, "force": force}, timeout)
 
     async def remove_member(
@@ -94,14 +127,20 @@ class AsyncClusterMethods(Handle[NativeNode]):
             timeout: In seconds.
 
         Raises:
-            ConfigError: The target is not a member, is the last voter, or is needed for a quorum.
+            ConfigError: The node is not a member, is the last voter, or is needed for a quorum.
         """
         await run(
             self._native.admin, "remove_member", {"node_id": node_id, "force": force}, timeout
         )
 
     async def leave(self, *, force: bool = False, timeout: float | None = None) -> None:
-        """Remove this node from its cluster, as ``remove_member`` does. Close it afterwards."""
+        """Remove this node from its cluster, as ``remove_member`` does. Close it afterwards.
+
+        ``timeout`` is in seconds.
+
+        Raises:
+            ConfigError: This node is the last voter, or is needed for a quorum.
+        """
         await run(self._native.admin, "leave", {"force": force}, timeout)
 
     async def keep_voters(
@@ -137,13 +176,24 @@ class AsyncClusterMethods(Handle[NativeNode]):
             index: The log index from ``status().halted``.
             force: Ignore what the other members report as applied.
             timeout: In seconds.
+
+        Raises:
+            ConfigError: A node has applied that entry, or none has halted at it (``CONFIG_VOID``).
         """
         await run(self._native.admin, "void_command", {"index": index, "force": force}, timeout)
 
     async def retry_apply(self, *, timeout: float | None = None) -> None:
-        """Retry, on this node only, the command that halted it. ``timeout`` is in seconds."""
+        """Retry, on this node only, the command that halted it. ``timeout`` is in seconds.
+
+        Raises:
+            Error: The command stops the node again.
+        """
         await run(self._native.admin, "retry_apply", {}, timeout)
 
     async def reset_clock(self, *, timeout: float | None = None) -> None:
-        """Move ``CURRENT_TIMESTAMP`` back to the leader's clock. ``timeout`` is in seconds."""
+        """Move ``CURRENT_TIMESTAMP`` back to the leader's clock. ``timeout`` is in seconds.
+
+        Raises:
+            ConfigError: The cluster's time is not ahead of the leader's clock (``CONFIG_CLOCK``).
+        """
         await run(self._native.admin, "reset_clock", {}, timeout)

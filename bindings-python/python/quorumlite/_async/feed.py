@@ -75,6 +75,7 @@ class AsyncFeed(Handle[NativeFeed]):
 
         Raises:
             ConflictError: This consumer is a standby (``CONFLICT_FEED``).
+            ClosedError: This consumer is closed.
         """
         return self._native.ack_statement(position)
 
@@ -149,21 +150,38 @@ class AsyncFeedMethods(Handle[NativeNode]):
         await run(_quorumlite.drop_feed, self._native, name)
 
     async def resume_feed(self, name: str) -> None:
-        """Let a restored cluster send a feed's webhook. Errors are as for ``drop_feed``."""
+        """Let a restored cluster send a feed's webhook.
+
+        Raises:
+            ConfigError: There is no such feed (``CONFIG_FEED_UNKNOWN``).
+        """
         await run(_quorumlite.resume_feed, self._native, name)
 
     async def feeds(self) -> list[FeedInfo]:
-        """List the feeds and their lag, at the node's consistency level."""
+        """List the feeds and their lag, at the node's consistency level.
+
+        Raises:
+            UnavailableError: The node's consistency level cannot be met.
+        """
         return [*map(make_feed_info, await run(_quorumlite.list_feeds, self._native))]
 
     def feed(self, name: str) -> Request[AsyncFeed]:
-        """Open a consumer: ``async with node.feed("search") as feed:``.
+        """Open a consumer.
 
         It starts after the last acknowledgement. If another consumer is active, it is a standby.
 
         Raises:
-            ConfigError: There is no such feed (``CONFIG_FEED_UNKNOWN``), or it has a webhook
-                (``CONFIG_FEED``).
+            ConfigError: There is no such feed (``CONFIG_FEED_UNKNOWN``), or it has a webhook.
+
+        Examples:
+            >>> await node.create_feed("audit", tables=["person"])
+            >>> result = await node.execute("INSERT INTO person(name) VALUES ('bob')")
+            >>> async with node.feed("audit") as feed:
+            ...     async for commit in feed:
+            ...         print([(change.op, change.after) for change in commit.changes])
+            ...         await feed.ack(commit.position)
+            ...         break  # Otherwise the loop waits for the next commit.
+            [('insert', {'id': 2, 'name': 'bob'})]
         """
 
         async def start() -> AsyncFeed:

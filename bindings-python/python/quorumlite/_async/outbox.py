@@ -30,23 +30,41 @@ class AsyncOutbox(Handle[NativeNode]):
         Raises:
             ForbiddenError: The statement cannot be replicated.
             UnavailableError: The disk is full or has failed (``OUTBOX_STORAGE``).
+
+        Examples:
+            >>> write_id = await node.outbox.add("INSERT INTO person(name) VALUES (?)", ["bob"])
+            >>> await node.outbox.flush()
+            >>> await node.outbox.rejected()
+            []
         """
         return await self.add_batch([(sql, params)])
 
     async def add_batch(self, statements: Iterable[Statement]) -> int:
-        """Like ``add``, for several statements that are applied or rejected together."""
+        """Like ``add``, for several statements that are applied or rejected together.
+
+        Raises:
+            ConfigError: There is no statement (``CONFIG_OUTBOX``).
+            Error: As for ``add``.
+        """
         return await run(_quorumlite.outbox_add, self._native, statements)
 
     async def pending(self) -> list[OutboxWrite]:
         """Return the writes without a known outcome, oldest first.
 
         An applied write stays in this list until local reads show it.
+
+        Raises:
+            UnavailableError: The outbox cannot be read (``OUTBOX_STORAGE``).
         """
         writes = await run(_quorumlite.outbox_list, self._native, False)
         return [OutboxWrite(*fields) for fields in writes]
 
     async def rejected(self) -> list[OutboxWrite]:
-        """Return the rejected writes, oldest first. They stay on disk until they are dismissed."""
+        """Return the rejected writes, oldest first. They stay on disk until they are dismissed.
+
+        Raises:
+            UnavailableError: The outbox cannot be read (``OUTBOX_STORAGE``).
+        """
         writes = await run(_quorumlite.outbox_list, self._native, True)
         return [OutboxWrite(*fields) for fields in writes]
 

@@ -18,7 +18,11 @@ class AsyncQueuedWrite(Handle[NativeQueuedWrite]):
     _CREATED_BY = "node.enqueue(sql)"
 
     async def wait(self) -> Result:
-        """Wait for the write, then return its result or raise its error. This can be repeated."""
+        """Wait for the write, then return its result or raise its error. This can be repeated.
+
+        Raises:
+            Error: As for ``Node.execute``, except that the write is retried without a timeout.
+        """
         return await run(self._native.wait)
 
     if IS_ASYNC:

@@ -38,9 +38,10 @@ class AsyncSession(Handle[NativeSession]):
 
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
-            IntegrityError: A constraint failed.
-            BusyError: The write lock was not free within ``PRAGMA busy_timeout``.
-            ConflictError: Another write changed what the transaction read: retry from BEGIN.
+            IntegrityError: The data violates a constraint.
+            ForbiddenError: The statement cannot be replicated.
+            BusyError: The write lock was not free within ``PRAGMA busy_timeout`` (``SQLITE_BUSY``).
+            ConflictError: Another write changed what the transaction read. Roll back and retry.
         """
         if IS_ASYNC:
             start = self._native.execute
@@ -49,7 +50,11 @@ class AsyncSession(Handle[NativeSession]):
         return await run(start, sql, params)
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
-        """Run several writes atomically, with one result each. Errors are as for ``execute``."""
+        """Run several writes atomically, with one result each.
+
+        Raises:
+            Error: As for ``execute``.
+        """
         return await run(self._native.execute_batch, statements)
 
     async def describe(self, sql: str) -> StatementInfo:

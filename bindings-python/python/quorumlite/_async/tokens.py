@@ -45,5 +45,9 @@ class AsyncTokenMethods(Handle[NativeNode]):
         await run(_quorumlite.revoke_token, self._native, name)
 
     async def tokens(self) -> list[TokenInfo]:
-        """List the tokens by name, including expired ones, at the node's consistency level."""
+        """List the tokens by name, including expired ones, at the node's consistency level.
+
+        Raises:
+            UnavailableError: The node's consistency level cannot be met.
+        """
         return [*map(make_token_info, await run(_quorumlite.list_tokens, self._native))]

@@ -53,9 +53,10 @@ class AsyncTransaction(Handle[NativeTransaction]):
         """Run a query that sees this transaction's writes.
 
         Raises:
+            ProgrammingError: The SQL or its parameters are invalid.
             ForbiddenError: The statement writes, or its result could differ between nodes.
-            ConflictError, BusyError: The transaction took too long and lost its snapshot. Its
-                earlier statements can still be committed.
+            BusyError: The transaction exceeded its idle or total timeout.
+            ConflictError: The transaction lost its snapshot, for example to a checkpoint.
         """
         return await run(self._native.query, sql, params, _BLOCKING, quick=True)
 
@@ -63,7 +64,10 @@ class AsyncTransaction(Handle[NativeTransaction]):
         """Stream a result of any size that includes this transaction's writes.
 
         Other reads may run while the stream is open. It ends with the transaction, even if rows
-        remain. Fetching rows resets ``idle_timeout``. Errors are as for ``query``.
+        remain. Fetching rows resets ``idle_timeout``.
+
+        Raises:
+            Error: As for ``query``.
         """
         return AsyncRowStream._wrap(await run(self._native.query_stream, sql, params), self)
 
@@ -72,14 +76,17 @@ class AsyncTransaction(Handle[NativeTransaction]):
 
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
-            IntegrityError: A constraint failed.
+            IntegrityError: The data violates a constraint.
+            ForbiddenError: The statement cannot be replicated.
+            BusyError: The write lock was not free in time, or the transaction took too long.
         """
         return await run(self._native.execute, sql, params, _BLOCKING, quick=True)
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, each given as ``"sql"`` or ``("sql", params)``.
 
-        Errors are as for ``execute``.
+        Raises:
+            Error: As for ``execute``.
         """
         return await run(self._native.execute_batch, statements)
 
@@ -88,6 +95,9 @@ class AsyncTransaction(Handle[NativeTransaction]):
         """Roll back a block's writes if it raises: ``async with tx.savepoint():``.
 
         The transaction continues if the exception is caught. Savepoints must nest, not overlap.
+
+        Raises:
+            ConfigError: Savepoints overlap instead of nesting (``CONFIG_SAVEPOINT``).
         """
         number = await run(self._native.begin_savepoint)
         try:

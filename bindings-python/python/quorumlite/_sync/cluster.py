@@ -15,7 +15,13 @@ class ClusterMethods(Handle[NativeNode]):
     __slots__ = ()
 
     def status(self) -> Status:
-        """Return this node's view of itself and its cluster, without waiting."""
+        """Return this node's view of itself and its cluster, without waiting.
+
+        Examples:
+            >>> status = node.status()
+            >>> status.state, len(status.members)
+            ('leader', 1)
+        """
         return make_status(self._native.status())
 
     def events(self) -> EventStream:
@@ -23,6 +29,12 @@ class ClusterMethods(Handle[NativeNode]):
 
         The stream starts with the current leader, if any, and current problems. Iteration then
         waits for each new event until the node closes.
+
+        Examples:
+            >>> for event in node.events():
+            ...     print(event.kind)
+            ...     break  # Otherwise the loop waits for the next event.
+            leader_changed
         """
         return EventStream._wrap(self._native.events())
 
@@ -35,11 +47,19 @@ class ClusterMethods(Handle[NativeNode]):
         return [make_member(fields) for fields in self._native.members().wait()]
 
     def content_hash(self) -> ContentHash:
-        """Hash the local database's logical content. Nodes at the same log index agree."""
+        """Hash the local database's logical content. Nodes at the same log index agree.
+
+        Raises:
+            CorruptionError: The local database is damaged.
+        """
         return make_content_hash(self._native.content_hash().wait())
 
     def wait_for_leader(self, timeout: float | None = None) -> str:
-        """Wait up to ``timeout`` seconds for a leader, and return its node ID."""
+        """Wait up to ``timeout`` seconds for a leader, and return its node ID.
+
+        Raises:
+            UnavailableError: There is still no leader at the timeout (``NO_LEADER``).
+        """
         return self._native.wait_for_leader(timeout).wait()
 
     def transfer_leadership(self, node_id: str, *, timeout: float | None = None) -> None:
@@ -56,24 +76,37 @@ class ClusterMethods(Handle[NativeNode]):
 
         Local reads and live queries keep working. Calls that need another node fail with
         ``SUSPENDED`` by their timeout. This affects all handles of the node. Idempotent.
+
+        Raises:
+            UnavailableError: The node has stopped after a failure.
         """
         self._native.admin("suspend", {}, None).wait()
 
     def resume(self) -> None:
-        """End a suspension. The node reconnects and catches up in the background. Idempotent."""
+        """End a suspension. The node reconnects and catches up in the background. Idempotent.
+
+        Raises:
+            UnavailableError: The node has stopped after a failure.
+        """
         self._native.admin("resume", {}, None).wait()
 
     def promote(self, node_id: str, *, timeout: float | None = None) -> None:
         """Make a learner a voter once it has caught up, waiting up to ``timeout`` seconds.
 
         Raises:
-            ConfigError: The target is not a reachable member, or the cluster already has the
-                number of voters set by ``keep_voters``.
+            ConfigError: The target is not a reachable member, or the cluster already has the number
+                of voters set by ``keep_voters``.
         """
         self._native.admin("promote", {"node_id": node_id}, timeout).wait()
 
     def demote(self, node_id: str, *, force: bool = False, timeout: float | None = None) -> None:
-        """Make a voter a learner. Arguments and errors are as for ``remove_member``."""
+        """Make a voter a learner.
+
+        ``force`` and ``timeout`` (seconds) are as for ``remove_member``.
+
+        Raises:
+            ConfigError: The node is not a member, is the last voter, or is needed for a quorum.
+        """
         self._native.admin("demote", {"node_id": node_id, "force": force}, timeout).wait()
 
     def remove_member(
@@ -91,12 +124,18 @@ class ClusterMethods(Handle[NativeNode]):
             timeout: In seconds.
 
         Raises:
-            ConfigError: The target is not a member, is the last voter, or is needed for a quorum.
+            ConfigError: The node is not a member, is the last voter, or is needed for a quorum.
         """
         self._native.admin("remove_member", {"node_id": node_id, "force": force}, timeout).wait()
 
     def leave(self, *, force: bool = False, timeout: float | None = None) -> None:
-        """Remove this node from its cluster, as ``remove_member`` does. Close it afterwards."""
+        """Remove this node from its cluster, as ``remove_member`` does. Close it afterwards.
+
+        ``timeout`` is in seconds.
+
+        Raises:
+            ConfigError: This node is the last voter, or is needed for a quorum.
+        """
         self._native.admin("leave", {"force": force}, timeout).wait()
 
     def keep_voters(
@@ -132,13 +171,24 @@ class ClusterMethods(Handle[NativeNode]):
             index: The log index from ``status().halted``.
             force: Ignore what the other members report as applied.
             timeout: In seconds.
+
+        Raises:
+            ConfigError: A node has applied that entry, or none has halted at it (``CONFIG_VOID``).
         """
         self._native.admin("void_command", {"index": index, "force": force}, timeout).wait()
 
     def retry_apply(self, *, timeout: float | None = None) -> None:
-        """Retry, on this node only, the command that halted it. ``timeout`` is in seconds."""
+        """Retry, on this node only, the command that halted it. ``timeout`` is in seconds.
+
+        Raises:
+            Error: The command stops the node again.
+        """
         self._native.admin("retry_apply", {}, timeout).wait()
 
     def reset_clock(self, *, timeout: float | None = None) -> None:
-        """Move ``CURRENT_TIMESTAMP`` back to the leader's clock. ``timeout`` is in seconds."""
+        """Move ``CURRENT_TIMESTAMP`` back to the leader's clock. ``timeout`` is in seconds.
+
+        Raises:
+            ConfigError: The cluster's time is not ahead of the leader's clock (``CONFIG_CLOCK``).
+        """
         self._native.admin("reset_clock", {}, timeout).wait()

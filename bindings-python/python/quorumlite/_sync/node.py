@@ -52,6 +52,9 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
 
     After ``close``, calls raise ``ClosedError``. In a child of ``os.fork()`` they raise
     ``InterfaceError``: open the directory again in the child.
+
+    The examples assume a table ``person(id, name)`` with the row ``(1, 'ann')``, and a table
+    ``account(id, balance)`` with the row ``(1, 100)``.
     """
 
     __slots__ = ("__weakref__", "_dir")
@@ -91,11 +94,18 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
 
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
-            IntegrityError: A constraint failed.
+            IntegrityError: The data violates a constraint.
+            ForbiddenError: The statement cannot be replicated.
+            BusyError: A transaction held the write lock too long, or the statement exceeds 16 MiB.
             UnavailableError: There is no leader or no quorum.
-            TimeoutError: The deadline passed; ``code`` says whether the write may still be applied.
-                Retrying with the same ``key`` is safe.
-            ConfigError: The key was used for another write (``CONFIG_KEY_REUSED``).
+            TimeoutError: The deadline passed. The error code says whether the write may still be
+                applied. Retrying with the same ``key`` is safe.
+            ConfigError: The key belongs to another write (``CONFIG_KEY_REUSED``).
+
+        Examples:
+            >>> result = node.execute("INSERT INTO person(name) VALUES (?)", ["bob"])
+            >>> result.rows_affected, result.last_insert_rowid
+            (1, 2)
         """
         return self._native.execute(sql, params, timeout, key).wait()
 
@@ -108,8 +118,17 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
     ) -> list[Result]:
         """Run several statements as one atomic write, and return one result for each.
 
-        Each statement is ``"sql"`` or ``("sql", params)``. ``timeout`` (seconds), ``key`` and the
-        errors are as for ``execute``.
+        Each statement is ``"sql"`` or ``("sql", params)``. ``timeout`` (seconds) and ``key`` are as
+        for ``execute``.
+
+        Raises:
+            Error: As for ``execute``. The message names the statement that failed.
+
+        Examples:
+            >>> insert = "INSERT INTO person(name) VALUES (?)"
+            >>> results = node.execute_batch([(insert, ["bob"]), (insert, ["eve"])])
+            >>> [result.last_insert_rowid for result in results]
+            [2, 3]
         """
         return self._native.execute_batch(statements, timeout, key).wait()
 
@@ -123,28 +142,34 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
     ) -> QueuedWrite:
         """Queue a write and return without waiting for its commit.
 
-            for name in names:
-                node.enqueue("INSERT INTO person(name) VALUES (?)", [name])
-            node.flush()
-
         Queued writes are sent in groups but succeed or fail independently. Each is retried until it
         is applied, exactly once and in call order. Use ``wait()`` on the returned object for the
         result; otherwise a failure is only logged.
 
         The queue is in memory, so unsent writes are lost if the process dies. ``close`` drains it
-        for up to 5 seconds. When it holds 16,384 writes or 16 MiB, this call waits up to
-        ``timeout`` seconds for space. The other arguments are as for ``execute``.
+        for up to 5 seconds. When it is full, this call waits up to ``timeout`` seconds for space.
+        The other arguments are as for ``execute``.
 
         Raises:
-            BusyError: The queue stayed full (``BUSY_QUEUE``); the write was not accepted.
+            BusyError: The queue stayed full (16,384 writes or 16 MiB) until the timeout. The write
+                was not queued.
+
+        Examples:
+            >>> for name in ["bob", "eve"]:
+            ...     write = node.enqueue("INSERT INTO person(name) VALUES (?)", [name])
+            >>> node.flush()
+            >>> write.done
+            True
         """
         return QueuedWrite._wrap(self._native.enqueue(sql, params, timeout, key).wait())
 
     def flush(self, *, timeout: float | None = None) -> None:
         """Wait until every write queued so far has succeeded or failed.
 
+        ``timeout`` is in seconds.
+
         Raises:
-            TimeoutError: Some are unfinished after ``timeout`` seconds. They stay queued.
+            TimeoutError: Some writes are unfinished at the timeout. They stay queued.
         """
         self._native.flush(timeout).wait()
 
@@ -175,10 +200,23 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
             max_staleness: The maximum age of this node's data, in seconds.
             timeout: In seconds.
 
+        Returns:
+            A sequence of rows. Index a row by position or by column name, or unpack it.
+
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
-            UnavailableError: ``consistency`` or ``max_staleness`` cannot be met.
-            BusyError: The result is too large (``BUSY_RESULT_TOO_LARGE``): use ``query_stream``.
+            ForbiddenError: The statement writes.
+            BusyError: The result exceeds 64 MiB. Use ``query_stream`` instead.
+            UnavailableError: The consistency level or the staleness limit cannot be met.
+            TimeoutError: The deadline passed.
+
+        Examples:
+            >>> sql = "SELECT id, name FROM person WHERE name = :name"
+            >>> rows = node.query(sql, {"name": "ann"})
+            >>> rows[0][0], rows[0]["name"]
+            (1, 'ann')
+            >>> [dict(row) for row in rows]
+            [{'id': 1, 'name': 'ann'}]
         """
         return self._native.query_wait(sql, params, consistency, max_staleness, timeout)
 
@@ -195,22 +233,44 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
         """Stream a result of any size from one snapshot, in bounded memory.
 
         ``timeout`` (seconds) applies to opening the stream and to each fetch. The stream ends after
-        ``idle_timeout`` seconds without a fetch, 300 by default. Other arguments and errors are as
-        for ``query``.
+        ``idle_timeout`` seconds without a fetch, 300 by default. Other arguments are as for
+        ``query``.
 
         Avoid long pauses: SQLite's write-ahead log grows while a stream is open, and a stream that
         delays a checkpoint too long fails with ``BusyError``.
+
+        Raises:
+            BusyError: Too many streams are open, or this one was idle or delayed a checkpoint for
+                too long.
+            Error: As for ``query``.
+
+        Examples:
+            >>> with node.query_stream("SELECT name FROM person") as rows:
+            ...     for row in rows:
+            ...         print(row["name"])
+            ann
         """
         options = (consistency, max_staleness, timeout, idle_timeout)
         native = self._native.query_stream(sql, params, *options).wait()
         return RowStream._wrap(native, self)
 
     def watch(self, sql: str, params: Params = None) -> Watch:
-        """Start a live query: ``for rows in node.watch(sql):``.
+        """Start a live query.
 
         It yields the current result, and then a new one whenever a write on any node changes it. A
-        slow consumer gets only the newest result. Arguments and errors are as for ``query``. See
+        slow consumer gets only the newest result. The arguments are as for ``query``. See
         docs/live-queries.md.
+
+        Raises:
+            ProgrammingError: The query is invalid, or becomes invalid after a schema change.
+            ForbiddenError: The statement writes.
+            ClosedError: The node closes during the iteration.
+
+        Examples:
+            >>> for rows in node.watch("SELECT name FROM person"):
+            ...     print([row["name"] for row in rows])
+            ...     break  # Otherwise the loop waits for the next change.
+            ['ann']
         """
 
         def start() -> Watch:
@@ -232,12 +292,8 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
     ) -> Transaction:
         """Begin an interactive transaction. It holds no resources before its first statement.
 
-            with node.transaction() as tx:
-                [(balance,)] = tx.query("SELECT balance FROM account WHERE id = 1")
-                tx.execute("UPDATE account SET balance = ? WHERE id = 1", [balance - 30])
-
-        The commit at the end of the block raises ``ConflictError`` if another write changed what
-        the transaction read. This method does not retry; ``run_in_transaction`` does.
+        The ``with`` block commits at its end, or rolls back on an exception. This method does
+        not retry after a conflict; ``run_in_transaction`` does.
 
         Args:
             read_only: Allow only reads, all from one snapshot.
@@ -249,6 +305,19 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
             total_timeout: Seconds in total before the snapshot is released; 60 by default.
             key: An idempotency key, as for ``execute``. If it has already committed, the first
                 statement or the commit raises ``ConfigError`` (``CONFIG_KEY_COMMITTED``).
+
+        Raises:
+            ConflictError: At the commit, another write had changed what the transaction read.
+            TimeoutError: The deadline passed. The error code says whether the commit may still be
+                applied.
+
+        Examples:
+            >>> with node.transaction() as tx:
+            ...     [(balance,)] = tx.query("SELECT balance FROM account WHERE id = 1")
+            ...     update = "UPDATE account SET balance = ? WHERE id = 1"
+            ...     result = tx.execute(update, [balance - 30])
+            >>> result.rows_affected
+            1
         """
         attempts = self._native.attempts(
             0, mode, read_only, consistency, timeout, idle_timeout, total_timeout, key
@@ -272,10 +341,23 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
 
         **``work`` may run more than once**, so its other side effects must be safe to repeat. A
         conflict is retried up to ``retries`` times, with the write lock after two conflicts.
-        Any other exception rolls back. The other arguments are as for ``transaction``.
+        Any other exception rolls back. The other arguments are as for ``transaction``, with
+        timeouts in seconds.
 
         Raises:
-            ConflictError: The last attempt also conflicted.
+            ConflictError: The last attempt also conflicted. Nothing was applied.
+            TimeoutError: The deadline passed. The error code says whether the commit may still be
+                applied.
+            ConfigError: A transaction with this ``key`` has already committed
+                (``CONFIG_KEY_COMMITTED``).
+
+        Examples:
+            >>> def withdraw(tx):
+            ...     [(balance,)] = tx.query("SELECT balance FROM account WHERE id = 1")
+            ...     tx.execute("UPDATE account SET balance = ? WHERE id = 1", [balance - 30])
+            ...     return balance - 30
+            >>> node.run_in_transaction(withdraw)
+            70
         """
         attempts = self._native.attempts(
             retries, mode, read_only, consistency, timeout, idle_timeout, total_timeout, key
@@ -301,11 +383,6 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
     ) -> Session:
         """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
 
-            with node.session() as session:
-                session.execute("BEGIN")
-                session.execute("INSERT INTO person(name) VALUES (?)", ["ann"])
-                session.execute("COMMIT")
-
         Args:
             consistency: How fresh reads and transaction snapshots must be; see ``query``.
             timeout: Seconds for each statement. By default, writes and transactions that make
@@ -315,6 +392,14 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
             after: A log index that every read must include, such as another session's ``index``.
             transaction_mode: When a plain BEGIN takes the write lock: at the first write
                 (``"deferred"``) or at once (``"immediate"``). ``"optimistic"`` does without it.
+
+        Examples:
+            >>> with node.session() as session:
+            ...     _ = session.execute("BEGIN")
+            ...     _ = session.execute("INSERT INTO person(name) VALUES (?)", ["bob"])
+            ...     _ = session.execute("COMMIT")
+            ...     print(session.last_insert_rowid)
+            2
         """
         native = self._native.session(
             consistency, timeout, idle_timeout, total_timeout, after, transaction_mode
@@ -324,16 +409,29 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
     def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:
         """Run a SQL script, such as the output of ``.dump``.
 
-        A script without BEGIN and COMMIT is one transaction. ``timeout`` is in seconds per write.
-        Errors are as for ``execute``, and name the line.
+        A script without BEGIN and COMMIT is one transaction. ``timeout`` is in seconds per write,
+        60 by default.
+
+        Raises:
+            ProgrammingError: The script is invalid, uses savepoints or ends inside a transaction.
+            Error: As for ``execute``. The message names the line.
+
+        Examples:
+            >>> script = "CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');"
+            >>> summary = node.execute_script(script)
+            >>> summary.statements, summary.rows_affected
+            (2, 1)
         """
         return ScriptSummary(*self._native.execute_script(script, timeout).wait())
 
     def execute_script_file(self, path: Path, *, timeout: float | None = None) -> ScriptSummary:
         """Run a script from a file of any size, as ``execute_script`` does.
 
+        ``timeout`` is in seconds per write, 60 by default.
+
         Raises:
             OSError: The file cannot be opened.
+            Error: As for ``execute_script``.
         """
         return ScriptSummary(*self._native.execute_script_file(path, timeout).wait())
 
@@ -367,8 +465,15 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
             progress: Called periodically on this thread. An exception aborts the backup.
 
         Raises:
-            ConfigError: The file exists (``CONFIG_BACKUP_EXISTS``) or cannot be created.
-            UnavailableError: The disk is full or failed (``BACKUP_FAILED``).
+            ConfigError: The file exists without ``overwrite``, or cannot be created.
+            UnavailableError: The disk is full or has failed (``BACKUP_FAILED``).
+            BusyError: Reads or writes prevented a snapshot (``BUSY_IMAGE``).
+            CorruptionError: The local database is damaged.
+
+        Examples:
+            >>> summary = node.backup("backup.db", overwrite=True)
+            >>> summary.bytes > 0
+            True
         """
         options = (format, overwrite, vacuum, compress, after)
         return write_backup(self._native, path, options, progress)
@@ -382,11 +487,24 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
         Args:
             path: A backup or any SQLite database, optionally gzipped; it is not modified. A binary
                 file object is read to its end first.
+
+        Raises:
+            ConfigError: The file is unreadable or damaged (``CONFIG_LOAD``).
+            BusyError: A node lacks the disk space, about four times the file size (``BUSY_DISK``).
+            ConflictError: Another file was loaded at the same time (``LOAD_SUPERSEDED``).
+            Error: As for ``execute``.
+
+        Examples:
+            >>> saved = node.backup("backup.db")
+            >>> deleted = node.execute("DELETE FROM person")
+            >>> loaded = node.load("backup.db")
+            >>> len(node.query("SELECT * FROM person"))
+            1
         """
         return load_backup(self._native, path)
 
     def lock(self, name: str, ttl: float | None = None, *, timeout: float | None = None) -> Lock:
-        """Acquire a cluster-wide lock: ``with node.lock("report") as lock:``.
+        """Acquire a cluster-wide lock.
 
         Locks are not reentrant. A cancelled call holds nothing. See docs/locks.md.
 
@@ -396,7 +514,14 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
             timeout: Seconds to wait for the lock.
 
         Raises:
-            TimeoutError: The lock did not become free in time (``TIMEOUT_LOCK``).
+            TimeoutError: The lock was not acquired in time (``TIMEOUT_LOCK``).
+            ConfigError: The name or the time to live is out of range (``CONFIG_LOCK``).
+
+        Examples:
+            >>> with node.lock("cleanup", ttl=30) as lock:
+            ...     # The guard makes the batch fail if the lock was lost.
+            ...     batch = [lock.guard, "DELETE FROM person WHERE name IS NULL"]
+            ...     results = node.execute_batch(batch)
         """
 
         def acquire() -> Lock:
@@ -408,12 +533,23 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
     def try_lock(
         self, name: str, ttl: float | None = None, *, timeout: float | None = None
     ) -> Lock | None:
-        """Acquire a lock as ``lock`` does, but return ``None`` if it is already held."""
+        """Acquire a lock as ``lock`` does, but return ``None`` if it is already held.
+
+        ``ttl`` and ``timeout`` are in seconds.
+
+        Raises:
+            ConfigError: The name or the time to live is out of range (``CONFIG_LOCK``).
+            TimeoutError: The cluster did not answer in time.
+        """
         native = _quorumlite.take_lock(self._native, name, ttl, timeout, False).wait()
         return None if native is None else Lock._wrap(native, self)
 
     def lock_holder(self, name: str) -> LockHolder | None:
-        """Return a lock's holder at the node's consistency level, or ``None`` if it is free."""
+        """Return a lock's holder at the node's consistency level, or ``None`` if it is free.
+
+        Raises:
+            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_LOCK``).
+        """
         fields = _quorumlite.lock_holder(self._native, name).wait()
         return None if fields is None else LockHolder(*fields)
 
@@ -421,6 +557,9 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
         """Yield a lock's holder, then each change until the node closes.
 
         A holder that releases the lock quickly may be skipped.
+
+        Raises:
+            ConfigError: The name is not 1 to 255 bytes long (``CONFIG_LOCK``).
         """
         holder = self.lock_holder(name)
         while True:
@@ -444,10 +583,22 @@ class Node(ClusterMethods, FeedMethods, TokenMethods):
             migrations: A folder of files such as ``0001_people.sql``, or a list of ``Migration``
                 objects or ``(version, name, SQL or synchronous function)`` tuples.
             dry_run: Run the pending migrations in one local transaction, then roll back.
-            timeout: Seconds to wait for other callers, and for each migration; 600 by default.
+            timeout: Seconds for each migration, and for waiting on another caller. By default a
+                migration runs as long as it makes progress, and the wait ends after 600 seconds.
 
         Raises:
-            ConfigError: An applied migration is changed or missing, or a new one precedes it.
+            ConfigError: The migrations are unreadable, an applied one was changed or removed, or a
+                new one precedes an applied one.
+            TimeoutError: Another caller is still migrating (``TIMEOUT_LOCK``).
+            Error: A migration fails. Earlier ones stay applied, and retrying is safe.
+
+        Examples:
+            >>> report = node.migrate([
+            ...     (1, "notes", "CREATE TABLE note(id INTEGER PRIMARY KEY)"),
+            ...     (2, "body", "ALTER TABLE note ADD COLUMN body TEXT"),
+            ... ])
+            >>> report.applied
+            (1, 2)
         """
         migrator, functions = start_migrator(self._native, migrations, dry_run, timeout)
         try:

@@ -30,23 +30,41 @@ class Outbox(Handle[NativeNode]):
         Raises:
             ForbiddenError: The statement cannot be replicated.
             UnavailableError: The disk is full or has failed (``OUTBOX_STORAGE``).
+
+        Examples:
+            >>> write_id = node.outbox.add("INSERT INTO person(name) VALUES (?)", ["bob"])
+            >>> node.outbox.flush()
+            >>> node.outbox.rejected()
+            []
         """
         return self.add_batch([(sql, params)])
 
     def add_batch(self, statements: Iterable[Statement]) -> int:
-        """Like ``add``, for several statements that are applied or rejected together."""
+        """Like ``add``, for several statements that are applied or rejected together.
+
+        Raises:
+            ConfigError: There is no statement (``CONFIG_OUTBOX``).
+            Error: As for ``add``.
+        """
         return _quorumlite.outbox_add(self._native, statements).wait()
 
     def pending(self) -> list[OutboxWrite]:
         """Return the writes without a known outcome, oldest first.
 
         An applied write stays in this list until local reads show it.
+
+        Raises:
+            UnavailableError: The outbox cannot be read (``OUTBOX_STORAGE``).
         """
         writes = _quorumlite.outbox_list(self._native, False).wait()
         return [OutboxWrite(*fields) for fields in writes]
 
     def rejected(self) -> list[OutboxWrite]:
-        """Return the rejected writes, oldest first. They stay on disk until they are dismissed."""
+        """Return the rejected writes, oldest first. They stay on disk until they are dismissed.
+
+        Raises:
+            UnavailableError: The outbox cannot be read (``OUTBOX_STORAGE``).
+        """
         writes = _quorumlite.outbox_list(self._native, True).wait()
         return [OutboxWrite(*fields) for fields in writes]
 

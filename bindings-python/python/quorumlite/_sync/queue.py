@@ -17,7 +17,11 @@ class QueuedWrite(Handle[NativeQueuedWrite]):
     _CREATED_BY = "node.enqueue(sql)"
 
     def wait(self) -> Result:
-        """Wait for the write, then return its result or raise its error. This can be repeated."""
+        """Wait for the write, then return its result or raise its error. This can be repeated.
+
+        Raises:
+            Error: As for ``Node.execute``, except that the write is retried without a timeout.
+        """
         return self._native.wait().wait()
 
     @property

@@ -38,15 +38,20 @@ class Session(Handle[NativeSession]):
 
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
-            IntegrityError: A constraint failed.
-            BusyError: The write lock was not free within ``PRAGMA busy_timeout``.
-            ConflictError: Another write changed what the transaction read: retry from BEGIN.
+            IntegrityError: The data violates a constraint.
+            ForbiddenError: The statement cannot be replicated.
+            BusyError: The write lock was not free within ``PRAGMA busy_timeout`` (``SQLITE_BUSY``).
+            ConflictError: Another write changed what the transaction read. Roll back and retry.
         """
         start = self._native.execute_inline
         return start(sql, params).wait()
 
     def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
-        """Run several writes atomically, with one result each. Errors are as for ``execute``."""
+        """Run several writes atomically, with one result each.
+
+        Raises:
+            Error: As for ``execute``.
+        """
         return self._native.execute_batch(statements).wait()
 
     def describe(self, sql: str) -> StatementInfo:

@@ -45,5 +45,9 @@ class TokenMethods(Handle[NativeNode]):
         _quorumlite.revoke_token(self._native, name).wait()
 
     def tokens(self) -> list[TokenInfo]:
-        """List the tokens by name, including expired ones, at the node's consistency level."""
+        """List the tokens by name, including expired ones, at the node's consistency level.
+
+        Raises:
+            UnavailableError: The node's consistency level cannot be met.
+        """
         return [*map(make_token_info, _quorumlite.list_tokens(self._native).wait())]

@@ -48,9 +48,10 @@ class Transaction(Handle[NativeTransaction]):
         """Run a query that sees this transaction's writes.
 
         Raises:
+            ProgrammingError: The SQL or its parameters are invalid.
             ForbiddenError: The statement writes, or its result could differ between nodes.
-            ConflictError, BusyError: The transaction took too long and lost its snapshot. Its
-                earlier statements can still be committed.
+            BusyError: The transaction exceeded its idle or total timeout.
+            ConflictError: The transaction lost its snapshot, for example to a checkpoint.
         """
         return self._native.query(sql, params, _BLOCKING).wait()
 
@@ -58,7 +59,10 @@ class Transaction(Handle[NativeTransaction]):
         """Stream a result of any size that includes this transaction's writes.
 
         Other reads may run while the stream is open. It ends with the transaction, even if rows
-        remain. Fetching rows resets ``idle_timeout``. Errors are as for ``query``.
+        remain. Fetching rows resets ``idle_timeout``.
+
+        Raises:
+            Error: As for ``query``.
         """
         return RowStream._wrap(self._native.query_stream(sql, params).wait(), self)
 
@@ -67,14 +71,17 @@ class Transaction(Handle[NativeTransaction]):
 
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
-            IntegrityError: A constraint failed.
+            IntegrityError: The data violates a constraint.
+            ForbiddenError: The statement cannot be replicated.
+            BusyError: The write lock was not free in time, or the transaction took too long.
         """
         return self._native.execute(sql, params, _BLOCKING).wait()
 
     def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, each given as ``"sql"`` or ``("sql", params)``.
 
-        Errors are as for ``execute``.
+        Raises:
+            Error: As for ``execute``.
         """
         return self._native.execute_batch(statements).wait()
 
@@ -83,6 +90,9 @@ class Transaction(Handle[NativeTransaction]):
         """Roll back a block's writes if it raises: ``with tx.savepoint():``.
 
         The transaction continues if the exception is caught. Savepoints must nest, not overlap.
+
+        Raises:
+            ConfigError: Savepoints overlap instead of nesting (``CONFIG_SAVEPOINT``).
         """
         number = self._native.begin_savepoint().wait()
         try:

@@ -13,7 +13,7 @@ public enum BackupFormat: String, Sendable, Hashable, CaseIterable {
 public struct BackupSummary: Sendable, Hashable {
     /// The log index that the content corresponds to exactly.
     public let index: UInt64
-    /// The file size.
+    /// The file size in bytes.
     public let bytes: Int
     /// After a load: how the schema behaves differently here than with the defaults of SQLite.
     public let warnings: [String]

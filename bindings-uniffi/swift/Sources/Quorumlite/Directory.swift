@@ -2,7 +2,7 @@ internal import QuorumliteFFI
 
 /// Checks a closed data directory without changing it.
 ///
-/// - Throws: `QuorumliteError` if it is in use or is not a data directory; `CancellationError`.
+/// - Throws: `config` if the directory is in use (`CONFIG_IN_USE`) or holds no node.
 public func check(_ directory: String) async throws -> CheckReport {
     CheckReport(try await detachable { try await checkDirectory(dir: directory) })
 }

@@ -49,6 +49,10 @@ public final class Feed: Sendable {
     /// A statement that acknowledges all commits up to `position`. The other writes of its batch or
     /// transaction take effect exactly once, because it fails with `CONFLICT_FEED` if this consumer
     /// is no longer active or `position` is already acknowledged.
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `conflict` if this consumer is a standby (`CONFLICT_FEED`).
+    ///   - `closed` if this consumer is closed.
     public func ackStatement(_ position: UInt64) throws -> String {
         do {
             return try native.ackStatement(position: position)
@@ -134,17 +138,23 @@ extension Node {
         }
     }
 
-    /// Deletes a feed and its records. Fails with `CONFIG_FEED_UNKNOWN` if it does not exist.
+    /// Deletes a feed and its records.
+    ///
+    /// - Throws: `config` if there is no such feed (`CONFIG_FEED_UNKNOWN`).
     public func dropFeed(_ name: String) async throws {
         try await detachable { [native] in try await native.dropFeed(name: name) }
     }
 
     /// Lets a cluster that was restored from a backup send the webhook of the feed `name`.
+    ///
+    /// - Throws: `config` if there is no such feed (`CONFIG_FEED_UNKNOWN`).
     public func resumeFeed(_ name: String) async throws {
         try await detachable { [native] in try await native.resumeFeed(name: name) }
     }
 
     /// Lists the feeds with their positions and lag.
+    ///
+    /// - Throws: `unavailable` if the node's consistency level cannot be met.
     public func feeds() async throws -> [FeedInfo] {
         let list = try await detachable { [native] in try await native.feeds() }
         return list.map { FeedInfo($0) }
@@ -153,7 +163,16 @@ extension Node {
     /// Opens a consumer of the feed `name`, which starts after the last acknowledgement. If another
     /// consumer is active, this returns a standby.
     ///
-    /// - Throws: `config` if the feed does not exist or has a webhook.
+    /// ```swift
+    /// try await node.createFeed("audit", tables: ["person"])
+    /// let feed = try await node.feed("audit")
+    /// for try await commit in feed {
+    ///     print(commit.changes)
+    ///     try await feed.ack(commit.position)
+    /// }
+    /// ```
+    ///
+    /// - Throws: `config` if there is no such feed (`CONFIG_FEED_UNKNOWN`), or it has a webhook.
     public func feed(_ name: String) async throws -> Feed {
         let consumer: NativeFeed = try await cancellable { [native] in
             try await native.feed(name: name, cancellation: $0)

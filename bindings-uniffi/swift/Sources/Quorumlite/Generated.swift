@@ -34,8 +34,8 @@ public enum Consistency: String, Sendable, Hashable, CaseIterable {
     case session
     /// Reads on the presumed leader, without confirming its leadership.
     case weak
-    /// Sees every write acknowledged before the read began. Concurrent reads share one quorum
-    /// round.
+    /// Sees every write acknowledged before the read began, and everything that an earlier read
+    /// saw on any node. Concurrent reads share one round trip to a quorum.
     case linearizable
     /// Sees the same as a linearizable read, but goes through the log.
     case strong
@@ -89,7 +89,7 @@ public enum Rights: String, Sendable, Hashable, CaseIterable {
     }
 }
 
-/// The options for opening a node. Every default is safe.
+/// The options for opening a node. Only the data directory is required.
 public struct Config: Sendable, Hashable {
     /// The data directory. It is created if it does not exist.
     public var directory: String
@@ -434,15 +434,15 @@ public struct Backups: Sendable, Hashable {
 /// The backup from which an empty directory is initialized. See `Config.restore` and
 /// `docs/backups.md`.
 public struct Restore: Sendable, Hashable {
-    /// Like `Backups.url`; or the path of one full backup out of a store, or of an SQLite file.
+    /// The same as `Backups.url`, or the path of a single full backup or of a SQLite file.
     public var url: String
-    /// Like `Backups.options`.
+    /// The store options, as for `Backups.options`.
     public var options: [String: String]
-    /// Like `Backups.key`.
+    /// The key with which the backups were encrypted, if any.
     public var key: String?
     /// Restore up to this log index instead of the latest state.
     public var toIndex: UInt64?
-    /// Restore up to this time, by the leaders' clocks, instead of the latest state.
+    /// For point-in-time recovery: restore the state as of this time, by the leaders' clocks.
     public var toTime: Date?
     /// The ID of the cluster to restore, if the store holds several.
     public var cluster: String?

@@ -5,7 +5,7 @@ internal import QuorumliteFFI
 /// deallocated, or its node closes.
 public final class Lock: Sendable {
     private let native: NativeLock
-    /// Its name.
+    /// The lock's name.
     public let name: String
 
     init(_ name: String, _ native: NativeLock) {
@@ -94,9 +94,21 @@ extension Node {
     /// Acquires the cluster-wide lock `name`, waiting while it is held. The lock is not reentrant.
     /// A task that is cancelled while waiting holds nothing.
     ///
+    /// ```swift
+    /// let lock = try await node.lock("cleanup", ttl: 30)
+    /// // The guard makes the batch fail if the lock was lost.
+    /// try await node.executeBatch([
+    ///     Statement(lock.guardSQL), "DELETE FROM person WHERE name IS NULL",
+    /// ])
+    /// try await lock.release()
+    /// ```
+    ///
     /// - Parameters:
     ///   - ttl: How long the lock stays held after its last renewal; 15 seconds by default.
     ///   - timeout: How long to wait before failing with `TIMEOUT_LOCK`.
+    /// - Throws: `QuorumliteError`:
+    ///   - `timeout` if the lock was not acquired in time (`TIMEOUT_LOCK`).
+    ///   - `config` if the name or the time to live is out of range (`CONFIG_LOCK`).
     public func lock(
         _ name: String, ttl: TimeInterval? = nil, timeout: TimeInterval? = nil
     ) async throws -> Lock {
@@ -107,13 +119,21 @@ extension Node {
     }
 
     /// Like `lock`, but returns nil if the lock is held.
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `config` if the name or the time to live is out of range (`CONFIG_LOCK`).
+    ///   - `timeout` if the cluster did not answer in time.
     public func tryLock(
         _ name: String, ttl: TimeInterval? = nil, timeout: TimeInterval? = nil
     ) async throws -> Lock? {
         try await acquire(name, ttl, timeout, wait: false)
     }
 
-    /// Runs `body` under a `lock` and always releases it. Throws `LOCK_LOST` if it was lost.
+    /// Runs `body` under a `lock` and always releases it.
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `timeout` if the lock was not acquired in time (`TIMEOUT_LOCK`).
+    ///   - `conflict` if the lock was lost before the work ended (`LOCK_LOST`).
     @discardableResult
     public func withLock<T: Sendable>(
         _ name: String, ttl: TimeInterval? = nil, timeout: TimeInterval? = nil,
@@ -133,11 +153,15 @@ extension Node {
     }
 
     /// Returns a lock's holder at the node's consistency level, or `nil` if it is free.
+    ///
+    /// - Throws: `config` if the name is not 1 to 255 bytes long (`CONFIG_LOCK`).
     public func lockHolder(_ name: String) async throws -> LockHolder? {
         LockHolder(try await detachable { [native] in try await native.lockHolder(name: name) })
     }
 
     /// Streams a lock's holder and each change until the node closes. Brief holders may be missed.
+    ///
+    /// The iteration throws `config` if the name is not 1 to 255 bytes long (`CONFIG_LOCK`).
     public func watchLock(_ name: String) -> LockHolders { LockHolders(node: self, name: name) }
 
     private func acquire(

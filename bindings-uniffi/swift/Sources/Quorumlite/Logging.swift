@@ -7,7 +7,9 @@ public enum LogLevel: String, Sendable {
 
 /// A log record.
 public struct LogRecord: Sendable, Hashable {
+    /// The severity.
     public let level: LogLevel
+    /// The text of the record.
     public let message: String
     /// The module that logged it.
     public let target: String

@@ -45,9 +45,22 @@ extension Node {
     /// Applies the pending `migrations` in version order, each atomically and once per cluster,
     /// even with concurrent callers. On return, this node sees the new schema.
     ///
+    /// ```swift
+    /// try await node.migrate([
+    ///     Migration(1, "notes", sql: "CREATE TABLE note(id INTEGER PRIMARY KEY)"),
+    ///     Migration(2, "body", sql: "ALTER TABLE note ADD COLUMN body TEXT"),
+    /// ])
+    /// ```
+    ///
     /// - Parameters:
     ///   - dryRun: Runs them in one local transaction and rolls it back.
-    ///   - timeout: For each migration, and for awaiting other callers; 10 minutes by default.
+    ///   - timeout: For each migration, and for waiting on another caller. By default a migration
+    ///     runs as long as it makes progress, and the wait ends after 10 minutes.
+    /// - Throws: `QuorumliteError`:
+    ///   - `config` if the migrations are unreadable, an applied one was changed or removed, or a
+    ///     new one precedes an applied one.
+    ///   - `timeout` if another caller is still migrating (`TIMEOUT_LOCK`).
+    ///   - Other errors if a migration fails. Earlier ones stay applied, and retrying is safe.
     @discardableResult
     public func migrate(
         _ migrations: [Migration], dryRun: Bool = false, timeout: TimeInterval? = nil

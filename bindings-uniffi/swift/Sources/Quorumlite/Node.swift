@@ -1,13 +1,27 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// Opens a node: `let node = try await Quorumlite.open(Config(directory: "data/n1"))`. Without
-/// `listen` it is standalone and uses no network. If this process already has the directory open,
-/// this returns another handle on the same node.
+/// Opens a node. Without `listen` it is standalone and uses no network. If any process already has
+/// the directory open, this returns another handle on the same node. On iOS, only one process can
+/// have it open.
 ///
 /// The database file is locked against other SQLite libraries (GRDB, Core Data): query the node.
+/// Cancellation closes the partly opened node in the background.
 ///
-/// - Throws: `QuorumliteError`, or `CancellationError`, which closes the node in the background.
+/// ```swift
+/// let standalone = try await Quorumlite.open(Config(directory: "data/app"))
+///
+/// // Each member has its own `listen` address, and the same `peers` and `secret`.
+/// let peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"]
+/// let member = try await Quorumlite.open(
+///     Config(directory: "data/n1", listen: peers[0], peers: peers, secret: "a long secret"))
+/// ```
+///
+/// - Throws: `QuorumliteError`:
+///   - `config` if an option is invalid, or the directory cannot be used.
+///   - `unavailable` if the cluster cannot be reached in time.
+///   - `forbidden` if the cluster rejects this node, for example because of a wrong secret.
+///   - `corruption` if the directory is damaged.
 public func open(_ config: Config) async throws -> Node {
     _ = closeAtExit
     return Node(
@@ -43,9 +57,12 @@ private let closeAtExit: Void = {
 /// A cluster member or standalone database in this process, created by `open`. Any number of tasks
 /// may share it.
 ///
-/// A cancelled call throws `CancellationError` immediately, and a read stops. But **cancelled does
-/// not mean not written**, and neither does a timeout. Timeouts are in seconds and default to the
-/// node's.
+/// A cancelled call throws `CancellationError` immediately, and a read stops. A write that is
+/// cancelled or times out **may still be applied**. Durations are in seconds, and timeouts default
+/// to `Config.timeout`.
+///
+/// Each method lists the cases of `QuorumliteError` that are specific to it. Any call that needs
+/// the cluster may throw `unavailable` or `timeout`, and calls after `shutdown` throw `closed`.
 ///
 /// A node that is deallocated without `shutdown` closes in the background.
 public final class Node: Sendable {
@@ -58,10 +75,23 @@ public final class Node: Sendable {
     /// Runs one write on the cluster and returns when it is committed. Any node accepts writes. A
     /// write is retried across leader changes until the timeout, and applied at most once.
     ///
+    /// ```swift
+    /// let result = try await node.execute("INSERT INTO person(name) VALUES (?)", ["ann"])
+    /// print(result.rowsAffected, result.lastInsertRowid)
+    /// ```
+    ///
     /// - Parameter key: An idempotency key, unique to this write. If any process repeats an applied
     ///   write with the same key within a day, it gets the first result. A failed write does not
     ///   use up its key.
-    /// - Throws: `QuorumliteError` or `CancellationError`, like the other methods.
+    /// - Throws: `QuorumliteError`:
+    ///   - `sql` if the SQL or its parameters are invalid.
+    ///   - `constraint` if the data violates a constraint.
+    ///   - `forbidden` if the statement cannot be replicated.
+    ///   - `busy` if a transaction held the write lock too long, or the statement exceeds 16 MiB.
+    ///   - `unavailable` if there is no leader or no quorum.
+    ///   - `timeout` if the deadline passed. The error code says whether the write may still be
+    ///     applied. Retrying with the same `key` is safe.
+    ///   - `config` if the key belongs to another write (`CONFIG_KEY_REUSED`).
     @discardableResult
     public func execute(
         _ sql: String, _ params: Params = [], timeout: TimeInterval? = nil, key: String? = nil
@@ -73,7 +103,15 @@ public final class Node: Sendable {
             })
     }
 
-    /// Runs several statements as one atomic write, with a result for each. `key` as for `execute`.
+    /// Runs several statements as one atomic write, with a result for each. `key` works as for
+    /// `execute`.
+    ///
+    /// ```swift
+    /// let insert = "INSERT INTO person(name) VALUES (?)"
+    /// try await node.executeBatch([Statement(insert, ["ann"]), Statement(insert, ["bob"])])
+    /// ```
+    ///
+    /// - Throws: `QuorumliteError` as for `execute`. The message names the statement that failed.
     @discardableResult
     public func executeBatch(
         _ statements: [Statement], timeout: TimeInterval? = nil, key: String? = nil
@@ -90,11 +128,20 @@ public final class Node: Sendable {
     /// call order. `QueuedWrite.wait` returns the result; otherwise a failure is only logged.
     ///
     /// The queue is in memory, so unsent writes are lost if the process dies. `shutdown` drains it
-    /// for up to 5 seconds. It holds 16,384 writes or 16 MiB.
+    /// for up to 5 seconds.
+    ///
+    /// ```swift
+    /// for name in ["ann", "bob"] {
+    ///     try await node.enqueue("INSERT INTO person(name) VALUES (?)", [name])
+    /// }
+    /// try await node.flush()
+    /// ```
     ///
     /// - Parameters:
     ///   - timeout: How many seconds to wait for space before throwing `busy`.
     ///   - key: As for `execute`.
+    /// - Throws: `busy` if the queue stayed full (16,384 writes or 16 MiB) until the timeout. The
+    ///   write was not queued.
     @discardableResult
     public func enqueue(
         _ sql: String, _ params: Params = [], timeout: TimeInterval? = nil, key: String? = nil
@@ -107,6 +154,8 @@ public final class Node: Sendable {
     }
 
     /// Waits until every write queued so far has succeeded or failed.
+    ///
+    /// - Throws: `timeout` if some writes are unfinished at the timeout. They stay queued.
     public func flush(timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in try await native.flush(timeout: timeout) }
     }
@@ -114,8 +163,20 @@ public final class Node: Sendable {
     /// Runs a query at the node's consistency level. The result is limited to 64 MiB. Cancellation
     /// stops the read, here or on the leader.
     ///
+    /// ```swift
+    /// for row in try await node.query("SELECT id FROM person WHERE name = ?", ["ann"]) {
+    ///     print(try row.get("id", as: Int.self))
+    /// }
+    /// ```
+    ///
     /// - Parameter maxStaleness: The maximum age of this node's data, in seconds. If the data is
     ///   older, the call throws `unavailable`.
+    /// - Throws: `QuorumliteError`:
+    ///   - `sql` if the SQL or its parameters are invalid.
+    ///   - `forbidden` if the statement writes.
+    ///   - `busy` if the result exceeds 64 MiB. Use `queryStream` instead.
+    ///   - `unavailable` if the consistency level or the staleness limit cannot be met.
+    ///   - `timeout` if the deadline passed.
     public func query(
         _ sql: String,
         _ params: Params = [],
@@ -155,11 +216,19 @@ public final class Node: Sendable {
     }
 
     /// Streams a result of any size at the node's consistency level, keeping a few hundred rows in
-    /// memory: `for try await row in node.queryStream("SELECT * FROM t")`.
+    /// memory.
     ///
-    /// Each iteration reads one snapshot. Avoid long pauses: SQLite's write-ahead log grows
-    /// meanwhile, and a read that blocks checkpoints too long throws `busy`. If the node closes,
-    /// the iteration throws `closed`.
+    /// Each iteration reads one snapshot. Avoid long pauses, because SQLite's write-ahead log grows
+    /// meanwhile.
+    ///
+    /// The iteration throws `busy` if too many streams are open, or this one was idle or delayed a
+    /// checkpoint for too long; other errors as for `query`.
+    ///
+    /// ```swift
+    /// for try await row in node.queryStream("SELECT name FROM person") {
+    ///     print(try row.get("name", as: String.self))
+    /// }
+    /// ```
     ///
     /// - Parameters:
     ///   - sql: One read-only statement.
@@ -204,17 +273,19 @@ public final class Node: Sendable {
         }
     }
 
-    /// Runs `body` in a transaction, commits it, and returns the result of `body`:
-    ///
-    ///     let left = try await node.transaction { tx in
-    ///         let rows = try await tx.query("SELECT balance FROM account WHERE id = 1")
-    ///         let left = try rows[0].get("balance", as: Int.self) - 30
-    ///         try await tx.execute("UPDATE account SET balance = ? WHERE id = 1", [left])
-    ///         return left
-    ///     }
+    /// Runs `body` in a transaction, commits it, and returns the result of `body`.
     ///
     /// **`body` may run more than once**, if a concurrent write changes what it read (optimistic
     /// concurrency), so avoid side effects. An error or cancellation rolls back and is rethrown.
+    ///
+    /// ```swift
+    /// let balance = try await node.transaction { tx in
+    ///     let rows = try await tx.query("SELECT balance FROM account WHERE id = 1")
+    ///     let left = try rows[0].get("balance", as: Int.self) - 30
+    ///     try await tx.execute("UPDATE account SET balance = ? WHERE id = 1", [left])
+    ///     return left
+    /// }
+    /// ```
     ///
     /// - Parameters:
     ///   - retries: The retry limit. After two conflicts it takes the write lock.
@@ -225,6 +296,12 @@ public final class Node: Sendable {
     ///   - totalTimeout: How long it keeps its snapshot in total; 60 seconds by default.
     ///   - key: An idempotency key, as for `execute`. If it has already committed, the call throws
     ///     `config` (`CONFIG_KEY_COMMITTED`).
+    /// - Throws: `QuorumliteError`:
+    ///   - `conflict` if the last attempt also conflicted. Nothing was applied.
+    ///   - `timeout` if the deadline passed. The error code says whether the commit may still be
+    ///     applied.
+    ///   - `config` if a transaction with this `key` has already committed
+    ///     (`CONFIG_KEY_COMMITTED`).
     public func transaction<T: Sendable>(
         retries: UInt32 = 10,
         readOnly: Bool = false,
@@ -274,6 +351,14 @@ public final class Node: Sendable {
     /// Opens a SQLite-style connection, in which BEGIN and COMMIT are statements. It suits drivers
     /// and tools; in an application, `transaction` is simpler.
     ///
+    /// ```swift
+    /// let session = try node.session()
+    /// try await session.execute("BEGIN")
+    /// try await session.execute("INSERT INTO person(name) VALUES (?)", ["ann"])
+    /// try await session.execute("COMMIT")
+    /// try await session.close()
+    /// ```
+    ///
     /// - Parameters:
     ///   - timeout: For each statement.
     ///   - idleTimeout: How long a transaction may pause between statements; 60 seconds by default.
@@ -318,8 +403,15 @@ public final class Node: Sendable {
     }
 
     /// Runs an SQL script, such as `.dump` output. Without its own BEGIN and COMMIT it is one
-    /// transaction, whatever its size. Errors name the line.
-    /// `timeout` is per write; 60 seconds by default.
+    /// transaction, whatever its size. `timeout` is per write; 60 seconds by default.
+    ///
+    /// ```swift
+    /// try await node.executeScript("CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');")
+    /// ```
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `sql` if the script is invalid, uses savepoints or ends inside a transaction.
+    ///   - Other errors as for `execute`. The message names the line.
     @discardableResult
     public func executeScript(
         _ script: String, timeout: TimeInterval? = nil
@@ -330,7 +422,11 @@ public final class Node: Sendable {
             })
     }
 
-    /// Runs a script file of any size. Fails with `SCRIPT_READ` if the file is unreadable.
+    /// Runs a script file of any size.
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `unavailable` if the file cannot be read (`SCRIPT_READ`).
+    ///   - Other errors as for `executeScript`.
     @discardableResult
     public func executeScriptFile(
         _ path: String, timeout: TimeInterval? = nil
@@ -342,7 +438,13 @@ public final class Node: Sendable {
     }
 
     /// Writes a consistent backup of this node's database while the node keeps serving. It includes
-    /// everything written or read here before. The file appears only once complete and verified.
+    /// everything that this handle has written or read. The file appears only once complete and
+    /// verified.
+    ///
+    /// ```swift
+    /// let summary = try await node.backup("backup.db", overwrite: true)
+    /// print(summary.bytes, summary.index)
+    /// ```
     ///
     /// - Parameters:
     ///   - overwrite: Replaces an existing file instead of failing with `CONFIG_BACKUP_EXISTS`.
@@ -350,6 +452,11 @@ public final class Node: Sendable {
     ///   - compress: Uses gzip, which `load`, `boot` and `executeScriptFile` accept.
     ///   - after: The lowest log index that the backup must include.
     ///   - progress: Called periodically.
+    /// - Throws: `QuorumliteError`:
+    ///   - `config` if the file exists without `overwrite`, or cannot be created.
+    ///   - `unavailable` if the disk is full or has failed (`BACKUP_FAILED`).
+    ///   - `busy` if reads or writes prevented a snapshot (`BUSY_IMAGE`).
+    ///   - `corruption` if the local database is damaged.
     @discardableResult
     public func backup(
         _ path: String,
@@ -389,6 +496,16 @@ public final class Node: Sendable {
 
     /// Replaces the database on all nodes with the content of any SQLite file. Reads and writes use
     /// the old content until the switch. A file that cannot be replicated is rejected beforehand.
+    ///
+    /// ```swift
+    /// try await node.load("backup.db")
+    /// ```
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `config` if the file is unreadable or damaged (`CONFIG_LOAD`).
+    ///   - `busy` if a node lacks the disk space, about four times the file size (`BUSY_DISK`).
+    ///   - `conflict` if another file was loaded at the same time (`LOAD_SUPERSEDED`).
+    ///   - Other errors as for `execute`.
     @discardableResult
     public func load(_ path: String) async throws -> BackupSummary {
         BackupSummary(
@@ -412,6 +529,10 @@ public final class Node: Sendable {
     public var isOwner: Bool { native.isOwner() }
 
     /// Returns the state of this node and its cluster, without waiting.
+    ///
+    /// ```swift
+    /// print(try node.status().leaderId ?? "no leader")
+    /// ```
     public func status() throws -> Status {
         do {
             return Status(try native.status())
@@ -421,7 +542,13 @@ public final class Node: Sendable {
     }
 
     /// Streams leader changes, membership changes and failures until the node closes, starting with
-    /// the current leader and failures: `for await event in try node.events()`.
+    /// the current leader and failures.
+    ///
+    /// ```swift
+    /// for await event in try node.events() {
+    ///     print(event.message)
+    /// }
+    /// ```
     public func events() throws -> EventStream {
         do {
             return EventStream(native: try native.events())
@@ -446,12 +573,18 @@ public final class Node: Sendable {
     }
 
     /// Waits for a leader and returns its ID.
+    ///
+    /// - Throws: `unavailable` if there is still no leader at the timeout (`NO_LEADER`).
     @discardableResult
     public func waitForLeader(timeout: TimeInterval? = nil) async throws -> String {
         try await detachable { [native] in try await native.waitForLeader(timeout: timeout) }
     }
 
     /// Transfers leadership to another voter and waits until it is the leader.
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `config` if the target is not a voter, is unreachable, or lags behind.
+    ///   - `unavailable` if the target did not take over (`TRANSFER_FAILED`).
     public func transferLeadership(to nodeId: String, timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in
             try await native.transferLeadership(nodeId: nodeId, timeout: timeout)
@@ -462,23 +595,33 @@ public final class Node: Sendable {
     ///
     /// Local reads and live queries keep working. Calls that need another node fail with
     /// `SUSPENDED` by their timeout. This affects all handles of the node.
+    ///
+    /// - Throws: `unavailable` if the node has stopped after a failure.
     public func suspend() async throws {
         try await detachable { [native] in try await native.setSuspended(suspended: true) }
     }
 
     /// Ends a suspension. The node reconnects and catches up in the background. Idempotent.
+    ///
+    /// - Throws: `unavailable` if the node has stopped after a failure.
     public func resume() async throws {
         try await detachable { [native] in try await native.setSuspended(suspended: false) }
     }
 
     /// Promotes a learner to voter once it has caught up.
+    ///
+    /// - Throws: `config` if the target is not a reachable member, or the cluster already has the
+    ///   number of voters set by `keepVoters`.
     public func promote(_ nodeId: String, timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in
             try await native.promote(nodeId: nodeId, timeout: timeout)
         }
     }
 
-    /// Makes a voter a learner, until it is promoted again. `force` as for `removeMember`.
+    /// Makes a voter a learner, until it is promoted again. `force` works as for `removeMember`.
+    ///
+    /// - Throws: `config` if the node is not a member, is the last voter, or is needed for a
+    ///   quorum.
     public func demote(
         _ nodeId: String, force: Bool = false, timeout: TimeInterval? = nil
     ) async throws {
@@ -490,6 +633,9 @@ public final class Node: Sendable {
     /// Removes a member. It keeps its data and reports `NOT_A_MEMBER` until it is reopened with
     /// `join`. `force` removes it even if too few reachable voters remain; writes then wait for a
     /// majority.
+    ///
+    /// - Throws: `config` if the node is not a member, is the last voter, or is needed for a
+    ///   quorum.
     public func removeMember(
         _ nodeId: String, force: Bool = false, timeout: TimeInterval? = nil
     ) async throws {
@@ -498,7 +644,9 @@ public final class Node: Sendable {
         }
     }
 
-    /// Removes this node from its cluster; then close it. `force` as for `removeMember`.
+    /// Removes this node from its cluster; then close it. `force` works as for `removeMember`.
+    ///
+    /// - Throws: `config` if this node is the last voter, or is needed for a quorum.
     public func leave(force: Bool = false, timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in
             try await native.leave(force: force, timeout: timeout)
@@ -509,6 +657,8 @@ public final class Node: Sendable {
     /// Other members are learners. A learner replaces a voter that is down for `replaceAfter` (30
     /// seconds by default), until that voter has been back for as long. A learner that is down for
     /// `removeAfter` is removed; by default, never.
+    ///
+    /// - Throws: `config` if the values are invalid (`CONFIG_VOTERS`).
     public func keepVoters(
         _ voters: UInt32?, replaceAfter: TimeInterval? = nil, removeAfter: TimeInterval? = nil,
         timeout: TimeInterval? = nil
@@ -522,6 +672,9 @@ public final class Node: Sendable {
 
     /// Voids, on all nodes, the commands at the log index in `Status.halted`, and returns once this
     /// node is past it. `force` ignores what the other members report as applied.
+    ///
+    /// - Throws: `config` if a node has applied that entry, or none has halted at it
+    ///   (`CONFIG_VOID`).
     public func voidCommand(
         _ index: UInt64, force: Bool = false, timeout: TimeInterval? = nil
     ) async throws {
@@ -531,16 +684,23 @@ public final class Node: Sendable {
     }
 
     /// Retries the command at which this node halted. Affects only this node.
+    ///
+    /// - Throws: `QuorumliteError` if the command stops the node again.
     public func retryApply(timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in try await native.retryApply(timeout: timeout) }
     }
 
     /// Resets `CURRENT_TIMESTAMP` to the leader's clock if it has run ahead.
+    ///
+    /// - Throws: `config` if the cluster's time is not ahead of the leader's clock
+    ///   (`CONFIG_CLOCK`).
     public func resetClock(timeout: TimeInterval? = nil) async throws {
         try await detachable { [native] in try await native.resetClock(timeout: timeout) }
     }
 
     /// Hashes the logical content of the local database: equal on nodes at the same index.
+    ///
+    /// - Throws: `corruption` if the local database is damaged.
     public func contentHash() async throws -> ContentHash {
         ContentHash(try await detachable { [native] in try await native.contentHash() })
     }

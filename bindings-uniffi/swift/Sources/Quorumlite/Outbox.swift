@@ -15,13 +15,24 @@ public struct Outbox: Sendable {
 
     /// Adds a write, and returns its ID once it is on this node's disk. Needs no network.
     ///
-    /// - Throws: `forbidden` if the statement cannot be replicated.
+    /// ```swift
+    /// try await node.outbox.add("INSERT INTO person(name) VALUES (?)", ["ann"])
+    /// print(try await node.outbox.pending().count)
+    /// ```
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `forbidden` if the statement cannot be replicated.
+    ///   - `unavailable` if the disk is full or has failed (`OUTBOX_STORAGE`).
     @discardableResult
     public func add(_ sql: String, _ params: Params = []) async throws -> UInt64 {
         try await addBatch([Statement(sql, params)])
     }
 
     /// Like `add`, for several statements that are applied or rejected together.
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `config` if there is no statement (`CONFIG_OUTBOX`).
+    ///   - Other errors as for `add`.
     @discardableResult
     public func addBatch(_ statements: [Statement]) async throws -> UInt64 {
         try await detachable { [node] in
@@ -31,11 +42,15 @@ public struct Outbox: Sendable {
 
     /// The writes without a known outcome, oldest first. An applied write stays until local reads
     /// show it.
+    ///
+    /// - Throws: `unavailable` if the outbox cannot be read (`OUTBOX_STORAGE`).
     public func pending() async throws -> [OutboxWrite] {
         try await list(rejected: false)
     }
 
     /// The rejected writes, oldest first. They stay on disk until they are dismissed.
+    ///
+    /// - Throws: `unavailable` if the outbox cannot be read (`OUTBOX_STORAGE`).
     public func rejected() async throws -> [OutboxWrite] {
         try await list(rejected: true)
     }

@@ -31,7 +31,18 @@ extension Rows {
 extension Node {
     /// Runs a query with the node's default consistency, and decodes its rows: see `Row.decode`.
     ///
-    /// - Throws: `QuorumliteError`, `DecodingError`, `CancellationError`.
+    /// ```swift
+    /// for row in try await node.query("SELECT id FROM person WHERE name = ?", ["ann"]) {
+    ///     print(try row.get("id", as: Int.self))
+    /// }
+    /// ```
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `sql` if the SQL or its parameters are invalid.
+    ///   - `forbidden` if the statement writes.
+    ///   - `busy` if the result exceeds 64 MiB. Use `queryStream` instead.
+    ///   - `unavailable` if the consistency level or the staleness limit cannot be met.
+    ///   - `timeout` if the deadline passed.
     public func query<T: Decodable>(_ sql: String, _ params: Params = [], as type: T.Type)
         async throws -> [T]
     {

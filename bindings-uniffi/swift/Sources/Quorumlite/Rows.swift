@@ -5,7 +5,7 @@ internal import QuorumliteFFI
 public struct Rows: Sendable, Hashable {
     /// The names of the columns, in order; a name may occur twice.
     public let columns: [String]
-    /// The bare values, row by row.
+    /// The values of each row, in column order.
     public let values: [[Value]]
     /// Each column's type from CREATE TABLE; `nil` for expressions or if unknown.
     public internal(set) var declaredTypes: [String?] = []
@@ -29,7 +29,7 @@ extension Rows: RandomAccessCollection {
     public subscript(position: Int) -> Row { Row(columns: columns, values: values[position]) }
 }
 
-/// One row: `row`0`` by position, `row["name"]` by name, or `try row.get("name")` as a Swift type.
+/// One row: `row[0]` by position, `row["name"]` by name, or `try row.get("name")` as a Swift type.
 /// A name without an exact match selects the first match that ignores ASCII case, as in SQLite.
 public struct Row: Sendable, Hashable {
     /// The names of the columns, in order.
@@ -89,6 +89,7 @@ public struct Row: Sendable, Hashable {
 
 /// An error from `Row.get`.
 public enum ColumnError: Error, Sendable, Hashable {
+    /// The row has no column with this name or index.
     case noSuchColumn(String, columns: [String])
     /// The value has another type (`found` as SQLite names it), or does not fit.
     case notOfType(String, type: String, found: String)

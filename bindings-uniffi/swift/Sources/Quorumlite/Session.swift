@@ -20,7 +20,12 @@ public final class Session: Sendable {
     /// Runs any statement; query results are in `rows`. A failed statement usually leaves the
     /// transaction open: check `inTransaction`.
     ///
-    /// - Throws: `QuorumliteError` or `CancellationError`, like the other methods.
+    /// - Throws: `QuorumliteError`:
+    ///   - `sql` if the SQL or its parameters are invalid.
+    ///   - `constraint` if the data violates a constraint.
+    ///   - `forbidden` if the statement cannot be replicated.
+    ///   - `busy` if the write lock was not free within `PRAGMA busy_timeout` (`SQLITE_BUSY`).
+    ///   - `conflict` if another write changed what the transaction read. Roll back and retry.
     @discardableResult
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {
         let statement = Statement(sql, params)
@@ -35,6 +40,8 @@ public final class Session: Sendable {
     }
 
     /// Runs several statements atomically and returns a result for each.
+    ///
+    /// - Throws: `QuorumliteError` as for `execute`.
     @discardableResult
     public func executeBatch(_ statements: [Statement]) async throws -> [TransactionResult] {
         let results = try await cancellable { [native] in
@@ -45,6 +52,8 @@ public final class Session: Sendable {
     }
 
     /// Returns a statement's parameters and columns without running it.
+    ///
+    /// - Throws: `sql` if the statement does not compile.
     public func describe(_ sql: String) async throws -> StatementInfo {
         StatementInfo(
             try await cancellable { [native] in
@@ -85,12 +94,15 @@ public struct StatementInfo: Sendable, Hashable {
 
 /// A result column. An expression has only a name.
 public struct ColumnInfo: Sendable, Hashable {
+    /// The column's name in the result.
     public let name: String
     /// The type declared in CREATE TABLE.
     public let declaredType: String?
     /// The column's name in its source table.
     public let origin: String?
+    /// The source table.
     public let table: String?
+    /// The source database, such as `main`.
     public let database: String?
 }
 
@@ -102,7 +114,7 @@ public struct ScriptSummary: Sendable, Hashable {
     public let rowsAffected: Int
     /// The log index of the last write.
     public let index: UInt64
-    /// The number of writes: one per transaction, unless it had to be split.
+    /// The number of transactions that wrote.
     public let commands: Int
 }
 

@@ -8,10 +8,12 @@ public enum Params: Sendable, Hashable {
     /// By name, without its prefix; every name of the statement, and no other.
     case named([String: Value])
 
+    /// Creates positional parameters.
     public init(_ values: [any ValueConvertible]) {
         self = .positional(values.map(\.quorumliteValue))
     }
 
+    /// Creates named parameters.
     public init(_ values: [String: any ValueConvertible]) {
         self = .named(values.mapValues(\.quorumliteValue))
     }
@@ -43,8 +45,10 @@ extension Params {
 public struct Statement: Sendable, Hashable {
     /// Exactly one SQL statement; a trailing semicolon and comments are fine.
     public var sql: String
+    /// The values to bind.
     public var params: Params
 
+    /// Creates a statement. The SQL is not checked until it runs.
     public init(_ sql: String, _ params: Params = []) {
         self.sql = sql
         self.params = params

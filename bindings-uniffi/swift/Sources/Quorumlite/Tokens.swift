@@ -19,13 +19,16 @@ extension Node {
         }
     }
 
-    /// Revokes a token and disconnects its device. Fails with `CONFIG_TOKEN_UNKNOWN` if it does not
-    /// exist.
+    /// Revokes a token and disconnects its device.
+    ///
+    /// - Throws: `config` if there is no such token (`CONFIG_TOKEN_UNKNOWN`).
     public func revokeToken(_ name: String) async throws {
         try await detachable { [native] in try await native.revokeToken(name: name) }
     }
 
     /// Lists the device tokens by name, including expired ones.
+    ///
+    /// - Throws: `unavailable` if the node's consistency level cannot be met.
     public func tokens() async throws -> [TokenInfo] {
         let list = try await detachable { [native] in try await native.tokens() }
         return list.map { TokenInfo($0) }

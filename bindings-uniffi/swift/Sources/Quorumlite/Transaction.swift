@@ -27,7 +27,11 @@ public final class Transaction: Sendable {
 
     /// Runs a query that sees this transaction's writes.
     ///
-    /// - Throws: `QuorumliteError` or `CancellationError`, like the other methods.
+    /// - Throws: `QuorumliteError`:
+    ///   - `sql` if the SQL or its parameters are invalid.
+    ///   - `forbidden` if the statement writes, or its result could differ between nodes.
+    ///   - `busy` if the transaction exceeded its idle or total timeout.
+    ///   - `conflict` if the transaction lost its snapshot, for example to a checkpoint.
     public func query(_ sql: String, _ params: Params = []) async throws -> Rows {
         let statement = Statement(sql, params)
         return Rows(
@@ -37,6 +41,8 @@ public final class Transaction: Sendable {
     }
 
     /// Streams a result of any size. Read it before the transaction ends.
+    ///
+    /// The iteration throws `QuorumliteError` as for `query`.
     public func queryStream(_ sql: String, _ params: Params = []) -> RowStream {
         let statement = Statement(sql, params)
         return RowStream { [native] in
@@ -45,6 +51,12 @@ public final class Transaction: Sendable {
     }
 
     /// Runs a write.
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `sql` if the SQL or its parameters are invalid.
+    ///   - `constraint` if the data violates a constraint.
+    ///   - `forbidden` if the statement cannot be replicated.
+    ///   - `busy` if the write lock was not free in time, or the transaction took too long.
     @discardableResult
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {
         let statement = Statement(sql, params)
@@ -55,6 +67,8 @@ public final class Transaction: Sendable {
     }
 
     /// Runs several statements atomically and returns a result for each.
+    ///
+    /// - Throws: `QuorumliteError` as for `execute`.
     @discardableResult
     public func executeBatch(_ statements: [Statement]) async throws -> [TransactionResult] {
         let results = try await cancellable { [native] in
@@ -67,6 +81,8 @@ public final class Transaction: Sendable {
     /// Runs `body` in a savepoint and returns its result. An error or cancellation rolls back to
     /// the savepoint and is rethrown; catch it to continue the transaction. Savepoints may nest but
     /// must not run concurrently.
+    ///
+    /// - Throws: `config` if savepoints overlap instead of nesting (`CONFIG_SAVEPOINT`).
     @discardableResult
     public func inSavepoint<T: Sendable>(
         isolation: isolated (any Actor)? = #isolation,

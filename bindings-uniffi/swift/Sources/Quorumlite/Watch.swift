@@ -33,8 +33,14 @@ extension Node {
     /// A live query: yields its result at once, and again whenever a write on any node has changed
     /// it. A slow consumer gets only the newest result and never delays writes.
     ///
-    /// The iteration throws `sql` if the SQL is or becomes invalid, `forbidden` if it writes, and
-    /// `closed` if the node closes.
+    /// The iteration throws `sql` if the query is invalid, or becomes invalid after a schema
+    /// change; `forbidden` if the statement writes; `closed` if the node closes.
+    ///
+    /// ```swift
+    /// for try await rows in node.watch("SELECT name FROM person") {
+    ///     print(rows.count)
+    /// }
+    /// ```
     public func watch(_ sql: String, _ params: Params = []) -> Watch {
         let statement = Statement(sql, params)
         let stream = RowStream { [native] in

@@ -66,6 +66,9 @@ public class Feed internal constructor(public val name: String, private val nati
      * A statement that acknowledges all commits up to [position]. The other writes of its batch or transaction
      * take effect exactly once, because it fails with `CONFLICT_FEED` if this consumer is no longer active or
      * [position] is already acknowledged.
+     *
+     * @throws QuorumliteException.Conflict if this consumer is a standby (`CONFLICT_FEED`).
+     * @throws QuorumliteException.Closed if this consumer is closed.
      */
     public fun ackStatement(position: Long): String = mapErrors { native.ackStatement(feedPosition(position)) }
 

@@ -25,8 +25,8 @@ public enum class Consistency {
     /** Reads on the presumed leader, without confirming its leadership. */
     WEAK,
     /**
-     * Sees every write acknowledged before the read began. Concurrent reads share one quorum
-     * round.
+     * Sees every write acknowledged before the read began, and everything that an earlier read
+     * saw on any node. Concurrent reads share one round trip to a quorum.
      */
     LINEARIZABLE,
     /** Sees the same as a linearizable read, but goes through the log. */
@@ -55,7 +55,7 @@ internal fun Rights.toNative() = io.quorumlite.ffi.Rights.entries[ordinal]
 
 internal fun io.quorumlite.ffi.Rights.toPublic() = Rights.entries[ordinal]
 
-/** The options for opening a node. Every default is safe. */
+/** The options for opening a node. Only the data directory is required. */
 public data class Config(
     /** The data directory. It is created if it does not exist. */
     val dir: String,
@@ -363,17 +363,15 @@ internal fun Backups.toNative() = io.quorumlite.ffi.Backups(
  * `docs/backups.md`.
  */
 public data class Restore @JvmOverloads constructor(
-    /**
-     * Like `Backups.url`; or the path of one full backup out of a store, or of an SQLite file.
-     */
+    /** The same as `Backups.url`, or the path of a single full backup or of a SQLite file. */
     val url: String,
-    /** Like `Backups.options`. */
+    /** The store options, as for `Backups.options`. */
     val options: Map<String, String> = emptyMap(),
-    /** Like `Backups.key`. */
+    /** The key with which the backups were encrypted, if any. */
     val key: String? = null,
     /** Restore up to this log index instead of the latest state. */
     val toIndex: Long? = null,
-    /** Restore up to this time, by the leaders' clocks, instead of the latest state. */
+    /** For point-in-time recovery: restore the state as of this time, by the leaders' clocks. */
     val toTime: java.time.Instant? = null,
     /** The ID of the cluster to restore, if the store holds several. */
     val cluster: String? = null,

@@ -16,8 +16,8 @@ import kotlinx.coroutines.flow.Flow
  * A cluster member or standalone database in this process, created by [Quorumlite.open]. Any number of
  * coroutines and threads may share it.
  *
- * A cancelled call returns at once, and a read stops. But **cancelled does not mean not written**, and neither
- * does a timeout.
+ * A cancelled call returns at once, and a read stops. A write that is cancelled or times out
+ * **may still be applied**.
  *
  * Pass parameters as arguments, as a `List` or, by name, as a `Map`; [Statement] lists their types. `timeout`
  * defaults to [Config.timeout].
@@ -38,13 +38,21 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * Runs one write on the cluster and returns when it is committed. Any node accepts writes. A write is
      * retried across leader changes and applied at most once.
      *
+     * ```kotlin
+     * val id = node.execute("INSERT INTO person(name) VALUES (?)", "ann").lastInsertRowid
+     * ```
+     *
      * @param key an idempotency key, unique to this write. If any process repeats an applied write with the
      *   same key within a day, it gets the first result. A failed write does not use up its key.
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
-     * @throws QuorumliteException.Constraint if a constraint fails.
-     * @throws QuorumliteException.Timeout if the deadline passes. The code says whether the write may still be
-     *   applied.
-     * @throws QuorumliteException.Config if the key was used for another write.
+     * @throws QuorumliteException.Constraint if the data violates a constraint.
+     * @throws QuorumliteException.Forbidden if the statement cannot be replicated.
+     * @throws QuorumliteException.Busy if a transaction held the write lock too long, or the statement exceeds 16
+     *   MiB.
+     * @throws QuorumliteException.Unavailable if there is no leader or no quorum.
+     * @throws QuorumliteException.Timeout if the deadline passed. The error code says whether the write may still
+     *   be applied. Retrying with the same `key` is safe.
+     * @throws QuorumliteException.Config if the key belongs to another write (`CONFIG_KEY_REUSED`).
      */
     public suspend fun execute(
         sql: String,
@@ -76,7 +84,16 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         return direct.await(AsyncCall.Write(statement, seconds, checked)) { result((it as DirectReply.Written).result) }
     }
 
-    /** Runs several statements as one write, all or nothing, with a result for each. [key] as for [execute]. */
+    /**
+     * Runs several statements as one write, all or nothing, with a result for each. [key] works as for [execute].
+     *
+     * ```kotlin
+     * val insert = "INSERT INTO person(name) VALUES (?)"
+     * node.executeBatch(listOf(Statement(insert, "ann"), Statement(insert, "bob")))
+     * ```
+     *
+     * @throws QuorumliteException as for [execute]. The message names the statement that failed.
+     */
     public suspend fun executeBatch(
         statements: List<Statement>,
         timeout: Duration? = null,
@@ -96,8 +113,14 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * The queue is in memory, so unsent writes are lost if the process dies. [shutdown] drains it for up to 5
      * seconds.
      *
+     * ```kotlin
+     * for (name in listOf("ann", "bob")) node.enqueue("INSERT INTO person(name) VALUES (?)", name)
+     * node.flush()
+     * ```
+     *
      * @param key as for [execute].
-     * @throws QuorumliteException.Busy if the queue stays full (16,384 writes or 16 MiB) for [timeout].
+     * @throws QuorumliteException.Busy if the queue stayed full (16,384 writes or 16 MiB) until the timeout. The
+     *   write was not queued.
      */
     public suspend fun enqueue(
         sql: String,
@@ -132,7 +155,11 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     /** The durable outbox of this node's directory. */
     public val outbox: Outbox get() = Outbox { open() }
 
-    /** Waits until every write queued so far has succeeded or failed. */
+    /**
+     * Waits until every write queued so far has succeeded or failed.
+     *
+     * @throws QuorumliteException.Timeout if some writes are unfinished at the timeout. They stay queued.
+     */
     public suspend fun flush(timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
         val native = open()
@@ -142,12 +169,20 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     /**
      * Runs a query and returns all its rows.
      *
+     * ```kotlin
+     * for (row in node.query("SELECT id, name FROM person WHERE name = ?", "ann")) {
+     *     println(row.long("id"))
+     * }
+     * ```
+     *
      * @param consistency how fresh the result must be; by default the node's level.
      * @param maxStaleness the maximum age of this node's data, for [Consistency.NONE] and
      *   [Consistency.SESSION].
      * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
-     * @throws QuorumliteException.Unavailable if [consistency] or [maxStaleness] cannot be met.
-     * @throws QuorumliteException.Busy if the result exceeds 64 MiB: use [queryStream].
+     * @throws QuorumliteException.Forbidden if the statement writes.
+     * @throws QuorumliteException.Busy if the result exceeds 64 MiB. Use [queryStream] instead.
+     * @throws QuorumliteException.Unavailable if the consistency level or the staleness limit cannot be met.
+     * @throws QuorumliteException.Timeout if the deadline passed.
      */
     public suspend fun query(
         sql: String,
@@ -194,13 +229,18 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * The flow is cold: each collector runs the query on its own snapshot, until it stops
      * collecting. Avoid long pauses, because SQLite's write-ahead log grows meanwhile.
      *
+     * ```kotlin
+     * node.queryStream("SELECT name FROM person").collect { row -> println(row.string("name")) }
+     * ```
+     *
      * @param sql one read-only statement.
      * @param consistency as for [query].
      * @param maxStaleness as for [query].
      * @param timeout for the start, and for each wait for rows.
      * @param idleTimeout how long the stream may go unread; 5 minutes by default.
-     * @throws QuorumliteException.Busy while collecting, if the read blocks checkpoints too long.
-     * @throws QuorumliteException.Closed while collecting, if the node closes.
+     * @throws QuorumliteException.Busy while collecting, if too many streams are open, or this one was idle or
+     *   delayed a checkpoint for too long.
+     * @throws QuorumliteException while collecting, as for [query].
      */
     public fun queryStream(
         sql: String,
@@ -253,8 +293,13 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      *
      * The flow is cold: each collector has its own live query, until it stops collecting or the query fails.
      *
+     * ```kotlin
+     * node.watch("SELECT name FROM person").collect { rows -> println(rows.map { it.string("name") }) }
+     * ```
+     *
      * @param sql one read-only statement.
-     * @throws QuorumliteException.Sql while collecting, if the SQL is or becomes invalid.
+     * @throws QuorumliteException.Sql while collecting, if the query is invalid, or becomes invalid after a schema
+     *   change.
      * @throws QuorumliteException.Forbidden while collecting, if the statement writes.
      * @throws QuorumliteException.Closed while collecting, if the node closes.
      */
@@ -272,17 +317,18 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Runs [work] in a transaction that reads, decides and writes, commits it, and returns what [work]
-     * returned:
-     *
-     *     val left = node.transaction { tx ->
-     *         val left = tx.query("SELECT balance FROM account WHERE id = 1")[0].long(0) - 30
-     *         tx.execute("UPDATE account SET balance = ? WHERE id = 1", left)
-     *         left
-     *     }
+     * Runs [work] in a transaction, commits it, and returns what [work] returned.
      *
      * **[work] may run more than once**, if a concurrent write changes what it read (optimistic concurrency), so
      * avoid side effects. An exception or a cancellation rolls the transaction back.
+     *
+     * ```kotlin
+     * val balance = node.transaction { tx ->
+     *     val left = tx.query("SELECT balance FROM account WHERE id = 1")[0].long(0) - 30
+     *     tx.execute("UPDATE account SET balance = ? WHERE id = 1", left)
+     *     left
+     * }
+     * ```
      *
      * @param retries the maximum number of retries. After two conflicts it takes the write lock.
      * @param readOnly only reads, from one snapshot.
@@ -292,8 +338,11 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * @param idleTimeout how long an idle transaction keeps its snapshot or the write lock; 5 seconds by default.
      * @param totalTimeout how long it keeps its snapshot in total; 60 seconds by default.
      * @param key an idempotency key, as for [execute].
-     * @throws QuorumliteException.Conflict if the last retry conflicts too.
-     * @throws QuorumliteException.Config if [key] has already committed (`CONFIG_KEY_COMMITTED`).
+     * @throws QuorumliteException.Conflict if the last attempt also conflicted. Nothing was applied.
+     * @throws QuorumliteException.Timeout if the deadline passed. The error code says whether the commit may still
+     *   be applied.
+     * @throws QuorumliteException.Config if a transaction with this `key` has already committed
+     *   (`CONFIG_KEY_COMMITTED`).
      */
     public suspend fun <T> transaction(
         retries: Int = 10,
@@ -326,6 +375,14 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * Opens a SQLite-style connection, in which BEGIN and COMMIT are statements. It suits drivers and tools; in
      * an application, [transaction] is simpler.
      *
+     * ```kotlin
+     * node.session().use { session ->
+     *     session.execute("BEGIN")
+     *     session.execute("INSERT INTO person(name) VALUES (?)", "ann")
+     *     session.execute("COMMIT")
+     * }
+     * ```
+     *
      * @param consistency how fresh its reads and transaction snapshots are; by default the node's level.
      * @param timeout for each statement.
      * @param idleTimeout how long an idle transaction keeps its snapshot or the write lock; 60 seconds by default.
@@ -356,9 +413,15 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Runs an SQL script, such as `.dump` output. Without its own BEGIN and COMMIT it is one
-     * transaction, whatever its size. Errors name the line.
-     * [timeout] is per write; 60 seconds by default.
+     * Runs an SQL script, such as `.dump` output. Without its own BEGIN and COMMIT it is one transaction, whatever
+     * its size. [timeout] is per write; 60 seconds by default.
+     *
+     * ```kotlin
+     * node.executeScript("CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');")
+     * ```
+     *
+     * @throws QuorumliteException.Sql if the script is invalid, uses savepoints or ends inside a transaction.
+     * @throws QuorumliteException as for [execute]. The message names the line.
      */
     public suspend fun executeScript(script: String, timeout: Duration? = null): ScriptSummary {
         val (checked, seconds) = text(script, "script") to seconds(timeout, "timeout")
@@ -366,7 +429,12 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         return detachable { summary(native.executeScript(checked, seconds)) }
     }
 
-    /** Runs a script file of any size. Fails with `SCRIPT_READ` if the file is unreadable. */
+    /**
+     * Runs a script file of any size.
+     *
+     * @throws QuorumliteException.Unavailable if the file cannot be read (`SCRIPT_READ`).
+     * @throws QuorumliteException as for [executeScript].
+     */
     public suspend fun executeScriptFile(path: String, timeout: Duration? = null): ScriptSummary {
         val (checked, seconds) = path(path, "path") to seconds(timeout, "timeout")
         val native = open()
@@ -374,15 +442,22 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Writes a consistent backup of this node's database while the node keeps serving. It includes everything
-     * written or read here before. The file appears only once it is complete and verified.
+     * Writes a consistent backup of this node's database while the node keeps serving. It includes everything that
+     * this handle has written or read. The file appears only once it is complete and verified.
+     *
+     * ```kotlin
+     * val bytes = node.backup("backup.db", overwrite = true).bytes
+     * ```
      *
      * @param overwrite replaces an existing file.
      * @param vacuum omits free pages, at the cost of a second pass.
      * @param compress uses gzip, which [load], [Config.boot] and [executeScriptFile] accept.
      * @param after the lowest log index that the backup must include.
      * @param progress is called periodically. An exception from it aborts the backup.
-     * @throws QuorumliteException.Config if the path is unusable, or exists and [overwrite] is false.
+     * @throws QuorumliteException.Config if the file exists without `overwrite`, or cannot be created.
+     * @throws QuorumliteException.Unavailable if the disk is full or has failed (`BACKUP_FAILED`).
+     * @throws QuorumliteException.Busy if reads or writes prevented a snapshot (`BUSY_IMAGE`).
+     * @throws QuorumliteException.Corruption if the local database is damaged.
      */
     public suspend fun backup(
         path: String,
@@ -417,7 +492,15 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * Replaces the database on all nodes with the content of an SQLite file. Reads and writes use the old
      * content until the switch.
      *
-     * @throws QuorumliteException.Config if the file is unreadable or cannot be replicated. Nothing changes.
+     * ```kotlin
+     * node.load("backup.db")
+     * ```
+     *
+     * @throws QuorumliteException.Config if the file is unreadable or damaged (`CONFIG_LOAD`).
+     * @throws QuorumliteException.Busy if a node lacks the disk space, about four times the file size
+     *   (`BUSY_DISK`).
+     * @throws QuorumliteException.Conflict if another file was loaded at the same time (`LOAD_SUPERSEDED`).
+     * @throws QuorumliteException as for [execute].
      */
     public suspend fun load(path: String): BackupSummary {
         val checked = path(path, "path")
@@ -437,7 +520,13 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         return mapErrors { native.isOwner() }
     }
 
-    /** Returns the state of this node and its cluster, without waiting. */
+    /**
+     * Returns the state of this node and its cluster, without waiting.
+     *
+     * ```kotlin
+     * val leader: String? = node.status().leaderId
+     * ```
+     */
     public fun status(): Status {
         val native = open()
         return mapErrors { native.status().toPublic() }
@@ -446,6 +535,10 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     /**
      * Streams leader changes, membership changes and failures until the node closes. Each collector first gets
      * the current leader and any current failures.
+     *
+     * ```kotlin
+     * node.events().collect { event -> println(event.message) }
+     * ```
      */
     public fun events(): Flow<Event> = eventFlow { open().events() }
 
@@ -475,21 +568,33 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         detachable { native.createFeed(checked, tableNames, snapshot, limit, endpoint) }
     }
 
-    /** Deletes a feed and its records. Fails with `CONFIG_FEED_UNKNOWN` if it does not exist. */
+    /**
+     * Deletes a feed and its records.
+     *
+     * @throws QuorumliteException.Config if there is no such feed (`CONFIG_FEED_UNKNOWN`).
+     */
     public suspend fun dropFeed(name: String) {
         val checked = text(name, "name")
         val native = open()
         detachable { native.dropFeed(checked) }
     }
 
-    /** Lets a cluster that was restored from a backup send the webhook of the feed [name]. */
+    /**
+     * Lets a cluster that was restored from a backup send the webhook of the feed [name].
+     *
+     * @throws QuorumliteException.Config if there is no such feed (`CONFIG_FEED_UNKNOWN`).
+     */
     public suspend fun resumeFeed(name: String) {
         val checked = text(name, "name")
         val native = open()
         detachable { native.resumeFeed(checked) }
     }
 
-    /** Lists the feeds with their positions and lag. */
+    /**
+     * Lists the feeds with their positions and lag.
+     *
+     * @throws QuorumliteException.Unavailable if the node's consistency level cannot be met.
+     */
     public suspend fun feeds(): List<FeedInfo> {
         val native = open()
         return detachable { native.feeds().map { it.toPublic() } }
@@ -499,7 +604,16 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * Opens a consumer of the feed [name], which starts after the last acknowledgement. If another consumer is
      * active, this returns a standby.
      *
-     * @throws QuorumliteException.Config if the feed does not exist or has a webhook.
+     * ```kotlin
+     * node.createFeed("audit", tables = listOf("person"))
+     * val feed = node.feed("audit")
+     * feed.commits().collect { commit ->
+     *     println(commit.changes)
+     *     feed.ack(commit.position)
+     * }
+     * ```
+     *
+     * @throws QuorumliteException.Config if there is no such feed (`CONFIG_FEED_UNKNOWN`), or it has a webhook.
      */
     public suspend fun feed(name: String): Feed {
         val checked = text(name, "name")
@@ -522,14 +636,22 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         return detachable { native.issueToken(checked, rights.toNative(), expires?.toDouble(DurationUnit.SECONDS)) }
     }
 
-    /** Revokes a token and disconnects its device. Fails with `CONFIG_TOKEN_UNKNOWN` if it does not exist. */
+    /**
+     * Revokes a token and disconnects its device.
+     *
+     * @throws QuorumliteException.Config if there is no such token (`CONFIG_TOKEN_UNKNOWN`).
+     */
     public suspend fun revokeToken(name: String) {
         val checked = text(name, "name")
         val native = open()
         detachable { native.revokeToken(checked) }
     }
 
-    /** Lists the device tokens by name, including expired ones. */
+    /**
+     * Lists the device tokens by name, including expired ones.
+     *
+     * @throws QuorumliteException.Unavailable if the node's consistency level cannot be met.
+     */
     public suspend fun tokens(): List<TokenInfo> {
         val native = open()
         return detachable { native.tokens().map { it.toPublic() } }
@@ -539,17 +661,38 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * Acquires the cluster-wide lock [name], waiting while it is held. The lock is not reentrant. A coroutine
      * that is cancelled while waiting holds nothing.
      *
+     * ```kotlin
+     * val lock = node.lock("cleanup")
+     * try {
+     *     // The guard makes the batch fail if the lock was lost.
+     *     node.executeBatch(listOf(Statement(lock.guard), Statement("DELETE FROM person WHERE name IS NULL")))
+     * } finally {
+     *     lock.release()
+     * }
+     * ```
+     *
      * @param ttl how long the lock stays held after its last renewal; 15 seconds by default.
-     * @throws QuorumliteException.Timeout if it is not acquired within [timeout].
+     * @throws QuorumliteException.Timeout if the lock was not acquired in time (`TIMEOUT_LOCK`).
+     * @throws QuorumliteException.Config if the name or the time to live is out of range (`CONFIG_LOCK`).
      */
     public suspend fun lock(name: String, ttl: Duration? = null, timeout: Duration? = null): Lock =
         checkNotNull(takeLock(open(), name, ttl, timeout, wait = true))
 
-    /** Like [lock], but returns null if the lock is held. */
+    /**
+     * Like [lock], but returns null if the lock is held.
+     *
+     * @throws QuorumliteException.Config if the name or the time to live is out of range (`CONFIG_LOCK`).
+     * @throws QuorumliteException.Timeout if the cluster did not answer in time.
+     */
     public suspend fun tryLock(name: String, ttl: Duration? = null, timeout: Duration? = null): Lock? =
         takeLock(open(), name, ttl, timeout, wait = false)
 
-    /** Runs [work] under a [lock] and always releases it. Throws `LOCK_LOST` if it was lost. */
+    /**
+     * Runs [work] under a [lock] and always releases it.
+     *
+     * @throws QuorumliteException.Timeout if the lock was not acquired in time (`TIMEOUT_LOCK`).
+     * @throws QuorumliteException.Conflict if the lock was lost before the work ended (`LOCK_LOST`).
+     */
     public suspend fun <T> withLock(
         name: String,
         ttl: Duration? = null,
@@ -557,18 +700,37 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         work: suspend (Lock) -> T,
     ): T = whileHeld(lock(name, ttl, timeout), work)
 
-    /** Returns a lock's holder at the node's consistency level, or `null` if it is free. */
+    /**
+     * Returns a lock's holder at the node's consistency level, or `null` if it is free.
+     *
+     * @throws QuorumliteException.Config if the name is not 1 to 255 bytes long (`CONFIG_LOCK`).
+     */
     public suspend fun lockHolder(name: String): LockHolder? = holderOf(open(), name)
 
-    /** Streams a lock's holder and each change until the node closes. Brief holders may be missed. */
+    /**
+     * Streams a lock's holder and each change until the node closes. Brief holders may be missed.
+     *
+     * @throws QuorumliteException.Config while collecting, if the name is not 1 to 255 bytes long (`CONFIG_LOCK`).
+     */
     public fun watchLock(name: String): Flow<LockHolder?> = holderFlow(::open, name)
 
     /**
      * Applies the pending [migrations] in version order, each atomically and once per cluster, even
      * with concurrent callers. On return, this node sees the new schema.
      *
+     * ```kotlin
+     * val notes = Migration(1, "notes", "CREATE TABLE note(id INTEGER PRIMARY KEY)")
+     * val body = Migration(2, "body", "ALTER TABLE note ADD COLUMN body TEXT")
+     * println(node.migrate(listOf(notes, body)).applied)
+     * ```
+     *
      * @param dryRun runs them in one local transaction and rolls it back.
-     * @param timeout for each migration, and for awaiting other callers; 10 minutes by default.
+     * @param timeout for each migration, and for waiting on another caller. By default a migration runs as long
+     *   as it makes progress, and the wait ends after 10 minutes.
+     * @throws QuorumliteException.Config if the migrations are unreadable, an applied one was changed or removed,
+     *   or a new one precedes an applied one.
+     * @throws QuorumliteException.Timeout if another caller is still migrating (`TIMEOUT_LOCK`).
+     * @throws QuorumliteException if a migration fails. Earlier ones stay applied, and retrying is safe.
      */
     public suspend fun migrate(
         migrations: List<Migration>,
@@ -592,14 +754,23 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         return detachable { native.members().map { it.toPublic() } }
     }
 
-    /** Waits for a leader and returns its ID. */
+    /**
+     * Waits for a leader and returns its ID.
+     *
+     * @throws QuorumliteException.Unavailable if there is still no leader at the timeout (`NO_LEADER`).
+     */
     public suspend fun waitForLeader(timeout: Duration? = null): String {
         val seconds = seconds(timeout, "timeout")
         val native = open()
         return detachable { native.waitForLeader(seconds) }
     }
 
-    /** Transfers leadership to another voter and waits until it is the leader. */
+    /**
+     * Transfers leadership to another voter and waits until it is the leader.
+     *
+     * @throws QuorumliteException.Config if the target is not a voter, is unreachable, or lags behind.
+     * @throws QuorumliteException.Unavailable if the target did not take over (`TRANSFER_FAILED`).
+     */
     public suspend fun transferLeadership(nodeId: String, timeout: Duration? = null) {
         val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")
         val native = open()
@@ -611,26 +782,41 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      *
      * Local reads and live queries keep working. Calls that need another node fail with
      * `SUSPENDED` by their timeout. This affects all handles of the node.
+     *
+     * @throws QuorumliteException.Unavailable if the node has stopped after a failure.
      */
     public suspend fun suspend() {
         val native = open()
         detachable { native.setSuspended(true) }
     }
 
-    /** Ends a suspension. The node reconnects and catches up in the background. Idempotent. */
+    /**
+     * Ends a suspension. The node reconnects and catches up in the background. Idempotent.
+     *
+     * @throws QuorumliteException.Unavailable if the node has stopped after a failure.
+     */
     public suspend fun resume() {
         val native = open()
         detachable { native.setSuspended(false) }
     }
 
-    /** Promotes a learner to voter once it has caught up. */
+    /**
+     * Promotes a learner to voter once it has caught up.
+     *
+     * @throws QuorumliteException.Config if the target is not a reachable member, or the cluster already has the
+     *   number of voters set by [keepVoters].
+     */
     public suspend fun promote(nodeId: String, timeout: Duration? = null) {
         val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")
         val native = open()
         detachable { native.promote(id, seconds) }
     }
 
-    /** Makes a voter a learner, until it is promoted again. [force] as for [removeMember]. */
+    /**
+     * Makes a voter a learner, until it is promoted again. [force] works as for [removeMember].
+     *
+     * @throws QuorumliteException.Config if the node is not a member, is the last voter, or is needed for a quorum.
+     */
     public suspend fun demote(nodeId: String, force: Boolean = false, timeout: Duration? = null) {
         val (id, seconds) = text(nodeId, "nodeId") to seconds(timeout, "timeout")
         val native = open()
@@ -641,8 +827,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * Removes a member. It keeps its data and reports `NOT_A_MEMBER` until it is reopened with `join`.
      *
      * @param force removes it even if too few reachable voters remain; writes then wait for a majority.
-     * @throws QuorumliteException.Config if the member is unknown, is the last voter, or is needed for a
-     *   quorum.
+     * @throws QuorumliteException.Config if the node is not a member, is the last voter, or is needed for a quorum.
      */
     public suspend fun removeMember(
         nodeId: String,
@@ -654,7 +839,11 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         detachable { native.removeMember(id, force, seconds) }
     }
 
-    /** Removes this node from its cluster; then close it. [force] as for [removeMember]. */
+    /**
+     * Removes this node from its cluster; then close it. [force] works as for [removeMember].
+     *
+     * @throws QuorumliteException.Config if this node is the last voter, or is needed for a quorum.
+     */
     public suspend fun leave(force: Boolean = false, timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
         val native = open()
@@ -666,6 +855,8 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * Other members are learners. A learner replaces a voter that is down for [replaceAfter] (30
      * seconds by default), until that voter has been back for as long. A learner that is down for
      * [removeAfter] is removed; by default, never.
+     *
+     * @throws QuorumliteException.Config if the values are invalid (`CONFIG_VOTERS`).
      */
     public suspend fun keepVoters(
         voters: Int?,
@@ -685,7 +876,8 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * Voids, on all nodes, the commands at the log [index] in [Status.halted], and returns once this node is
      * past it. [force] ignores what the other members report as applied.
      *
-     * @throws QuorumliteException.Config if a node has applied that index, or none has halted at it.
+     * @throws QuorumliteException.Config if a node has applied that entry, or none has halted at it
+     *   (`CONFIG_VOID`).
      */
     public suspend fun voidCommand(index: Long, force: Boolean = false, timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
@@ -693,21 +885,33 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         detachable { native.voidCommand(index.toULong(), force, seconds) }
     }
 
-    /** Retries the command at which this node halted. Affects only this node. */
+    /**
+     * Retries the command at which this node halted. Affects only this node.
+     *
+     * @throws QuorumliteException if the command stops the node again.
+     */
     public suspend fun retryApply(timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
         val native = open()
         detachable { native.retryApply(seconds) }
     }
 
-    /** Resets `CURRENT_TIMESTAMP` to the leader's clock if it has run ahead. */
+    /**
+     * Resets `CURRENT_TIMESTAMP` to the leader's clock if it has run ahead.
+     *
+     * @throws QuorumliteException.Config if the cluster's time is not ahead of the leader's clock (`CONFIG_CLOCK`).
+     */
     public suspend fun resetClock(timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
         val native = open()
         detachable { native.resetClock(seconds) }
     }
 
-    /** Hashes the logical content of the local database: equal on nodes at the same index. */
+    /**
+     * Hashes the logical content of the local database: equal on nodes at the same index.
+     *
+     * @throws QuorumliteException.Corruption if the local database is damaged.
+     */
     public suspend fun contentHash(): ContentHash {
         val native = open()
         return detachable { native.contentHash().toPublic() }

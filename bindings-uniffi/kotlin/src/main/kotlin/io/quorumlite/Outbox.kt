@@ -14,7 +14,13 @@ public class Outbox internal constructor(private val node: () -> NativeNode) {
     /**
      * Adds a write, and returns its ID once it is on this node's disk. Needs no network.
      *
+     * ```kotlin
+     * node.outbox.add("INSERT INTO person(name) VALUES (?)", "ann")
+     * val waiting = node.outbox.pending().size
+     * ```
+     *
      * @throws QuorumliteException.Forbidden if the statement cannot be replicated.
+     * @throws QuorumliteException.Unavailable if the disk is full or has failed (`OUTBOX_STORAGE`).
      */
     public suspend fun add(sql: String, vararg params: Any?): Long = addBatch(listOf(Statement(sql, params.asList())))
 
@@ -24,17 +30,30 @@ public class Outbox internal constructor(private val node: () -> NativeNode) {
     /** Adds a write with named parameters. */
     public suspend fun add(sql: String, params: Map<String, Any?>): Long = addBatch(listOf(Statement(sql, params)))
 
-    /** Like [add], for several statements that are applied or rejected together. */
+    /**
+     * Like [add], for several statements that are applied or rejected together.
+     *
+     * @throws QuorumliteException.Config if there is no statement (`CONFIG_OUTBOX`).
+     * @throws QuorumliteException as for [add].
+     */
     public suspend fun addBatch(statements: List<Statement>): Long {
         val checked = statements(statements)
         val native = node()
         return detachable { native.outboxAdd(checked).toLong() }
     }
 
-    /** The writes without a known outcome, oldest first. An applied write stays until local reads show it. */
+    /**
+     * The writes without a known outcome, oldest first. An applied write stays until local reads show it.
+     *
+     * @throws QuorumliteException.Unavailable if the outbox cannot be read (`OUTBOX_STORAGE`).
+     */
     public suspend fun pending(): List<OutboxWrite> = list(rejected = false)
 
-    /** The rejected writes, oldest first. They stay on disk until they are dismissed. */
+    /**
+     * The rejected writes, oldest first. They stay on disk until they are dismissed.
+     *
+     * @throws QuorumliteException.Unavailable if the outbox cannot be read (`OUTBOX_STORAGE`).
+     */
     public suspend fun rejected(): List<OutboxWrite> = list(rejected = true)
 
     /**

@@ -9,11 +9,25 @@ public object Quorumlite {
     @JvmStatic @Volatile public var closeAtExit: Boolean = true
 
     /**
-     * Opens a node. Without [Config.listen] it is standalone and uses no network. If this process
-     * already has the directory open, this returns another handle on the same node. Cancellation
-     * closes the partly opened node.
+     * Opens a node. Without [Config.listen] it is standalone and uses no network. If any process already has the
+     * directory open, this returns another handle on the same node. Cancellation closes the partly opened node.
      *
-     * The database file is locked against other SQLite libraries (JDBC, Room): query the node.
+     * The database file is locked against other SQLite libraries (JDBC, Room): query the node. On Android, only
+     * one process can have the directory open.
+     *
+     * ```kotlin
+     * val standalone = Quorumlite.open("data/app")
+     *
+     * // Each member has its own `listen` address, and the same `peers` and `secret`.
+     * val peers = listOf("10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001")
+     * val member = Quorumlite.open(Config("data/n1", listen = peers[0], peers = peers, secret = "a long secret"))
+     * ```
+     *
+     * @throws QuorumliteException.Config if an option is invalid, or the directory cannot be used.
+     * @throws QuorumliteException.Unavailable if the cluster cannot be reached in time.
+     * @throws QuorumliteException.Forbidden if the cluster rejects this node, for example because of a wrong
+     *   secret.
+     * @throws QuorumliteException.Corruption if the directory is damaged.
      */
     public suspend fun open(config: Config): Node {
         val checked = config.toNative()
@@ -34,7 +48,11 @@ public object Quorumlite {
         mapErrors { io.quorumlite.ffi.startLogging(level.name.lowercase(), Sink(callback)) }
     }
 
-    /** Checks a data directory that no node has open, and changes nothing. */
+    /**
+     * Checks a data directory that no node has open, and changes nothing.
+     *
+     * @throws QuorumliteException.Config if the directory is in use (`CONFIG_IN_USE`) or holds no node.
+     */
     public suspend fun check(dir: String): CheckReport {
         val checked = path(dir, "dir")
         initialized
@@ -46,6 +64,9 @@ public object Quorumlite {
      * is permanently lost: **writes that only the lost nodes had are lost**. Choose the most
      * up-to-date directory (see [CheckReport]) and copy it first. Then open the node and join empty
      * directories to it; old members are rejected. After a crash, call this again.
+     *
+     * @throws QuorumliteException.Config if the directory is in use or holds no member.
+     * @throws QuorumliteException.Corruption if the directory is damaged.
      */
     public suspend fun recoverLostQuorum(dir: String): Recovery {
         val checked = path(dir, "dir")

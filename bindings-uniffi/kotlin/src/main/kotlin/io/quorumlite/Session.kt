@@ -31,6 +31,12 @@ public class Session internal constructor(private val native: NativeSession) : A
     /**
      * Runs any statement; query results are in [TransactionResult.rows]. A failed statement usually
      * leaves the transaction open: check [inTransaction].
+     *
+     * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
+     * @throws QuorumliteException.Constraint if the data violates a constraint.
+     * @throws QuorumliteException.Forbidden if the statement cannot be replicated.
+     * @throws QuorumliteException.Busy if the write lock was not free within `PRAGMA busy_timeout` (`SQLITE_BUSY`).
+     * @throws QuorumliteException.Conflict if another write changed what the transaction read. Roll back and retry.
      */
     public suspend fun execute(sql: String, vararg params: Any?): TransactionResult =
         execute(Statement(sql, params.asList()))
@@ -51,14 +57,22 @@ public class Session internal constructor(private val native: NativeSession) : A
         return TransactionResult(rows, 0, 0)
     }
 
-    /** Runs several statements atomically and returns a result for each. */
+    /**
+     * Runs several statements atomically and returns a result for each.
+     *
+     * @throws QuorumliteException as for [execute].
+     */
     public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> {
         val checked = statements(statements)
         val native = open()
         return cancellable { native.executeBatch(checked, it)?.map(::TransactionResult) }
     }
 
-    /** Returns a statement's parameters and columns without running it. */
+    /**
+     * Returns a statement's parameters and columns without running it.
+     *
+     * @throws QuorumliteException.Sql if the statement does not compile.
+     */
     public suspend fun describe(sql: String): StatementInfo {
         val checked = text(sql, "sql")
         val native = open()
@@ -127,7 +141,7 @@ public data class ColumnInfo(
  * @property statements the number of statements run.
  * @property rowsAffected the number of rows inserted, updated or deleted.
  * @property index the log index of the last write.
- * @property commands the number of writes: one per transaction, unless it had to be split.
+ * @property commands the number of transactions that wrote.
  */
 public data class ScriptSummary(
     val statements: Long,

@@ -40,7 +40,14 @@ public class Transaction internal constructor(private val native: NativeTransact
     /** The log index of the commit; null before it. Keep the transaction to read it afterwards. */
     public val index: Long? get() = native.index()?.toLong()
 
-    /** Runs a query that sees this transaction's writes. */
+    /**
+     * Runs a query that sees this transaction's writes.
+     *
+     * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
+     * @throws QuorumliteException.Forbidden if the statement writes, or its result could differ between nodes.
+     * @throws QuorumliteException.Busy if the transaction exceeded its idle or total timeout.
+     * @throws QuorumliteException.Conflict if the transaction lost its snapshot, for example to a checkpoint.
+     */
     public suspend fun query(sql: String, vararg params: Any?): Rows =
         query(Statement(sql, params.asList()))
 
@@ -57,7 +64,11 @@ public class Transaction internal constructor(private val native: NativeTransact
         return direct.await(AsyncCall.Query(statement, DEFAULT_READ), ::queried)
     }
 
-    /** Streams a result of any size. Read it before the transaction ends. */
+    /**
+     * Streams a result of any size. Read it before the transaction ends.
+     *
+     * @throws QuorumliteException while collecting, as for [query].
+     */
     public fun queryStream(sql: String, vararg params: Any?): Flow<Row> =
         queryStream(Statement(sql, params.asList()))
 
@@ -73,7 +84,14 @@ public class Transaction internal constructor(private val native: NativeTransact
         return rowFlow { native.queryStream(statement, it) }
     }
 
-    /** Runs a write. */
+    /**
+     * Runs a write.
+     *
+     * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
+     * @throws QuorumliteException.Constraint if the data violates a constraint.
+     * @throws QuorumliteException.Forbidden if the statement cannot be replicated.
+     * @throws QuorumliteException.Busy if the write lock was not free in time, or the transaction took too long.
+     */
     public suspend fun execute(sql: String, vararg params: Any?): TransactionResult =
         execute(Statement(sql, params.asList()))
 
@@ -91,7 +109,11 @@ public class Transaction internal constructor(private val native: NativeTransact
         return direct.await(AsyncCall.Execute(statement), ::executed)
     }
 
-    /** Runs several statements atomically and returns a result for each. */
+    /**
+     * Runs several statements atomically and returns a result for each.
+     *
+     * @throws QuorumliteException as for [execute].
+     */
     public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> {
         val checked = statements(statements)
         return cancellable { native.executeBatch(checked, it)?.map(::TransactionResult) }
@@ -101,6 +123,8 @@ public class Transaction internal constructor(private val native: NativeTransact
      * Runs [work] in a savepoint and returns its result. An error or cancellation rolls back to the
      * savepoint and is rethrown; catch it to continue the transaction. Savepoints may nest but must
      * not run concurrently.
+     *
+     * @throws QuorumliteException.Config if savepoints overlap instead of nesting (`CONFIG_SAVEPOINT`).
      */
     public suspend fun <T> savepoint(work: suspend (Transaction) -> T): T {
         val number = cancellable { native.beginSavepoint(it) }

@@ -39,14 +39,23 @@ import kotlinx.coroutines.withContext
  * The Java API of [Node], with a [CompletableFuture] for each suspending call.
  *
  * Futures fail with [io.quorumlite.QuorumliteException] or [IllegalArgumentException]. `cancel` and
- * `orTimeout` stop a read, but **cancelled does not mean not written**. Cancelling a derived future
+ * `orTimeout` stop a read, but a cancelled write **may still be applied**. Cancelling a derived future
  * (`thenApply`) does not affect the call. Concurrent calls are unordered. A chained stage may block
  * on another future. A null or omitted duration has the same default as in [Node].
+ *
+ * Each method links to its Kotlin counterpart, which lists the errors. `join` wraps them in a
+ * `CompletionException`.
  *
  * @property node the underlying Kotlin node.
  */
 public class AsyncNode(public val node: Node) : AutoCloseable {
-    /** Runs one write, with positional parameters: see [Node.execute]. */
+    /**
+     * Runs one write, with positional parameters: see [Node.execute].
+     *
+     * ```java
+     * long id = node.execute("INSERT INTO person(name) VALUES (?)", "ann").join().getLastInsertRowid();
+     * ```
+     */
     public fun execute(sql: String, vararg params: Any?): CompletableFuture<ExecuteResult> =
         execute(Statement(sql, params.asList()))
 
@@ -55,14 +64,27 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     public fun execute(statement: Statement, options: WriteOptions = WriteOptions()): CompletableFuture<ExecuteResult> =
         calls.promise { node.execute(statement, options.timeout, options.key) }
 
-    /** Runs several statements as one write, all or nothing, with a result for each. */
+    /**
+     * Runs several statements as one write, all or nothing, with a result for each. See [Node.executeBatch].
+     *
+     * ```java
+     * String insert = "INSERT INTO person(name) VALUES (?)";
+     * node.executeBatch(List.of(new Statement(insert, "ann"), new Statement(insert, "bob"))).join();
+     * ```
+     */
     @JvmOverloads
     public fun executeBatch(
         statements: List<Statement>,
         options: WriteOptions = WriteOptions(),
     ): CompletableFuture<List<ExecuteResult>> = calls.promise { node.executeBatch(statements, options.timeout, options.key) }
 
-    /** Runs an SQL script: see [Node.executeScript]. */
+    /**
+     * Runs an SQL script: see [Node.executeScript].
+     *
+     * ```java
+     * node.executeScript("CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');").join();
+     * ```
+     */
     @JvmOverloads
     public fun executeScript(script: String, timeout: Duration? = null): CompletableFuture<ScriptSummary> =
         calls.promise { node.executeScript(script, timeout.toKotlin()) }
@@ -72,7 +94,14 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     public fun executeScriptFile(path: String, timeout: Duration? = null): CompletableFuture<ScriptSummary> =
         calls.promise { node.executeScriptFile(path, timeout.toKotlin()) }
 
-    /** Queues a write: see [Node.enqueue]. Await this future before the next call to keep their order. */
+    /**
+     * Queues a write: see [Node.enqueue]. Await this future before the next call to keep their order.
+     *
+     * ```java
+     * node.enqueue("INSERT INTO person(name) VALUES (?)", "ann").join();
+     * node.flush().join();
+     * ```
+     */
     public fun enqueue(sql: String, vararg params: Any?): CompletableFuture<AsyncQueuedWrite> =
         enqueue(Statement(sql, params.asList()))
 
@@ -85,7 +114,15 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     @JvmOverloads
     public fun flush(timeout: Duration? = null): CompletableFuture<Void?> = calls.completion { node.flush(timeout.toKotlin()) }
 
-    /** Runs a query, with positional parameters. The result is limited to 64 MiB. */
+    /**
+     * Runs a query, with positional parameters. The result is limited to 64 MiB. See [Node.query].
+     *
+     * ```java
+     * for (Row row : node.query("SELECT name FROM person WHERE id = ?", 1).join()) {
+     *     System.out.println(row.get("name"));
+     * }
+     * ```
+     */
     public fun query(sql: String, vararg params: Any?): CompletableFuture<Rows> = query(Statement(sql, params.asList()))
 
     /** Runs a query. The result is limited to 64 MiB. */
@@ -96,6 +133,10 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     /**
      * Calls [each] for every row of a result of any size: see [Node.queryStream]. An exception from
      * it stops the read and fails the future.
+     *
+     * ```java
+     * node.queryStream(new Statement("SELECT name FROM person"), row -> System.out.println(row.get("name"))).join();
+     * ```
      */
     @JvmOverloads
     public fun queryStream(
@@ -110,6 +151,12 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     /**
      * Calls [listener] with each result of a live query, one at a time: see [Node.watch]. It may block. Cancel
      * the future to stop. The future fails if the query fails, [listener] throws or the node closes.
+     *
+     * ```java
+     * var watching = node.watch(new Statement("SELECT name FROM person"), rows -> System.out.println(rows.size()));
+     * // Later:
+     * watching.cancel(false);
+     * ```
      */
     public fun watch(statement: Statement, listener: Consumer<Rows>): CompletableFuture<Void?> =
         calls.completion { node.watch(statement).deliverTo(listener) }
@@ -118,6 +165,13 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
      * Runs [work] in a transaction, commits when its stage completes, and returns the stage's
      * value: see [Node.transaction]. **[work] may run more than once.** It may block on `join`. An
      * exception, a failed stage or cancellation before the commit rolls back.
+     *
+     * ```java
+     * node.transaction(tx -> {
+     *     long balance = tx.query("SELECT balance FROM account WHERE id = 1").join().get(0).getLong(0);
+     *     return tx.execute("UPDATE account SET balance = ? WHERE id = 1", balance - 30);
+     * }).join();
+     * ```
      */
     @JvmOverloads
     public fun <T> transaction(
@@ -132,19 +186,39 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
             }
         }
 
-    /** Opens a SQLite-style connection, which accepts BEGIN and COMMIT as SQL: see [Node.session]. */
+    /**
+     * Opens a SQLite-style connection, which accepts BEGIN and COMMIT as SQL: see [Node.session].
+     *
+     * ```java
+     * try (AsyncSession session = node.session()) {
+     *     session.execute("BEGIN").join();
+     *     session.execute("INSERT INTO person(name) VALUES (?)", "ann").join();
+     *     session.execute("COMMIT").join();
+     * }
+     * ```
+     */
     @JvmOverloads
     public fun session(options: SessionOptions = SessionOptions()): AsyncSession =
         with(options) {
             AsyncSession(node.session(consistency, timeout, idleTimeout, totalTimeout, after, transactionMode), calls)
         }
 
-    /** Waits for a cluster-wide lock: see [Node.lock]. After a cancellation the lock is not held. */
+    /**
+     * Waits for a cluster-wide lock: see [Node.lock]. After a cancellation the lock is not held.
+     *
+     * ```java
+     * try (AsyncLock lock = node.lock("cleanup").join()) {
+     *     // The guard makes the batch fail if the lock was lost.
+     *     Statement delete = new Statement("DELETE FROM person WHERE name IS NULL");
+     *     node.executeBatch(List.of(new Statement(lock.getGuard()), delete)).join();
+     * }
+     * ```
+     */
     @JvmOverloads
     public fun lock(name: String, options: LockOptions = LockOptions()): CompletableFuture<AsyncLock> =
         calls.promise<AsyncLock>(abandoned = { it.release() }) { AsyncLock(node.lock(name, options.ttl, options.timeout), calls) }
 
-    /** Like [lock], but returns null if the lock is held. */
+    /** Like [lock], but returns null if the lock is held. See [Node.tryLock]. */
     @JvmOverloads
     public fun tryLock(name: String, options: LockOptions = LockOptions()): CompletableFuture<AsyncLock?> =
         calls.promise<AsyncLock?>(abandoned = { it?.release() }) {
@@ -154,7 +228,10 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     /** Returns the holder of a lock, or null: see [Node.lockHolder]. */
     public fun lockHolder(name: String): CompletableFuture<LockHolder?> = calls.promise { node.lockHolder(name) }
 
-    /** Calls [listener] with a lock's holder or null, now and after each change. Cancel the future to stop. */
+    /**
+     * Calls [listener] with a lock's holder or null, now and after each change. Cancel the future to stop. See
+     * [Node.watchLock].
+     */
     public fun watchLock(name: String, listener: Consumer<LockHolder?>): CompletableFuture<Void?> =
         calls.completion { node.watchLock(name).deliverTo(listener) }
 
@@ -163,20 +240,37 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     public fun createFeed(name: String, options: FeedOptions = FeedOptions()): CompletableFuture<Void?> =
         calls.completion { node.createFeed(name, options.tables, options.snapshot, options.maxBytes, options.webhook) }
 
-    /** Deletes a feed and its records. */
+    /** Deletes a feed and its records. See [Node.dropFeed]. */
     public fun dropFeed(name: String): CompletableFuture<Void?> = calls.completion { node.dropFeed(name) }
 
-    /** Lets a cluster that was restored from a backup send the webhook of the feed [name]. */
+    /** Lets a cluster that was restored from a backup send the webhook of the feed [name]. See [Node.resumeFeed]. */
     public fun resumeFeed(name: String): CompletableFuture<Void?> = calls.completion { node.resumeFeed(name) }
 
-    /** Lists the feeds with their positions and lag. */
+    /** Lists the feeds with their positions and lag. See [Node.feeds]. */
     public fun feeds(): CompletableFuture<List<FeedInfo>> = calls.promise { node.feeds() }
 
-    /** Opens a consumer, which starts after the last acknowledgement: see [Node.feed]. */
+    /**
+     * Opens a consumer, which starts after the last acknowledgement: see [Node.feed].
+     *
+     * ```java
+     * node.createFeed("audit").join();
+     * AsyncFeed feed = node.feed("audit").join();
+     * feed.listen(commit -> {
+     *     System.out.println(commit.getChanges());
+     *     feed.ack(commit.getPosition()).join();
+     * }).join();
+     * ```
+     */
     public fun feed(name: String): CompletableFuture<AsyncFeed> =
         calls.promise<AsyncFeed>(abandoned = { it.close() }) { AsyncFeed(node.feed(name), calls) }
 
-    /** Applies a folder's migration files, named like `0001_people.sql`: see [Node.migrate]. */
+    /**
+     * Applies a folder's migration files, named like `0001_people.sql`: see [Node.migrate].
+     *
+     * ```java
+     * List<Long> applied = node.migrate("migrations").join().getApplied();
+     * ```
+     */
     @JvmOverloads
     public fun migrate(folder: String, dryRun: Boolean = false, timeout: Duration? = null): CompletableFuture<MigrationReport> =
         calls.promise { node.migrate(folder, dryRun, timeout.toKotlin()) }
@@ -189,7 +283,13 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         timeout: Duration? = null,
     ): CompletableFuture<MigrationReport> = calls.promise { node.migrate(migrations, dryRun, timeout.toKotlin()) }
 
-    /** Writes an online backup to a file: see [Node.backup]. */
+    /**
+     * Writes an online backup to a file: see [Node.backup].
+     *
+     * ```java
+     * long bytes = node.backup("backup.db", new BackupOptions().overwrite(true)).join().getBytes();
+     * ```
+     */
     @JvmOverloads
     public fun backup(path: String, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
         calls.promise { with(options) { node.backup(path, format, overwrite, vacuum, compress, after, progress::accept) } }
@@ -199,7 +299,13 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     public fun backup(to: OutputStream, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
         calls.promise { with(options) { node.backup(to, format, vacuum, compress, after, progress::accept) } }
 
-    /** Replaces the database on all nodes with an SQLite file: see [Node.load]. */
+    /**
+     * Replaces the database on all nodes with an SQLite file: see [Node.load].
+     *
+     * ```java
+     * node.load("backup.db").join();
+     * ```
+     */
     public fun load(path: String): CompletableFuture<BackupSummary> = calls.promise { node.load(path) }
 
     /** Replaces the database on all nodes with a stream's content: see [Node.load]. */
@@ -208,10 +314,22 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     /** Whether this process runs the node, as opposed to calling the process that does. */
     public fun isOwner(): Boolean = node.isOwner()
 
-    /** Returns the state of this node and its cluster, without waiting. */
+    /**
+     * Returns the state of this node and its cluster, without waiting.
+     *
+     * ```java
+     * String leader = node.status().getLeaderId();
+     * ```
+     */
     public fun status(): Status = node.status()
 
-    /** Calls [listener] with each event from now on, until the node closes or the future is cancelled. It may block. */
+    /**
+     * Calls [listener] with each event from now on, until the node closes or the future is cancelled. It may block.
+     *
+     * ```java
+     * node.events(event -> System.out.println(event.getMessage()));
+     * ```
+     */
     public fun events(listener: Consumer<Event>): CompletableFuture<Void?> =
         // Unlike `deliverTo`, this subscribes before it returns.
         calls.completion { node.events().collect { withContext(Dispatchers.IO) { listener.accept(it) } } }
@@ -286,7 +404,7 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     /** Disconnects from the cluster until [resume]: see [Node.suspend]. */
     public fun suspend(): CompletableFuture<Void?> = calls.completion { node.suspend() }
 
-    /** Ends a suspension. The node reconnects and catches up in the background. */
+    /** Ends a suspension. The node reconnects and catches up in the background. See [Node.resume]. */
     public fun resume(): CompletableFuture<Void?> = calls.completion { node.resume() }
 
     /** Returns a token with which one device replicates the database: see [Node.issueToken]. */
@@ -294,10 +412,10 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     public fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null): CompletableFuture<String> =
         calls.promise { node.issueToken(name, rights, expires.toKotlin()) }
 
-    /** Revokes a token and disconnects its device. */
+    /** Revokes a token and disconnects its device. See [Node.revokeToken]. */
     public fun revokeToken(name: String): CompletableFuture<Void?> = calls.completion { node.revokeToken(name) }
 
-    /** Lists the device tokens by name, including expired ones. */
+    /** Lists the device tokens by name, including expired ones. See [Node.tokens]. */
     public fun tokens(): CompletableFuture<List<TokenInfo>> = calls.promise { node.tokens() }
 
     /** Whether this handle is closed or closing. */
@@ -313,7 +431,16 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     public companion object {
         private val calls = newScope()
 
-        /** Opens a node: see [ConfigBuilder]. Cancellation closes the partly opened node. */
+        /**
+         * Opens a node: see [ConfigBuilder]. Cancellation closes the partly opened node. See [Quorumlite.open].
+         *
+         * ```java
+         * // Each member has its own `listen` address, and the same `peers` and `secret`.
+         * List<String> peers = List.of("10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001");
+         * Config config = new ConfigBuilder("data/n1").listen(peers.get(0)).peers(peers).secret("a long secret").build();
+         * AsyncNode member = AsyncNode.open(config).join();
+         * ```
+         */
         @JvmStatic
         public fun open(config: Config): CompletableFuture<AsyncNode> =
             // The first call loads the native library, which must not block the caller.
@@ -322,7 +449,7 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         /** Opens a standalone node. */
         @JvmStatic public fun open(dir: String): CompletableFuture<AsyncNode> = open(Config(dir))
 
-        /** Checks a data directory that no node has open, and changes nothing. */
+        /** Checks a data directory that no node has open, and changes nothing. See [Quorumlite.check]. */
         @JvmStatic
         public fun check(dir: String): CompletableFuture<CheckReport> =
             calls.promise(CoroutineStart.DEFAULT) { Quorumlite.check(dir) }

@@ -7,6 +7,9 @@ import kotlinx.coroutines.CoroutineScope
 
 /** The Java API of [QueuedWrite]: see [AsyncNode.enqueue]. */
 public class AsyncQueuedWrite internal constructor(private val write: QueuedWrite, private val calls: CoroutineScope) {
-    /** Completes when the write is durable, or fails with its error. Cancelling does not stop the write. */
+    /**
+     * Completes when the write is durable, or fails with its error. Cancelling does not stop the write. See
+     * [QueuedWrite.await].
+     */
     public fun result(): CompletableFuture<ExecuteResult> = calls.promise { write.await() }
 }

@@ -12,18 +12,18 @@ import kotlinx.coroutines.CoroutineScope
  * before the next. Cancelling a statement rolls back the open transaction.
  */
 public class AsyncSession internal constructor(private val session: Session, private val calls: CoroutineScope) : AutoCloseable {
-    /** Runs any statement, including BEGIN and COMMIT, with positional parameters. */
+    /** Runs any statement, including BEGIN and COMMIT, with positional parameters. See [Session.execute]. */
     public fun execute(sql: String, vararg params: Any?): CompletableFuture<TransactionResult> =
         execute(Statement(sql, params.asList()))
 
     /** Runs any statement; a [Statement] may have named parameters too. */
     public fun execute(statement: Statement): CompletableFuture<TransactionResult> = calls.promise { session.execute(statement) }
 
-    /** Runs several statements atomically and returns a result for each. */
+    /** Runs several statements atomically and returns a result for each. See [Session.executeBatch]. */
     public fun executeBatch(statements: List<Statement>): CompletableFuture<List<TransactionResult>> =
         calls.promise { session.executeBatch(statements) }
 
-    /** Returns a statement's parameters and columns without running it. */
+    /** Returns a statement's parameters and columns without running it. See [Session.describe]. */
     public fun describe(sql: String): CompletableFuture<StatementInfo> = calls.promise { session.describe(sql) }
 
     /** Whether a transaction is open. */

@@ -26,7 +26,7 @@ public class AsyncTransaction internal constructor(private val tx: Transaction, 
     /** The log index of the commit; null before it. */
     public val index: Long? get() = tx.index
 
-    /** Runs a query that sees this transaction's writes. */
+    /** Runs a query that sees this transaction's writes. See [Transaction.query]. */
     public fun query(sql: String, vararg params: Any?): CompletableFuture<Rows> = query(Statement(sql, params.asList()))
 
     /** Runs a query; a [Statement] may have named parameters too. */
@@ -36,14 +36,14 @@ public class AsyncTransaction internal constructor(private val tx: Transaction, 
     public fun queryStream(statement: Statement, each: Consumer<Row>): CompletableFuture<Void?> =
         calls.completion { tx.queryStream(statement).streamTo(each) }
 
-    /** Runs a write. */
+    /** Runs a write. See [Transaction.execute]. */
     public fun execute(sql: String, vararg params: Any?): CompletableFuture<TransactionResult> =
         execute(Statement(sql, params.asList()))
 
     /** Runs a write; a [Statement] may have named parameters too. */
     public fun execute(statement: Statement): CompletableFuture<TransactionResult> = calls.promise { tx.execute(statement) }
 
-    /** Runs several statements atomically and returns a result for each. */
+    /** Runs several statements atomically and returns a result for each. See [Transaction.executeBatch]. */
     public fun executeBatch(statements: List<Statement>): CompletableFuture<List<TransactionResult>> =
         calls.promise { tx.executeBatch(statements) }
 
