@@ -71,7 +71,7 @@ SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-
 	$(if $(filter Linux-x86_64,$(shell uname)-$(shell uname -m)),$(call with,KOTLIN,android-test)) \
 	$(call with,SWIFT,swift-lint swift-test swift-client-test swift-example-test swift-docs-test) \
 	python-release-test $(call with,NODE,node-release-test node-deployment-test) client-suites \
-	check-minimal check-unlocked check-dependencies check-proto bench-test sim-bugs
+	rust-doc check-minimal check-unlocked check-dependencies check-proto bench-test sim-bugs
 
 test: $(STAMPS)/venv ## Run the linters and tests; make -k test continues after a failure
 	@MAKE=$(MAKE) .ci/stages $(STAGES)
@@ -272,7 +272,7 @@ node-release: $(STAMPS)/node
 	node bindings-node/scripts/native.mjs
 
 node-lint: $(STAMPS)/node
-	cd bindings-node && npm run --silent lint
+	cd bindings-node && npm run --silent lint && npx --no -- typedoc --emit none
 
 node-test: node-build ## Test the Node.js package
 	cd bindings-node && QUORUMLITE_SKIP_SLOW=1 npm test --silent

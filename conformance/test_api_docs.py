@@ -50,7 +50,9 @@ def documentation(language: str) -> dict[tuple[str, str], str]:
         (handle, verb): read(member)
         for handle in HANDLES
         for verb, member in verbs(ALL[language], handle).items()
-        if verb not in ("constructor", "to_string")
+        if verb not in ("constructor", "make_async_iterator", "to_string")
+        # Kotlin documents the properties on the class's first line with the class.
+        and "\n" in member.string[: member.end()]
     }
 
 

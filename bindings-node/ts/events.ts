@@ -57,6 +57,7 @@ export class EventStream implements AsyncIterableIterator<Event, undefined, unde
     return Promise.reject(error);
   }
 
+  /** Iterates over the events, for `for await`. */
   [Symbol.asyncIterator](): this {
     return this;
   }

@@ -24,6 +24,7 @@ const checkPosition = check.wholeNumber("the position of a commit");
 export class Feed<R = Row> extends Subscription<Commit<R>> {
   readonly #native: NativeFeed;
 
+  /** @internal */
   constructor(feed: NativeFeed, node: NativeNode, signal: AbortSignal | undefined) {
     const next = async (timeout: number | undefined) => {
       const commit = unwrap(await feed.next(timeout));

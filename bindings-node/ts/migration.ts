@@ -9,7 +9,7 @@ import type { Dates, SignalOptions } from "./types.js";
 
 type Run = (tx: Transaction) => unknown;
 
-/** One numbered change of the database: a SQL script, or a function that may be called more than once. */
+/** One numbered change of the database: a SQL script (`sql`), or a function (`run`) that may be called more than once. */
 export type Migration = {
   /** A non-negative integer that orders the migrations. */
   version: number;

@@ -125,6 +125,7 @@ export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, u
     return Promise.reject(error);
   }
 
+  /** Iterates over the rows, for `for await`. */
   [Symbol.asyncIterator](): this {
     return this;
   }

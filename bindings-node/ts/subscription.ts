@@ -39,6 +39,7 @@ export class Subscription<T> implements AsyncIterable<T> {
   #abortError: AbortError | undefined;
   #closing: Promise<void> | undefined;
 
+  /** @internal */
   constructor(source: Source<T>, signal: AbortSignal | undefined) {
     this.#source = source;
     if (signal?.aborted) {
@@ -90,6 +91,7 @@ export class Subscription<T> implements AsyncIterable<T> {
     return this.#closing !== undefined;
   }
 
+  /** Iterates over the values, for `for await`. */
   [Symbol.asyncIterator](): AsyncIterableIterator<T, undefined, undefined> {
     // Not a generator, whose `return` would wait for a pending `next`.
     const finish = async () => {

@@ -7,6 +7,10 @@ STYLE = Style(lambda name: name, "None")
 INTRODUCTION = """\
 # Options and status
 
+This page lists the [options of `open`](#config), the [fields of `status()`](#status) and other
+results. A standalone node needs only `dir`. A member of a cluster usually adds `listen`, `peers`
+and `secret`. For the methods, see the [API reference](api-reference.md).
+
 Names are spelled as in Rust and Python. Node.js, Kotlin and Swift use camel case (`nodeId`).
 Durations are seconds in Python, Swift and on the command line, milliseconds in Node.js
 (`timeoutMs`), and a `Duration` in Rust, Kotlin and Java."""
@@ -19,6 +23,7 @@ def page():
         for f in struct.fields:
             kind = f"[{f.type}](#{f.type.lower()})" if f.kind == "struct" else f.kind
             kind = ", ".join(f"`{choice}`" for choice in f.choices) if f.kind == "enum" else kind
+            kind = "integer" if kind in ("u32", "u64", "i64") else kind
             doc = STYLE.doc(f) + f.default_note
             yield f"| `{f.name}` | {'list of ' * f.repeated}{kind} | {doc} |"
 

@@ -25,7 +25,7 @@ public class AsyncFeed internal constructor(private val feed: Feed, private val 
             feed.use { it.commits().deliverTo(listener) }
         }
 
-    /** Returns the next commit, or null after [timeout] or [close]. Cancelling the future closes this consumer. */
+    /** Returns the next commit, or null after [timeout] or [close]. Cancelling closes this consumer: see [Feed.next]. */
     @JvmOverloads
     public fun next(timeout: Duration? = null): CompletableFuture<Commit?> =
         calls.promise<Commit?>(abandoned = { feed.close() }) { feed.next(timeout.toKotlin()) }

@@ -22,7 +22,7 @@ public class AsyncLock internal constructor(private val lock: Lock, private val 
     /** Completes when the lock is lost or released, or its node closes. */
     public fun lost(): CompletableFuture<Void?> = calls.completion { lock.awaitLost() }
 
-    /** Releases the lock, even if cancelled. Fails with `LOCK_LOST` if it was already lost. Idempotent. */
+    /** Releases the lock, even if cancelled. Fails with `LOCK_LOST` if it was already lost: see [Lock.release]. */
     public fun release(): CompletableFuture<Void?> = calls.completion { lock.release() }
 
     /** Like [release], but blocks. For `try` with resources. */
