@@ -51,7 +51,9 @@ export type Change<R = Row> =
   | ChangeOf<"schema", null, null, string>
   | ChangeOf<"reset", null, null, null>;
 
-interface ChangeOf<Op, Before, After, Text> {
+/** The fields of a {@link Change}. Their types depend on `op`. */
+export interface ChangeOf<Op, Before, After, Text> {
+  /** The kind of change. */
   op: Op;
   /** The table or view, spelled as in the schema. */
   table: string;

@@ -1,6 +1,6 @@
 /** The public API of `quorumlite`. */
 
-export type { Change, Commit, FeedOptions, Webhook } from "./changes.js";
+export type { Change, ChangeOf, Commit, FeedOptions, Webhook } from "./changes.js";
 export { check, recoverLostQuorum } from "./directory.js";
 export { EventStream } from "./events.js";
 export type { Feed } from "./feed.js";

@@ -150,7 +150,7 @@ export async function open(dir: string | URL, options?: OpenOptions): Promise<No
  * A write that is aborted or times out **may still be applied**. Any call that needs the cluster
  * may reject with a `QuorumliteError` of kind `Unavailable` or `Timeout`, and with `Closed` after
  * `close`. Invalid arguments cause a `TypeError` or `RangeError`, and an aborted `signal` causes an
- * `AbortError`. All durations are in milliseconds.
+ * `AbortError`. Timeouts are in milliseconds.
  */
 export class Node {
   readonly #native: NativeNode;

@@ -44,6 +44,8 @@ if __name__ == "__main__":
         for name in names:
             if isinstance(value := getattr(module, name), type):
                 show_inherited_members(value)
+    # pdoc reads the docstrings of attributes from the file of the module that a class names.
+    sys.modules["quorumlite"].Error.__module__ = "quorumlite._errors"
     # pdoc shows an annotation as written if only a type checker can resolve it.
     warnings.filterwarnings("ignore", ".*type annotation")
     pdoc.render.configure(docformat="google", show_source=False)

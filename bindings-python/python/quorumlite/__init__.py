@@ -8,7 +8,7 @@
         print(node.query("SELECT * FROM t")[0]["name"])
 
 Start with ``open`` and ``Node``. ``quorumlite.aio`` has the same API for asyncio and trio. Database
-errors derive from ``quorumlite.Error``. All durations are in seconds.
+errors derive from ``quorumlite.Error``. Timeouts are in seconds.
 
 While a node is open, its database file is locked against other SQLite libraries, including
 Python's ``sqlite3``. Read through the node instead.
