@@ -118,6 +118,8 @@ class Run:
         yield "no write was lost or doubled", checks.exactly_once(database, requests, rows)
         yield "the nodes and the replica match", checks.same_content(database, *copies)
         yield "the webhook's receiver matches", checks.webhook(database, deployment.receiver.mirror)
+        used = self.machines[0].metric("database_used_bytes")
+        yield "internal tables are small", checks.internal_tables(database, used, requests)
 
         before_mistake = time.time()
         time.sleep(1)

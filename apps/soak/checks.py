@@ -137,6 +137,18 @@ def webhook(path, mirror):
         yield f"row {row} of {table} differs"
 
 
+def internal_tables(path, used_bytes, requests):
+    """A copy lacks Quorumlite's own tables. Of those, only the idempotency keys may grow."""
+    ((copied,),) = query(
+        path,
+        "SELECT (page_count - freelist_count) * page_size"
+        " FROM pragma_page_count, pragma_freelist_count, pragma_page_size",
+    )
+    keys = {request.writes for request in requests if request.client == "http write"}
+    if used_bytes - copied > 4 * 2**20 + 300 * len(keys):
+        yield f"they have {used_bytes - copied:,.0f} bytes, with {len(keys)} idempotency keys"
+
+
 def trends(samples):
     """For each measurement, its median in the second and in the last quarter of the samples."""
     series = defaultdict(list)

@@ -27,6 +27,12 @@ CONNECTION = ("refused", "disconnected")
 NO_MAJORITY = ("NO_LEADER", "NO_QUORUM", "TIMEOUT", "TIMEOUT_MAYBE_APPLIED", "PEER_TIMEOUT")
 
 
+def allow_conflicts(run, victim):
+    """docs/guides/django.md: open transactions may fail with their node, or with the leader."""
+    leads = victim.status()["state"] == "leader"
+    run.allow(run.machines if leads else [victim], "django write", ["CONFLICT"])
+
+
 def deploy(run, victim):
     """Replaces the workers of one machine after another, as in docs/deployment.md."""
     # docs/processes.md: the node's own ports are closed during a takeover.
@@ -60,7 +66,7 @@ def kill_owner(run, victim):
     # docs/processes.md
     run.allow([victim], "http", CONNECTION)
     run.allow([victim], "django", ["disconnected"])
-    run.allow([victim], "django write", ["CONFLICT"])
+    allow_conflicts(run, victim)
     kill_process(victim, victim.status()["owner_pid"])
 
 
@@ -72,6 +78,7 @@ def kill_process(machine, pid):
 def kill_machine(run, victim):
     """Kills all processes of one machine."""
     run.allow([victim], "", CONNECTION)
+    allow_conflicts(run, victim)
     kill(victim.gunicorn)
     time.sleep(OUTAGE_SECONDS)
     victim.start()
@@ -79,7 +86,7 @@ def kill_machine(run, victim):
 
 def kill_cluster(run, victim):
     """Kills all processes of all machines."""
-    run.allow(run.machines, "", CONNECTION + NO_MAJORITY)
+    run.allow(run.machines, "", CONNECTION)
     for machine in run.machines:
         kill(machine.gunicorn)
     for machine in run.machines:
@@ -93,6 +100,7 @@ def rotation(run, victim):
         for machine in run.machines:
             machine.options |= {"secret": secret, "accepted_secrets": accepted}
             restart(machine)
+        run.deployment.wait_until_healthy()  # The replica must connect between the rounds.
     try:
         quorumlite.open("old-secret", role="learner", join=run.deployment.peers, secret=old).close()
     except quorumlite.Error as error:
@@ -115,6 +123,9 @@ def restart(machine):
 def partition(run, victim):
     """Drops the packets between one machine and the others. It still reaches everything else."""
     run.allow([victim], "", NO_MAJORITY)
+    # A commit that waits for a majority makes the other writers of its node wait.
+    run.allow([victim], "write", ["SQLITE_BUSY"])
+    allow_conflicts(run, victim)
     rules = [
         f"from {source.address} to {target.address} blackhole"
         for source in run.machines

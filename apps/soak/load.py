@@ -128,7 +128,7 @@ class Load:
         body = [["SELECT count(*) FROM shop_payment WHERE reference = ?", reference]]
 
         def call():
-            (result,) = machine.api("POST", "/db/query?level=linearizable", body)["results"]
+            (result,) = machine.api("POST", "/db/query?level=acknowledged", body)["results"]
             expect_once(reference, result["values"][0][0])
 
         self.send("http read", machine, call)

@@ -101,3 +101,8 @@ def test_a_leak(measurement):
     assert not list(checks.flat([{key: 60 + minute % 3} for minute in range(20)]))
     assert list(checks.flat([{key: 65 + minute} for minute in range(20)]))
     assert list(checks.flat([{key: 60}] * 19 + [{}]))
+
+
+def test_growing_internal_tables(database):
+    assert not list(checks.internal_tables(database(), 1_000_000, [PAID]))
+    assert list(checks.internal_tables(database(), 5_000_000, [PAID]))
