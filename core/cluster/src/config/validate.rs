@@ -1,4 +1,4 @@
-//! Checks the options of a [`Config`], each by itself and against the others.
+//! Checks the options of a [`Config`], and hashes them for comparison with those of other processes.
 
 use quorumlite_base::address::{split_address, validate_node_id};
 use quorumlite_base::error::{Error, Result};
@@ -8,6 +8,7 @@ use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_transport::local_network::is_local_network;
 use quorumlite_transport::srv::is_service;
 use quorumlite_transport::{Security, Token};
+use sha2::{Digest, Sha256};
 
 use super::Config;
 use crate::archive::Restore;
@@ -282,6 +283,57 @@ impl Config {
             ));
         }
         Ok(())
+    }
+
+    /// The name and SHA-256 digest of each option that applies to the whole node, and that can
+    /// change from one start to the next.
+    #[doc(hidden)]
+    pub fn digests(&self) -> Vec<(&'static str, Vec<u8>)> {
+        let (http, webhooks) = (&self.http, &self.webhooks);
+        let (secret, certificates) = match self.security().unwrap_or_default() {
+            Security::Plain | Security::Token(_) => (None, None),
+            Security::Secret(secret, _) => (Some(secret), None),
+            Security::Certificates { ca, cert, key } => (None, Some([ca, cert, key])),
+        };
+        // The `Debug` output of `Backups` omits these fields.
+        let backups = self
+            .backups
+            .as_ref()
+            .map(|b| (b, &b.url, &b.options, &b.key, b.only_if_changed, b.timestamped, b.compress));
+        let digest = |value: &dyn std::fmt::Debug| Sha256::digest(format!("{value:?}")).to_vec();
+        vec![
+            ("secret", digest(&secret)),
+            ("accepted_secrets", digest(&self.accepted_secrets.0)),
+            ("token", digest(&self.parsed_token().ok().flatten().map(|t| t.credential.key_hash()))),
+            ("certificates", digest(&certificates)),
+            ("backups", digest(&backups)),
+            ("listen", digest(&self.listen)),
+            ("advertise", digest(&self.advertise)),
+            ("insecure", digest(&self.insecure)),
+            ("announce", digest(&self.announce)),
+            ("role", digest(&self.role)),
+            ("failure_domain", digest(&self.failure_domain)),
+            ("max_database_bytes", digest(&self.max_database_bytes)),
+            ("max_log_bytes", digest(&self.max_log_bytes)),
+            ("check_interval", digest(&self.check_interval)),
+            ("rqlite_defaults", digest(&self.rqlite_defaults)),
+            ("credentials", digest(&webhooks.credentials)),
+            ("webhook_ca", digest(&webhooks.ca)),
+            ("webhook_cert", digest(&webhooks.cert)),
+            ("webhook_key", digest(&webhooks.key)),
+            ("http", digest(&http.address)),
+            ("http_advertise", digest(&http.advertise)),
+            ("http_users", digest(&http.users)),
+            ("http_allow_anonymous", digest(&http.allow_anonymous)),
+            ("http_cert", digest(&http.cert)),
+            ("http_key", digest(&http.key)),
+            ("http_client_ca", digest(&http.client_ca)),
+            ("http_origins", digest(&http.origins)),
+            ("http_hosts", digest(&http.hosts)),
+            ("http_stored_values", digest(&http.stored_values)),
+            ("join", digest(&self.join)),
+            ("peers", digest(&self.peers)),
+        ]
     }
 }
 
