@@ -214,9 +214,10 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", nargs="+", choices=LIBRARIES, default=LIBRARIES)
     parser.add_argument("--dir", help="where to create the databases")
-    parser.add_argument("--rounds", type=int, default=9)
-    parser.add_argument("--calls", type=int, default=500, help="ORM calls per round")
-    parser.add_argument("--searches", type=int, default=5, help="searches per round")
+    # Short rounds keep a change in the machine's speed from affecting only one driver.
+    parser.add_argument("--rounds", type=int, default=61)
+    parser.add_argument("--calls", type=int, default=75, help="ORM calls per round")
+    parser.add_argument("--searches", type=int, default=1, help="searches per round")
     parser.add_argument("--vectors", type=int, default=100_000)
     parser.add_argument("--dimensions", type=int, default=384)
     options = parser.parse_args()

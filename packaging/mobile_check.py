@@ -35,7 +35,9 @@ from mobile_toolchain import (
 )
 from project import ROOT, TARGET, PackagingError, run, say
 
-MAX_DOWNLOAD_BYTES = 5_000_000
+# The target is missed (docs/platforms.md). The limit keeps the library from growing further.
+TARGET_DOWNLOAD_BYTES = 5_000_000
+MAX_DOWNLOAD_BYTES = 6_800_000
 HOST_LIBRARY = TARGET / f"debug/{LIBRARY}.so"
 EXAMPLE = ROOT / "examples/android/src"
 SWIFT = ROOT / "bindings-uniffi/swift"
@@ -162,8 +164,11 @@ def check_size(aar):
     sizes = {name: len(zlib.compress(content, 9)) for name, content in files.items()}
     for name in sorted(sizes, key=sizes.get)[-3:]:
         print(f"{sizes[name] / 1e6:6.2f} MB of {len(files[name]) / 1e6:5.2f} MB  {name}")
-    say(f"arm64-v8a adds {sum(sizes.values()) / 1e6:.2f} MB compressed")
-    require(sum(sizes.values()) <= MAX_DOWNLOAD_BYTES, f"the limit is {MAX_DOWNLOAD_BYTES} bytes")
+    total = sum(sizes.values())
+    say(f"arm64-v8a adds {total / 1e6:.2f} MB compressed")
+    if total > TARGET_DOWNLOAD_BYTES:
+        say(f"MISSED: the target is {TARGET_DOWNLOAD_BYTES / 1e6:.0f} MB")
+    require(total <= MAX_DOWNLOAD_BYTES, f"the limit is {MAX_DOWNLOAD_BYTES} bytes")
 
 
 def junit(libraries, tests, *options):

@@ -56,7 +56,9 @@ def build(triple, profile, tools):
     options = ["-Zbuild-std=std,panic_unwind", "-Zbuild-std-features=panic-unwind"]
     options += ["--locked", "--profile", profile, "--target", triple, "--crate-type", kind]
     options += ["--package", "quorumlite-uniffi", "--lib", "--no-default-features"]
-    run("cargo", "rustc", *options, "--", *linking, env=env)
+    # Outlining makes the file smaller, but the compressed download larger.
+    flags = [*linking, "-Cllvm-args=-enable-machine-outliner=never"]
+    run("cargo", "rustc", *options, "--", *flags, env=env)
     return BUILD / triple / profile / f"{LIBRARY}.{suffix}"
 
 
