@@ -18,5 +18,5 @@ soak: weed ## Run a Django cluster under load and faults for an hour (WHEEL, SOA
 	$(PYTHON) -m venv $(SOAK)/venv
 	$(SOAK)/venv/bin/pip install --quiet --no-index $(or $(WHEEL),--only-binary :all: --find-links dist/python quorumlite)
 	$(SOAK)/venv/bin/pip install --quiet --disable-pip-version-check --requirement apps/soak/requirements.txt
-	cd $(SOAK) && no_proxy='*' NO_PROXY='*' PYTHONPATH=$(CURDIR)/apps:$(CURDIR)/bindings-python/tests \
+	cd $(SOAK) && MALLOC_ARENA_MAX=1 no_proxy='*' NO_PROXY='*' PYTHONPATH=$(CURDIR)/apps:$(CURDIR)/bindings-python/tests \
 		unshare --map-root-user --net --pid --kill-child --mount-proc $(SOAK)/venv/bin/python -m soak $(SOAK_FLAGS)

@@ -65,7 +65,7 @@ class Deployment:
             "secret": secrets.token_hex(32),
             "credentials": {"shop": self.receiver.secret},
             "backups": self.store | {"interval": self.hour, "keep": KEPT_BACKUPS},
-            "check_interval": 2 * self.hour,
+            "check_interval": self.hour,
         }
         for machine in self.machines:
             machine.options |= options

@@ -119,10 +119,9 @@ class Machine:
         self.in_flight = set()
 
     def python(self, *arguments):
-        env = {
+        env = os.environ | {
             "PYTHONPATH": str(Path(__file__).parents[1]),
             "HOME": str(self.disk),
-            "PATH": os.environ["PATH"],
             "DJANGO_SETTINGS_MODULE": "soak.shop.settings",
             "SHOP_DATA": str(self.directory),
             "SHOP_OPTIONS": json.dumps(self.options),
