@@ -35,6 +35,8 @@ const RETRY_TIME: Duration = Duration::from_secs(45);
 const BACKOFF_SECONDS: [u64; 6] = [1, 2, 4, 8, 16, 32];
 /// The HTTP client's message for a timeout.
 const TOO_SLOW: &str = "timed out";
+/// Its message for an `http://` URL when only HTTPS is allowed.
+const PLAIN_HTTP: &str = "URL scheme is not allowed";
 
 /// The objects below one prefix.
 pub(super) struct Store {
@@ -264,12 +266,13 @@ impl Store {
                 "check the credentials, and that they may list, read, write and delete there";
             return Error::new(ErrorKind::Forbidden, "FORBIDDEN_STORE", text).with_advice(advice);
         }
-        let advice = match detail.contains(TOO_SLOW) {
-            true => {
-                "check that the store is reachable; on a slow network, raise the store option \
-                 timeout"
-            }
-            false => "check that the bucket or folder exists, has free space and is reachable",
+        let advice = if detail.contains(PLAIN_HTTP) {
+            "to use an http:// endpoint, set AWS_ALLOW_HTTP=true for S3, or the store option \
+             allow_http=true"
+        } else if detail.contains(TOO_SLOW) {
+            "check that the store is reachable; on a slow network, raise the store option timeout"
+        } else {
+            "check that the bucket or folder exists, has free space and is reachable"
         };
         Error::new(ErrorKind::Unavailable, "STORE_FAILED", text).with_advice(advice)
     }
@@ -334,5 +337,25 @@ impl Parts<'_> {
             .abort()
             .await
             .map_err(|e| self.store.failed("cleared of an incomplete upload", &e))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_refused_http_endpoint_names_the_setting_that_allows_it() {
+        // This equals `AWS_ENDPOINT=http://…`, without changing the environment of other tests.
+        let options = [
+            ("endpoint", "http://127.0.0.1:1"),
+            ("allow_http", "false"),
+            ("access_key_id", "example-id"),
+            ("secret_access_key", "example-secret"),
+        ];
+        let options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let store = Store::open("s3://bucket/backups", &options).unwrap();
+        let error = store.clusters().await.unwrap_err();
+        assert!(error.message().contains("set AWS_ALLOW_HTTP=true"), "{error}");
     }
 }
