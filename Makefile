@@ -17,7 +17,7 @@ NEXTEST := $(LINTED) cargo nextest run $(CARGO_FLAGS) --workspace
 MVN := mvn -q -B -Dstyle.color=never
 KOTLIN := bindings-uniffi/kotlin
 SWIFT := bindings-uniffi/swift
-PYTHON_FOLDERS := apps bindings-python examples/python examples/mixed conformance core/codegen benchmarks docs/site packaging
+PYTHON_FOLDERS := apps bindings-python examples/python examples/mixed conformance core/codegen core/lint benchmarks docs/site packaging
 
 library = $(TARGET)/debug/lib$(1).$(if $(filter Darwin,$(shell uname)),dylib,so)
 sources = $(shell find $(1) -name __pycache__ -prune -o -type f -print)
@@ -82,7 +82,7 @@ test-full: $(STAMPS)/venv ## Run make test and then the slow stages
 test-client: $(STAMPS)/venv
 	@MAKE=$(MAKE) .ci/stages client-test $(call with,SWIFT,swift-client-test) client-suites
 
-lint: rust-lint bindings-lint docs-links $(call with,NODE,console-check) ## Check formatting, lints, types, links and generated files
+lint: rust-lint check-cycles bindings-lint docs-links $(call with,NODE,console-check) ## Check formatting, lints, types, links and generated files
 
 generate: $(STAMPS)/python-tools ## Update the files marked @generated
 	$(BIN)/python core/codegen
@@ -162,6 +162,9 @@ rust-slow-test: rust-build cargo-nextest rclone weed ## Run the slow Rust tests,
 upgrade-fixtures: rust-build cargo-nextest ## Write this version's compatibility fixtures
 	$(NEXTEST) --run-ignored only -E 'test(fixtures::write)'
 
+check-cycles: $(STAMPS)/venv
+	$(BIN)/python core/lint/import_cycles.py
+
 # No optional features, and no pre-update hook.
 check-minimal:
 	LIBSQLITE3_FLAGS= cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
@@ -229,7 +232,7 @@ python-lint: $(STAMPS)/python-tools
 
 python-test: python-build ## Test the Python package (PYTEST_FLAGS='-k fork')
 	$(PYTEST) -m 'not release and not slow'
-	$(BIN)/python -m pytest --quiet apps/soak packaging docs/site core/codegen conformance/test_api_*.py
+	$(BIN)/python -m pytest --quiet apps/soak packaging docs/site core/codegen core/lint conformance/test_api_*.py
 	$(BIN)/python conformance/check_with_sqlite3.py
 
 # Django 6 needs Python 3.12+. python-test covers Django 5.2.

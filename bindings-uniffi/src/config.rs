@@ -1,8 +1,8 @@
-//! Converts the durations and times in options.
+//! Converts the durations and times in options, and the options of a write.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorumlite::Error;
+use quorumlite::{Error, WriteOptions};
 
 /// Converts seconds to a `Duration`.
 ///
@@ -17,4 +17,11 @@ pub(crate) fn seconds(name: &str, v: Option<f64>) -> quorumlite::Result<Option<D
 /// The time that is `seconds` after 1970, to the microsecond. Values out of range saturate.
 pub(crate) fn time(seconds: f64) -> SystemTime {
     UNIX_EPOCH + Duration::from_micros((seconds * 1e6).round() as u64)
+}
+
+pub(crate) fn write_options(
+    timeout: Option<f64>,
+    key: Option<String>,
+) -> quorumlite::Result<WriteOptions> {
+    Ok(WriteOptions { timeout: seconds("timeout", timeout)?, key })
 }

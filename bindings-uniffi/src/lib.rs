@@ -26,9 +26,11 @@ mod read_options;
 mod rows;
 mod runtime;
 mod session;
+mod statement_info;
 mod stream;
 mod tokens;
 mod transaction;
+mod transaction_result;
 mod value;
 mod written_tables;
 
@@ -57,11 +59,11 @@ pub use queue::NativeQueuedWrite;
 pub use read_options::ReadOptions;
 pub use rows::Rows;
 pub use runtime::{build_fingerprint, close_all, open_nodes};
-pub use session::{ColumnInfo, NativeSession, ScriptSummary, SessionOptions, StatementInfo};
+pub use session::{NativeSession, ScriptSummary, SessionOptions};
+pub use statement_info::{ColumnInfo, StatementInfo};
 pub use stream::NativeStream;
-pub use transaction::{
-    NativeAttempts, NativeTransaction, NativeTransactionResult, TransactionMode, TransactionOptions,
-};
+pub use transaction::{NativeAttempts, NativeTransaction, TransactionMode, TransactionOptions};
+pub use transaction_result::NativeTransactionResult;
 pub use value::{ExecuteResult, Params, Statement, Value};
 pub use written_tables::WrittenTables;
 

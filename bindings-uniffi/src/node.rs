@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
 use std::time::Duration;
 
-use quorumlite::{Node, VoterPolicy, WriteOptions};
+use quorumlite::{Node, VoterPolicy};
 use tokio::sync::watch;
 
 use crate::cancellation::Cancellation;
-use crate::config::seconds;
+use crate::config::{seconds, write_options};
 use crate::direct::{Registration, Target};
 use crate::events::NativeEvents;
 use crate::generated::{Config, ContentHash, Member, Status};
@@ -62,13 +62,6 @@ impl Drop for NativeNode {
             runtime.spawn(async move { node.close().await });
         }
     }
-}
-
-pub(crate) fn write_options(
-    timeout: Option<f64>,
-    key: Option<String>,
-) -> quorumlite::Result<WriteOptions> {
-    Ok(WriteOptions { timeout: seconds("timeout", timeout)?, key })
 }
 
 /// A call runs to completion even if its caller stops waiting, unless it takes a `Cancellation`.

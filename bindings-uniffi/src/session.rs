@@ -1,16 +1,18 @@
-//! [`NativeSession`]: a SQLite-style connection, statement metadata, and scripts.
+//! [`NativeSession`]: a SQLite-style connection, and scripts.
 
 use std::sync::Arc;
 
 use quorumlite::Session;
 
 use crate::cancellation::Cancellation;
-use crate::config::seconds;
+use crate::config::{seconds, write_options};
 use crate::direct::{Registration, Target};
 use crate::generated::Consistency;
-use crate::node::{NativeNode, write_options};
+use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable, inline};
-use crate::transaction::{NativeTransactionResult, TransactionMode};
+use crate::statement_info::StatementInfo;
+use crate::transaction::TransactionMode;
+use crate::transaction_result::NativeTransactionResult;
 use crate::value::Statement;
 
 /// The options of `session`. Durations are in seconds.
@@ -150,57 +152,6 @@ impl NativeSession {
             Ok(())
         })
         .await
-    }
-}
-
-/// A statement's parameters and result columns.
-#[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
-pub struct StatementInfo {
-    /// Each parameter's name with its prefix, if it is named.
-    pub parameters: Vec<Option<String>>,
-    /// The result columns; empty if the statement returns no rows.
-    pub columns: Vec<ColumnInfo>,
-    /// Whether the statement leaves the database unchanged.
-    pub read_only: bool,
-    /// The unparsed text after the first statement.
-    pub tail: String,
-}
-
-impl From<quorumlite::StatementInfo> for StatementInfo {
-    fn from(s: quorumlite::StatementInfo) -> Self {
-        StatementInfo {
-            parameters: s.parameters,
-            columns: s.columns.into_iter().map(Into::into).collect(),
-            read_only: s.read_only,
-            tail: s.tail,
-        }
-    }
-}
-
-/// A result column. An expression has only a name.
-#[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
-pub struct ColumnInfo {
-    /// The column's name in the result.
-    pub name: String,
-    /// The type declared in CREATE TABLE.
-    pub declared_type: Option<String>,
-    /// The column's name in its source table.
-    pub origin: Option<String>,
-    /// The source table.
-    pub table: Option<String>,
-    /// The source table's database.
-    pub database: Option<String>,
-}
-
-impl From<quorumlite::ColumnInfo> for ColumnInfo {
-    fn from(c: quorumlite::ColumnInfo) -> Self {
-        ColumnInfo {
-            name: c.name,
-            declared_type: c.declared_type,
-            origin: c.origin,
-            table: c.table,
-            database: c.database,
-        }
     }
 }
 

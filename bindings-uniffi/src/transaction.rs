@@ -1,9 +1,9 @@
-//! [`NativeAttempts`], [`NativeTransaction`] and [`NativeTransactionResult`]: the core's
-//! transactions. Each language has its own loop that retries the callback.
+//! [`NativeAttempts`] and [`NativeTransaction`]: the core's transactions. Each language has its own
+//! loop that retries the callback.
 
 use std::sync::Arc;
 
-use quorumlite::{Attempts, Transaction, TransactionResult};
+use quorumlite::{Attempts, Transaction};
 
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
@@ -13,6 +13,7 @@ use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
 use crate::rows::Rows;
 use crate::stream::NativeStream;
+use crate::transaction_result::NativeTransactionResult;
 use crate::value::Statement;
 
 /// How a transaction handles concurrent writes.
@@ -210,36 +211,6 @@ impl NativeTransaction {
             Ok(())
         })
         .await
-    }
-}
-
-/// The result of a write in a transaction. Each value read from it must be the same at commit.
-#[derive(uniffi::Object)]
-pub struct NativeTransactionResult {
-    result: TransactionResult,
-}
-
-impl NativeTransactionResult {
-    pub(crate) fn new(result: TransactionResult) -> Arc<Self> {
-        Arc::new(NativeTransactionResult { result })
-    }
-}
-
-#[uniffi::export]
-impl NativeTransactionResult {
-    /// Rows that the statement itself inserted, updated or deleted.
-    pub fn rows_affected(&self) -> u64 {
-        self.result.rows_affected()
-    }
-
-    /// The rowid of the last row that the statement inserted, or 0.
-    pub fn last_insert_rowid(&self) -> i64 {
-        self.result.last_insert_rowid()
-    }
-
-    /// The rows of a RETURNING clause.
-    pub fn rows(&self) -> Rows {
-        self.result.rows().into()
     }
 }
 

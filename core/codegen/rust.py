@@ -212,7 +212,7 @@ def protocol():
 def url():
     # To SQLite drivers, `timeout` means the busy timeout.
     options = [f for f in OPTIONS if f.kind not in ("struct", "map") and f.name != "timeout"]
-    yield "use super::url::{UrlValue, count, seconds};\nuse crate::{Config, Result};\n"
+    yield "use super::url_value::{UrlValue, count, seconds};\nuse crate::{Config, Result};\n"
     yield "/// The name and kind of each option that a URL may set."
     yield "pub(super) const URL_OPTIONS: &[(&str, &str)] = &["
     for f in options:

@@ -83,12 +83,13 @@ pub use backup::{
     Upload,
 };
 pub use feed::Feed;
+pub use http::console::Console;
 pub use local::{ReadOptions, WriteOptions};
 pub use lock::{Lock, LockHolder, LockOptions};
 pub use migration::{
     MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
 };
-pub use node::{AdminCommand, Console, Node, Outbox, OutboxWrite, TemporaryFeed};
+pub use node::{AdminCommand, Node, Outbox, OutboxWrite, TemporaryFeed};
 pub use offline::{check, recover_lost_quorum};
 pub use quorumlite_base::cancel::Cancel;
 pub use quorumlite_base::changes::{Change, ChangeOp, Commit, FeedOptions, Webhook, WebhookFormat};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use crate::read_options::ReadOptions;
 use crate::rows::Rows;
-use crate::session::StatementInfo;
-use crate::transaction::NativeTransactionResult;
+use crate::statement_info::StatementInfo;
+use crate::transaction_result::NativeTransactionResult;
 use crate::value::{ExecuteResult, Params, Statement, Value};
 
 /// A direct call.

@@ -2,7 +2,9 @@
 //! microseconds and an asynchronous method needs about ten calls. Here, one JNI call carries one
 //! buffer each way, and UniFFI still generates the code that reads and writes the buffers.
 
+mod connection;
 mod jni;
+mod limits;
 mod messages;
 mod pending;
 mod targets;
@@ -10,17 +12,17 @@ mod targets;
 use std::panic::catch_unwind;
 use std::sync::Arc;
 
+pub(crate) use connection::Connection;
 pub use messages::{AsyncCall, BlockingCall, DirectReply, DirectRequest, SessionCounter};
 use quorumlite::{Statement, TransactionResult, driver};
 pub(crate) use targets::{Registration, Target};
 use uniffi::{Lift, Lower};
 
 use crate::UniFfiTag;
-use crate::config::seconds;
+use crate::config::{seconds, write_options};
 use crate::error::NativeError;
-use crate::node::write_options;
 use crate::operation::Result;
-use crate::transaction::NativeTransactionResult;
+use crate::transaction_result::NativeTransactionResult;
 
 /// Answers a serialized [`DirectRequest`] for the target `key`. The answer is 0 and a
 /// [`DirectReply`], or 1 and a [`NativeError`]. Never unwinds.

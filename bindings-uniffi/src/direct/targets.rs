@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::RwLock;
 use quorumlite::{Error, Node, Result, Session, Transaction};
 
-use crate::connection::Connection;
+use super::connection::Connection;
 
 static TARGETS: RwLock<BTreeMap<u64, Arc<Target>>> = RwLock::new(BTreeMap::new());
 static NEXT_KEY: AtomicU64 = AtomicU64::new(1);

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::archive::Restored;
-use crate::bootstrap::boot::{boot, import};
+use crate::bootstrap::boot::{accept_import, boot, import};
 use crate::bootstrap::context::Bootstrap;
 use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::{begin_timeline, clear_first_peer, clear_interrupted, restore};
@@ -40,6 +40,7 @@ use crate::maintenance::observer::Observer;
 use crate::maintenance::replica_check::ReplicaCheck;
 use crate::maintenance::status::Reporter;
 use crate::maintenance::void::ApplyRecovery;
+use crate::maintenance::webhooks::Webhooks;
 use crate::maintenance::{backups, observer, replica_check, shipper, status, watchdog};
 use crate::membership::feature_versions::VersionUpgrade;
 use crate::membership::service::MembershipService;
@@ -53,7 +54,6 @@ use crate::routing::lease_arbiter::LeaseArbiter;
 use crate::routing::reads::Reads;
 use crate::routing::request_id::RequestIds;
 use crate::routing::writes::Writes;
-use crate::webhook::Webhooks;
 
 /// Starts, owns and stops the components of one open data directory.
 ///
@@ -114,7 +114,7 @@ impl ClusterCore {
         abandoned: impl Future<Output = ()>,
     ) -> Result<Arc<ClusterCore>> {
         let (mut config, begun) = (config.clone(), env::now());
-        config.inspected = ImportFile::inspect(&config).await?;
+        config.inspected = ImportFile::inspect(config.import_file.clone(), &config.dir).await?;
         let config = &config;
         // Time spent reading or loading a file does not count towards the deadline.
         let is_filled = config.boot.is_some() || config.has_initial_data();
@@ -341,7 +341,8 @@ impl ClusterCore {
             entered = enter => entered,
             () = abandoned => Err(Error::closed()),
         };
-        let accept = |()| config.inspected.iter().try_for_each(|file| file.accept(&core.replica));
+        let accept =
+            |()| config.inspected.iter().try_for_each(|file| accept_import(file, &core.replica));
         match entered.and_then(accept) {
             Ok(()) => {
                 rejoin.finish(&core.consensus).await;

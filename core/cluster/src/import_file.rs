@@ -16,11 +16,8 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::files;
 use quorumlite_sqlite::file_hash;
 
-use crate::config::Config;
-use crate::replica::Replica;
-
 /// The file with the content hash and the [`file_stamp`] that were last accepted.
-const ACCEPTED: &str = "quorumlite.imported";
+pub(crate) const ACCEPTED: &str = "quorumlite.imported";
 
 /// An `import_file` that is not empty.
 #[derive(Debug, Clone, PartialEq)]
@@ -29,7 +26,7 @@ pub(crate) struct ImportFile {
     pub hash: String,
     stamp: String,
     /// Whether this directory has already found that the cluster imported this content.
-    is_accepted: bool,
+    pub is_accepted: bool,
 }
 
 impl ImportFile {
@@ -37,9 +34,9 @@ impl ImportFile {
     ///
     /// # Errors
     /// `CONFIG_IMPORT` if the file cannot be read as a database.
-    pub(crate) async fn inspect(config: &Config) -> Result<Option<ImportFile>> {
-        let Some(path) = config.import_file.clone() else { return Ok(None) };
-        let record = config.dir.join(ACCEPTED);
+    pub(crate) async fn inspect(path: Option<PathBuf>, dir: &Path) -> Result<Option<ImportFile>> {
+        let Some(path) = path else { return Ok(None) };
+        let record = dir.join(ACCEPTED);
         let inspect = move || {
             let unreadable = |reason: &str| {
                 let message = format!("{} cannot be imported: {reason}", path.display());
@@ -62,6 +59,11 @@ impl ImportFile {
         blocking::run(inspect).await.map_err(|e| Error::closed().with_source(e))?
     }
 
+    /// The content of [`ACCEPTED`] once this file is accepted.
+    pub(crate) fn record(&self) -> String {
+        format!("{}\n{}", self.hash, self.stamp)
+    }
+
     /// Fails if the file was written after it was hashed.
     pub(crate) fn check_unchanged(&self) -> Result<()> {
         if file_stamp(&self.path) == self.stamp {
@@ -72,32 +74,6 @@ impl ImportFile {
             self.path.display()
         );
         Err(Error::config("CONFIG_IMPORT", message))
-    }
-
-    /// Fails unless the cluster, which this node has entered, imported this content.
-    pub(crate) fn accept(&self, replica: &Replica) -> Result<()> {
-        if !self.is_accepted
-            && replica.consensus.database().imported_hash()?.as_ref() != Some(&self.hash)
-        {
-            return Err(differs(self.path.display()));
-        }
-        let record = format!("{}\n{}", self.hash, self.stamp);
-        // A node with a full disk must still open.
-        if let Err(error) = replica.identity.save_file(ACCEPTED, &record, false) {
-            tracing::warn!(%error, "cannot record the check of import_file");
-        }
-        Ok(())
-    }
-}
-
-/// Checks the `import_file` of a client against the one that the owner has accepted.
-///
-/// # Errors
-/// `CONFIG_IMPORT`, `CONFIG_IMPORT_DIFFERS`.
-pub async fn check_import_file(config: &Config) -> Result<()> {
-    match ImportFile::inspect(config).await? {
-        Some(file) if !file.is_accepted => Err(differs(file.path.display())),
-        _ => Ok(()),
     }
 }
 

@@ -43,10 +43,11 @@ mod routing;
 mod uplink;
 pub mod webhook;
 
+pub use bootstrap::boot::check_import_file;
 pub use bootstrap::probe::check_same_cluster;
 pub use devices::{Tokens, scoped_id};
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
-pub use import_file::{check_import_file, file_stamp};
+pub use import_file::file_stamp;
 pub use lock_file::LockFile;
 pub use registry::{Registry, Slot};
 pub use routing::{

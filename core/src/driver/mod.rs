@@ -6,6 +6,7 @@ mod insert;
 mod linger;
 mod relay;
 mod url;
+mod url_value;
 
 pub use insert::MultiRowInsert;
 pub use linger::{SharedNode, close_lingering, close_shared};
@@ -16,7 +17,8 @@ pub use quorumlite_sqlite::{
     Verb, first_keyword, first_statement, limit, location, mentions, offset_in, tokens, unquote,
 };
 pub use relay::{Call, CallbackRelay};
-pub use url::{UrlValue, connection_defaults, connection_options, parse_url};
+pub use url::{connection_defaults, connection_options, parse_url};
+pub use url_value::UrlValue;
 
 pub use crate::remote::blocking;
 pub use crate::sql_text::{is_blank, is_complete, split_at_parameters, split_script};

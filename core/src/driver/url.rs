@@ -1,12 +1,12 @@
 //! Connection URLs: `quorumlite:///data/n1?listen=127.0.0.1:7001&join=127.0.0.1:7002`.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::Result;
 
 use super::generated::{URL_OPTIONS, set};
+use super::url_value::{UrlValue, invalid, parse_value, seconds};
 use crate::{Config, SessionOptions};
 
 /// The further options that [`connection_options`] accepts.
@@ -16,22 +16,6 @@ const CONNECTION_OPTIONS: &[(&str, &str)] = &[
     ("idle_timeout", "duration"),
     ("total_timeout", "duration"),
 ];
-
-/// The value of an option in a URL, typed like the [`Config`] option of that name.
-// No `Debug`: it may be a secret.
-#[derive(Clone, PartialEq)]
-pub enum UrlValue {
-    /// A string, a path or the name of an enum variant.
-    Text(String),
-    /// True for `1`, `true`, `yes` and `on`.
-    Bool(bool),
-    /// A count or a number of bytes.
-    Integer(u64),
-    /// A duration.
-    Seconds(f64),
-    /// Addresses, separated by commas or given repeatedly.
-    List(Vec<String>),
-}
 
 /// Splits a `quorumlite:` URL into its data directory and its options.
 ///
@@ -74,19 +58,6 @@ pub fn connection_options(url: &str) -> Result<(Config, SessionOptions)> {
     Ok((config, session))
 }
 
-pub(super) fn seconds(name: &str, value: f64) -> Result<Duration> {
-    Duration::try_from_secs_f64(value)
-        .map_err(|_| invalid(&format!("{name} in the URL must be a number of seconds")))
-}
-
-pub(super) fn count(name: &str, value: u64) -> Result<u32> {
-    value.try_into().map_err(|_| invalid(&format!("{name} in the URL is too large")))
-}
-
-fn invalid(message: &str) -> Error {
-    Error::config("CONFIG_URL", message)
-}
-
 fn parse(url: &str, further: &[(&str, &str)]) -> Result<(String, BTreeMap<String, UrlValue>)> {
     let all = || further.iter().chain(URL_OPTIONS);
     let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
@@ -119,14 +90,4 @@ fn parse(url: &str, further: &[(&str, &str)]) -> Result<(String, BTreeMap<String
         }
     }
     Ok((decode(after_slashes.unwrap_or(path)), options))
-}
-
-fn parse_value(kind: &str, text: String) -> Option<UrlValue> {
-    Some(match kind {
-        "bool" => UrlValue::Bool(["1", "true", "yes", "on"].contains(&&*text.to_lowercase())),
-        "u32" | "u64" => UrlValue::Integer(text.parse().ok()?),
-        "duration" => UrlValue::Seconds(text.parse().ok()?),
-        "list" => UrlValue::List(text.split_terminator(',').map(String::from).collect()),
-        _ => UrlValue::Text(text),
-    })
 }

@@ -8,6 +8,7 @@
 //! and once that is ready it runs the [`Server`]. A client does all this when it takes over.
 
 mod bound;
+pub(crate) mod console;
 
 use std::net::SocketAddr;
 use std::sync::OnceLock;

@@ -11,8 +11,8 @@ mod outbox;
 mod reads;
 mod repair;
 mod status;
+mod temporary_feed;
 mod tokens;
-mod tool;
 mod transactions;
 mod writes;
 
@@ -22,8 +22,8 @@ pub use admin::AdminCommand;
 pub use outbox::{Outbox, OutboxWrite};
 use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
+pub use temporary_feed::TemporaryFeed;
 use tokio::sync::oneshot;
-pub use tool::{Console, TemporaryFeed};
 
 use crate::backend::{Backend, Route};
 use crate::local::LocalNode;

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::link::Link;
-use super::writes::WriteState;
+use super::write_state::WriteState;
 use crate::local::LocalNode;
 use crate::protocol::{Hello, Owner, to_micros};
 

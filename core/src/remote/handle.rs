@@ -13,8 +13,8 @@ use tokio_util::task::TaskTracker;
 
 use super::attachment::Attachment;
 use super::link::{CallError, Link};
-use super::status::StatusCache;
-use super::writes::WriteState;
+use super::status_cache::StatusCache;
+use super::write_state::WriteState;
 use crate::local::LocalNode;
 use crate::protocol::{Reply, request};
 use crate::write_queue::WriteQueue;

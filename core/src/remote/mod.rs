@@ -14,7 +14,9 @@ mod handshake;
 mod link;
 mod reads;
 mod status;
+mod status_cache;
 mod subscriptions;
+mod write_state;
 mod writes;
 
 pub(crate) use attachment::{Attachment, Dialer};
@@ -23,4 +25,4 @@ pub use direct::blocking;
 pub(crate) use direct::may_block;
 pub(crate) use handle::RemoteNode;
 pub(crate) use link::{CallError, Link, RemoteObject};
-pub(crate) use writes::PendingRequest;
+pub(crate) use write_state::PendingRequest;

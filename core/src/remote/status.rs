@@ -1,42 +1,18 @@
 //! A client's status and metrics. Their methods are synchronous, so they wait only briefly for the
 //! owner, and otherwise return its last answer.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorumlite_base::error::Result;
 use quorumlite_base::status::Status;
-use quorumlite_base::sync::Mutex;
 
 use super::RemoteNode;
 use crate::protocol::admin_call::Call;
-use crate::protocol::reply::Body;
 use crate::protocol::{Empty, unexpected};
 
 /// How long a synchronous method waits for the owner.
 pub(super) const MAX_WAIT: Duration = Duration::from_millis(100);
-
-/// The owner's last answers.
-#[derive(Default)]
-pub(crate) struct StatusCache {
-    status: Mutex<Option<Status>>,
-    metrics: Mutex<String>,
-    is_refreshing: AtomicBool,
-}
-
-impl StatusCache {
-    fn store(&self, answer: Option<Body>) -> Result<()> {
-        match answer {
-            Some(Body::Records(records)) => {
-                let status = records.parse::<Status>()?.pop().ok_or_else(unexpected)?;
-                *self.status.lock() = Some(status);
-            }
-            Some(Body::Text(metrics)) => *self.metrics.lock() = metrics,
-            _ => return Err(unexpected()),
-        }
-        Ok(())
-    }
-}
 
 impl RemoteNode {
     /// Fills the cache. It must succeed once before the application gets the handle.

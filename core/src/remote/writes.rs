@@ -13,45 +13,18 @@ use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_cluster::consensus::codec::{key_to_proto, results_from_proto, statement_to_proto};
 use quorumlite_cluster::consensus::stopped_maybe_applied;
-use quorumlite_cluster::{GroupedWrite, RequestIds, check_size, group_from_proto};
+use quorumlite_cluster::{GroupedWrite, check_size, group_from_proto};
 use quorumlite_sqlite::CommandResult;
 
+use super::write_state::PendingRequest;
 use super::{CallError, RemoteNode};
 use crate::local::WriteOptions;
 use crate::protocol::write_call::Call;
 use crate::protocol::{
-    Claim, ClaimAction, ClaimSet, ClaimWrite, GroupEntry, RequestId, Write, WriteCall, WriteGroup,
-    reply, request, unexpected,
+    Claim, ClaimAction, ClaimWrite, GroupEntry, Write, WriteCall, WriteGroup, reply, request,
+    unexpected,
 };
 use crate::write_queue::GroupSender;
-
-/// A client's request IDs and lock claims.
-pub(crate) struct WriteState {
-    request_ids: Arc<RequestIds>,
-    claims: ClaimSet,
-}
-
-/// Replicas keep the result of this request until it is dropped.
-pub(crate) struct PendingRequest {
-    pub(crate) id: RequestId,
-    _unacknowledged: quorumlite_cluster::RequestId,
-}
-
-impl WriteState {
-    pub(crate) fn new() -> Result<WriteState> {
-        Ok(WriteState { request_ids: RequestIds::new()?, claims: ClaimSet::new(Vec::new()) })
-    }
-
-    pub(crate) fn begin(&self) -> PendingRequest {
-        let id = self.request_ids.begin();
-        PendingRequest { id: id.to_external().into(), _unacknowledged: id }
-    }
-
-    /// The locks that this client may hold.
-    pub(crate) fn claims(&self) -> Vec<Claim> {
-        self.claims.to_vec()
-    }
-}
 
 impl RemoteNode {
     pub(crate) fn write(

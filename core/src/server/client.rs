@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
@@ -16,15 +17,16 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::callbacks::Invocations;
 use super::handover::Handover;
-use super::writes::Claims;
 use crate::local::LocalNode;
 use crate::node::Node;
-use crate::protocol::{CallbackSet, Hello, MAX_DIRECT, Outbox};
+use crate::protocol::{CallbackSet, Claim, ClaimAction, ClaimSet, Hello, MAX_DIRECT, Outbox};
 
 /// The limit on a client's objects, on its long polls, and on its other calls in flight.
 const MAX_OPEN: usize = 100_000;
 /// How many cancellations of unknown calls are kept. Most are for calls that have just ended.
 const MAX_EARLY_CANCELS: usize = 256;
+/// How long the owner tries to release the locks of a client that is gone. They expire otherwise.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Shared by the client's connections.
 pub(super) struct Client {
@@ -190,4 +192,24 @@ pub(super) fn too_many(limit: usize, what: &str) -> Error {
          them to finish"
     );
     Error::new(ErrorKind::Busy, "BUSY_ATTACHED", message)
+}
+
+/// The locks that a client may hold.
+pub(super) struct Claims(pub(super) ClaimSet);
+
+impl Claims {
+    fn new(claims: Vec<Claim>) -> Claims {
+        Claims(ClaimSet::new(claims))
+    }
+
+    /// Releases all of them. The client must no longer rely on any.
+    pub(super) async fn release(&self, node: &LocalNode) {
+        let deadline = node.deadline(Some(RELEASE_TIMEOUT));
+        let releases: Vec<_> = (self.0.to_vec().into_iter())
+            .map(|claim| node.write_claim(claim, ClaimAction::Release, deadline, None))
+            .collect();
+        if let Some(error) = join_all(releases).await.into_iter().find_map(Result::err) {
+            tracing::info!(%error, "cannot release a disconnected client's lock; it will expire");
+        }
+    }
 }

@@ -1,9 +1,8 @@
-//! Runs a client's writes with its request IDs, and releases its locks when it is gone.
+//! Runs a client's writes with its request IDs.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_cluster::consensus::codec::{
     key_from_proto, malformed, results_to_proto, statement_from_proto, statements_from_proto,
@@ -12,37 +11,12 @@ use quorumlite_cluster::{ExternalId, GroupedWrite, group_to_proto};
 use quorumlite_sqlite::CommandResult;
 
 use super::client::Client;
-use crate::local::LocalNode;
 use crate::lock::check_name;
 use crate::protocol::write_call::Call;
 use crate::protocol::{
-    Claim, ClaimAction, ClaimSet, ClaimWrite, GroupEntry, Reply, RequestId, Write, WriteCall,
-    reply, unsupported,
+    ClaimAction, ClaimWrite, GroupEntry, Reply, RequestId, Write, WriteCall, reply, unsupported,
 };
 use crate::write_queue::{GroupSender, group_len};
-
-/// How long the owner tries to release the locks of a client that is gone. They expire otherwise.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The locks that a client may hold.
-pub(super) struct Claims(ClaimSet);
-
-impl Claims {
-    pub(super) fn new(claims: Vec<Claim>) -> Claims {
-        Claims(ClaimSet::new(claims))
-    }
-
-    /// Releases all of them. The client must no longer rely on any.
-    pub(super) async fn release(&self, node: &LocalNode) {
-        let deadline = node.deadline(Some(RELEASE_TIMEOUT));
-        let releases: Vec<_> = (self.0.to_vec().into_iter())
-            .map(|claim| node.write_claim(claim, ClaimAction::Release, deadline, None))
-            .collect();
-        if let Some(error) = join_all(releases).await.into_iter().find_map(Result::err) {
-            tracing::info!(%error, "cannot release a disconnected client's lock; it will expire");
-        }
-    }
-}
 
 pub(super) async fn handle(
     client: &Arc<Client>,

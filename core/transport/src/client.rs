@@ -10,14 +10,15 @@ use futures_util::future::{BoxFuture, Shared};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::sync::Mutex;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::call::{CallError, Calls, PendingCall};
-use crate::connection::{Outbox, Queued, Reader, Writer, write_loop};
+use crate::connection::Outbox;
 use crate::handshake::{Established, dial};
-use crate::wire::{Frame, FrameKind};
+use crate::outgoing::{lost, run, too_large};
+use crate::wire::Frame;
 use crate::{Lane, Limits, Link, Local, Peer, Tls};
 
 /// Calls other nodes. Connections open on demand and reconnect with exponential backoff. Clones
@@ -449,58 +450,6 @@ impl Pool {
     }
 }
 
-/// Serves one connection until either side closes it; then every call on it has ended.
-pub(super) async fn run(
-    limits: Limits,
-    interrupted: impl Future<Output = Error>,
-    address: Arc<str>,
-    calls: Arc<Calls>,
-    mut reader: Reader,
-    mut writer: Writer,
-    mut queue: mpsc::Receiver<Queued>,
-) {
-    let error = tokio::select! {
-        error = read_responses(&limits, &address, &calls, &mut reader) => error,
-        written = write_loop(&mut writer, &mut queue, &limits) => match written {
-            Ok(()) => Error::closed(),
-            Err(e) => lost(&address, &e),
-        },
-        error = interrupted => error,
-    };
-    // The writer may have been stopped inside a frame: nothing must be written from here on.
-    tracing::debug!(%address, %error, "connection closed");
-    calls.close(error.clone());
-    queue.close();
-    while let Ok(unsent) = queue.try_recv() {
-        calls.answer(unsent.id(), Err(CallError::NotSent(error.clone())));
-    }
-    calls.fail_all();
-}
-
-/// Delivers responses to pending calls. Returns the error that ended the connection.
-async fn read_responses(
-    limits: &Limits,
-    address: &str,
-    calls: &Calls,
-    reader: &mut Reader,
-) -> Error {
-    loop {
-        let frame = match reader.next_frame(limits.silence).await {
-            Ok(Some(frame)) => frame,
-            Ok(None) => return lost(address, "it closed the connection"),
-            Err(e) => return lost(address, &e),
-        };
-        let id = frame.id;
-        match (frame.kind(), frame.error) {
-            (FrameKind::Response, None) => calls.answer(id, Ok(frame.body)),
-            (FrameKind::Response, Some(e)) => calls.answer(id, Err(CallError::Remote(e.into()))),
-            (FrameKind::Refused, Some(e)) => calls.answer(id, Err(CallError::NotSent(e.into()))),
-            (FrameKind::Ping, _) => {}
-            _ => return lost(address, "it sent a frame that this node does not understand"),
-        }
-    }
-}
-
 impl Limits {
     /// Exponential backoff, reduced by up to half at random so that nodes do not reconnect simultaneously.
     fn back_off(&self, failures: u32) -> Duration {
@@ -519,14 +468,6 @@ fn deadline(timeout: Duration) -> Instant {
     env::now() + timeout.min(Duration::from_secs(365 * 24 * 3600))
 }
 
-pub(super) fn lost(address: &str, reason: impl std::fmt::Display) -> Error {
-    Error::new(
-        ErrorKind::Unavailable,
-        "PEER_LOST",
-        format!("the connection to {address} was lost ({reason}); try again"),
-    )
-}
-
 fn suspended() -> Error {
     Error::new(
         ErrorKind::Unavailable,
@@ -541,16 +482,4 @@ fn connect_timeout(address: &str) -> Error {
         "PEER_UNREACHABLE",
         format!("{address} cannot be reached in time; check that its node is running"),
     )
-}
-
-pub(super) fn too_large(bytes: usize, lane: Lane) -> Error {
-    Error::new(
-        ErrorKind::Busy,
-        "MESSAGE_TOO_LARGE",
-        format!(
-            "a message of {bytes} bytes exceeds the limit of {} bytes; send less at once",
-            lane.max_body()
-        ),
-    )
-    .with_retryable(false)
 }

@@ -24,6 +24,7 @@ mod link;
 mod listener;
 pub mod local_network;
 mod machines;
+mod outgoing;
 mod preauth;
 mod secret;
 mod security;

@@ -11,9 +11,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::call::{CallError, Calls, PendingCall};
-use crate::client::{lost, run, too_large};
 use crate::connection::Outbox;
 use crate::handshake::Established;
+use crate::outgoing::{lost, run, too_large};
 use crate::wire::Frame;
 use crate::{Limits, Peer};
 

@@ -19,8 +19,9 @@ use crate::config::Config;
 use crate::consensus::MemberInfo;
 use crate::consensus::integrity::repair;
 use crate::directory::{DataDirectory, STAGING_DIR, StoredIdentity, directory_error};
-use crate::import_file::ImportFile;
+use crate::import_file::{ACCEPTED, ImportFile, differs};
 use crate::random::{random_id, random_node_id};
+use crate::replica::Replica;
 
 /// The subfolder in which the database is prepared.
 pub(super) const FOLDER: &str = "quorumlite.boot";
@@ -157,4 +158,29 @@ pub(super) fn begin(
 
 pub(super) fn remove(path: &Path) -> Result<()> {
     files::remove_dir_all(path).map_err(|e| directory_error(path, e))
+}
+
+/// Fails unless the cluster, which this node has entered, imported the content of `file`.
+pub(crate) fn accept_import(file: &ImportFile, replica: &Replica) -> Result<()> {
+    if !file.is_accepted
+        && replica.consensus.database().imported_hash()?.as_ref() != Some(&file.hash)
+    {
+        return Err(differs(file.path.display()));
+    }
+    // A node with a full disk must still open.
+    if let Err(error) = replica.identity.save_file(ACCEPTED, &file.record(), false) {
+        tracing::warn!(%error, "cannot record the check of import_file");
+    }
+    Ok(())
+}
+
+/// Checks the `import_file` of a client against the one that the owner has accepted.
+///
+/// # Errors
+/// `CONFIG_IMPORT`, `CONFIG_IMPORT_DIFFERS`.
+pub async fn check_import_file(config: &Config) -> Result<()> {
+    match ImportFile::inspect(config.import_file.clone(), &config.dir).await? {
+        Some(file) if !file.is_accepted => Err(differs(file.path.display())),
+        _ => Ok(()),
+    }
 }

@@ -1,5 +1,5 @@
-//! Background work and operator actions: backups, events, metrics, replica checks, loads, and
-//! recovery from stuck commands.
+//! Background work and operator actions: backups, webhooks, events, metrics, replica checks, loads,
+//! and recovery from stuck commands.
 
 mod backup_check;
 mod backup_timeline;
@@ -17,3 +17,5 @@ pub(super) mod status;
 mod verdict;
 pub(super) mod void;
 pub(super) mod watchdog;
+mod webhook_sender;
+pub(super) mod webhooks;

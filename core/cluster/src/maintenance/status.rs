@@ -20,11 +20,11 @@ use tracing::Instrument;
 use super::backups::BackupService;
 use super::observer::Observer;
 use super::replica_check::ReplicaCheck;
+use super::webhooks::Webhooks;
 use crate::consensus::Consensus;
 use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::lease_arbiter::LeaseArbiter;
-use crate::webhook::Webhooks;
 
 /// The interval of updates to the application's metrics recorder.
 const RECORD_INTERVAL: Duration = Duration::from_secs(2);

@@ -55,7 +55,7 @@ pub(crate) fn validate_options(options: &WebhookOptions) -> Result<()> {
 }
 
 /// The receiver of one feed.
-pub(super) struct Endpoint {
+pub(crate) struct Endpoint {
     client: Client,
     signer: Option<Signer>,
     webhook: Webhook,
@@ -63,7 +63,7 @@ pub(super) struct Endpoint {
 
 impl Endpoint {
     /// Blocks while it reads certificates. Fails if this node lacks the credential.
-    pub(super) fn new(webhook: Webhook, options: &WebhookOptions) -> Result<Endpoint, Failure> {
+    pub(crate) fn new(webhook: Webhook, options: &WebhookOptions) -> Result<Endpoint, Failure> {
         let mut signer = None;
         if let Some(name) = &webhook.credential {
             let missing = || format!("this node was opened without the credential {name:?}");
@@ -73,7 +73,7 @@ impl Endpoint {
     }
 
     /// Encodes a batch and signs it with the current time.
-    pub(super) fn request(
+    pub(crate) fn request(
         &self,
         id: &str,
         cluster: &str,
@@ -96,11 +96,11 @@ impl Endpoint {
 }
 
 /// One delivery attempt.
-pub(super) struct Request(RequestBuilder);
+pub(crate) struct Request(RequestBuilder);
 
 impl Request {
     /// Succeeds on any 2xx status. Errors omit the URL and the response, which may hold secrets.
-    pub(super) async fn send(self) -> Result<(), Failure> {
+    pub(crate) async fn send(self) -> Result<(), Failure> {
         let mut response = self.0.send().await.map_err(|e| with_causes(&e.without_url()))?;
         if !response.status().is_success() {
             return Err(format!("the receiver answered {}", response.status()).into());

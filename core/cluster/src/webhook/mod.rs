@@ -1,6 +1,6 @@
 //! Webhooks: the leader sends a feed's records to an HTTP endpoint (`docs/webhooks.md`).
 //!
-//! `Webhooks` runs one sender for each feed and keeps their errors for `FeedInfo::error`.
+//! This module builds and posts the requests, and `maintenance::webhooks` decides what to send.
 //! `Node::create_feed` calls [`validate`].
 
 #[cfg(feature = "webhooks")]
@@ -8,12 +8,9 @@ mod body;
 #[cfg_attr(not(feature = "webhooks"), path = "no_endpoint.rs")]
 mod endpoint;
 mod options;
-mod sender;
-mod service;
 #[cfg(feature = "webhooks")]
 mod signature;
 
 pub use endpoint::validate;
-pub(crate) use endpoint::validate_options;
+pub(crate) use endpoint::{Endpoint, Request, validate_options};
 pub(crate) use options::WebhookOptions;
-pub(crate) use service::Webhooks;

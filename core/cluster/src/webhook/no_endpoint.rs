@@ -20,14 +20,14 @@ pub(crate) fn validate_options(options: &WebhookOptions) -> Result<()> {
     if *options == WebhookOptions::default() { Ok(()) } else { Err(unsupported()) }
 }
 
-pub(super) enum Endpoint {}
+pub(crate) enum Endpoint {}
 
 impl Endpoint {
-    pub(super) fn new(_: Webhook, _: &WebhookOptions) -> Result<Endpoint, Failure> {
+    pub(crate) fn new(_: Webhook, _: &WebhookOptions) -> Result<Endpoint, Failure> {
         Err(unsupported().into())
     }
 
-    pub(super) fn request(
+    pub(crate) fn request(
         &self,
         _: &str,
         _: &str,
@@ -38,10 +38,10 @@ impl Endpoint {
     }
 }
 
-pub(super) enum Request {}
+pub(crate) enum Request {}
 
 impl Request {
-    pub(super) async fn send(self) -> Result<(), Failure> {
+    pub(crate) async fn send(self) -> Result<(), Failure> {
         match self {}
     }
 }

@@ -2,7 +2,7 @@
 
 use quorumlite::{Consistency, Node, params};
 
-use super::members::{TIMEOUT, admin_call, is_healthy};
+use super::admin::{TIMEOUT, admin_call, is_healthy};
 use super::processes::keep_down;
 use super::{FAULTS, victim};
 use crate::identity::name;

@@ -3,9 +3,10 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use quorumlite::{Node, Role, VoterPolicy};
+use quorumlite::VoterPolicy;
 use quorumlite_sim_disk::model::{Disk, Loss};
 
+use super::admin::{TIMEOUT, admin_call, is_healthy};
 use super::processes::keep_down;
 use super::{FAULTS, fault_duration, links, victim};
 use crate::identity::name;
@@ -15,9 +16,6 @@ use crate::probes::liveness;
 use crate::rng;
 use crate::trace::note;
 use crate::world::world;
-
-/// How long an operator waits for an answer.
-pub const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl MemberFault {
     pub(super) fn inject(self) {
@@ -31,23 +29,6 @@ impl MemberFault {
             MemberFault::OldDisk => old_disk(),
             MemberFault::BitFlip => super::bit_flips::flip(),
         }
-    }
-}
-
-/// Makes an administrative call on `machine`. The call is allowed to fail.
-pub fn admin_call<F: Future<Output = quorumlite::Result<()>> + Send + 'static>(
-    machine: usize,
-    what: &str,
-    call: impl FnOnce(Node) -> F + Send + 'static,
-) {
-    note!("FAULT {} is asked to {what}", name(machine));
-    match world().call(machine, TIMEOUT * 2, call) {
-        Some(Ok(())) => {
-            note!("{} was able to {what}", name(machine));
-            world().count("changes-of-members");
-        }
-        Some(Err(error)) => note!("{} cannot {what}: {}", name(machine), error.code()),
-        None => note!("{} does not respond", name(machine)),
     }
 }
 
@@ -94,16 +75,6 @@ fn change_role() {
             node.keep_voters(Some(policy), Some(TIMEOUT)).await
         }),
     }
-}
-
-/// Whether all nodes are open and see three voters, so that one may lose its data.
-pub fn is_healthy() -> bool {
-    world().all().all(|machine| {
-        world().status(machine).is_some_and(|status| {
-            let voters = status.members.iter().filter(|member| member.role == Role::Voter).count();
-            status.members.len() == world().plan.machines && voters >= 3
-        })
-    })
 }
 
 fn swap_disk(machine: usize, other: &mut (Disk, Option<Loss>)) {

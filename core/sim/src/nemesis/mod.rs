@@ -1,5 +1,6 @@
 //! Fault injection. Each fault is a function that breaks something, waits, and repairs it.
 
+mod admin;
 mod bit_flips;
 mod devices;
 mod links;

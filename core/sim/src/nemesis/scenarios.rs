@@ -7,7 +7,8 @@ use std::time::Duration;
 use quorumlite::Consistency;
 use quorumlite::simulation::Observed;
 
-use super::members::{TIMEOUT, admin_call, is_healthy, transfer_to};
+use super::admin::{TIMEOUT, admin_call, is_healthy};
+use super::members::transfer_to;
 use super::{links, processes};
 use crate::identity::name;
 use crate::invariants::fresh_reads;

@@ -35,11 +35,10 @@ use crate::runtime::{error, internal};
 use crate::sql::{offset_in, quote, tokens};
 use crate::state::meta::{self, Applied, Position};
 use crate::storage::content_hash::{content_hash, rowid_name};
-use crate::storage::copy::{
-    INSTRUCTIONS, check_free_space, on_copy, set_journal_mode, vacuum_replica_into, with_copy,
-};
+use crate::storage::copy::{check_free_space, vacuum_replica_into};
 use crate::storage::database::Database;
 use crate::storage::image::{file_uri, open_immutable, open_immutable_for, open_to_read};
+use crate::storage::private_copy::{INSTRUCTIONS, on_copy, set_journal_mode, with_copy};
 use crate::vfs::paths::{Files, beside, disk_error};
 
 /// The log position of an imported database. No node has this entry, so joining members receive a

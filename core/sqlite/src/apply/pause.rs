@@ -1,8 +1,6 @@
 //! The [`Writer`]'s handling of faults from which a running node recovers: a full disk and damage.
 
-use std::collections::BTreeMap;
-use std::ffi::c_int;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -18,14 +16,6 @@ use crate::vfs::paths::remove_with_journals;
 /// While space is plentiful, it is measured after this many written pages or this much time.
 const MEASURE_PAGES: u32 = 64;
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
-
-#[derive(Default)]
-pub(crate) struct PauseState {
-    /// By log index, the results that a failed call had already committed.
-    pub committed: BTreeMap<u64, Vec<CommandResult>>,
-    /// The time of the last measurement, and the connection's count of written pages then.
-    measured: Option<(Instant, c_int)>,
-}
 
 impl Writer {
     /// Prepares another attempt after `error`. Returns false if the node must stop instead.

@@ -30,7 +30,8 @@ use crate::sql::{
     ScriptStatement, Statements, begins_with, has_keyword, invalid_script, is_one_of,
     parameterized, quote, starts_with, tokens, unfinished_script, unquote, unreadable_script,
 };
-use crate::storage::copy::{check_cancelled, check_free_space};
+use crate::storage::copy::check_free_space;
+use crate::storage::private_copy::check_cancelled;
 use crate::vfs::memory::vfs::vfs_of;
 use crate::vfs::temporary::TemporaryFiles;
 

@@ -23,8 +23,9 @@ use crate::state::meta;
 use crate::state::meta::Applied;
 use crate::state::record::CommandResult;
 use crate::state::storage_pragmas::{auto_vacuum, next_auto_vacuum};
-use crate::storage::copy;
-use crate::storage::copy::{check_free_space, vacuum_replica_into, with_copy};
+use crate::storage::copy::{check_free_space, vacuum_replica_into};
+use crate::storage::private_copy;
+use crate::storage::private_copy::with_copy;
 use crate::vfs::paths::{absolute, disk_error, remove_with_journals};
 
 impl Writer {
@@ -61,7 +62,7 @@ impl Writer {
     fn compact(&self, image: &Path, cancel: &Cancel) -> Result<()> {
         // The reader gate does not cover this connection, so checkpoints must treat it as a write.
         let _write = self.shared.write_lock.lock();
-        let source = copy::open(&absolute(&self.shared.files.main)?, cancel)?;
+        let source = private_copy::open(&absolute(&self.shared.files.main)?, cancel)?;
         prepare_to_check(&source)?;
         let mode = next_auto_vacuum(&source)?;
         // In the other cases the mode is already set, and the PRAGMA would write to the source.

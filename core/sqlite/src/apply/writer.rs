@@ -1,7 +1,9 @@
 //! [`Writer`]: applies log entries to the database, exactly once and the same on every node.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ffi::c_int;
 use std::sync::Arc;
+use std::time::Instant;
 
 use quorumlite_base::env::simulation::simulator;
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -10,7 +12,6 @@ use rusqlite::Connection;
 use crate::apply::command::{Outcome, Verdict};
 use crate::apply::entry::{Entry, EntryKind};
 use crate::apply::locked;
-use crate::apply::pause::PauseState;
 use crate::exec::tokens;
 use crate::feature_versions;
 use crate::feature_versions::FeatureVersions;
@@ -81,6 +82,14 @@ pub struct Writer {
     pub(crate) integrity_cache: IntegrityCache,
     /// Declared last, so that it is dropped after the connection.
     pub lock: Arc<FileLock>,
+}
+
+#[derive(Default)]
+pub(crate) struct PauseState {
+    /// By log index, the results that a failed call had already committed.
+    pub committed: BTreeMap<u64, Vec<CommandResult>>,
+    /// The time of the last measurement, and the connection's count of written pages then.
+    pub measured: Option<(Instant, c_int)>,
 }
 
 /// The maximum bytes of result rows buffered until the commit. Further commands get

@@ -1,5 +1,7 @@
 //! Converts a statement's failure into the error that the user sees.
 
+use std::ffi::c_int;
+
 use quorumlite_base::error::{Error, ErrorKind};
 use rusqlite::ffi;
 
@@ -24,7 +26,7 @@ pub(crate) fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
     let failure = error::failure(error);
     if matches!(failure, Failure::Statement(_)) && context::has_added_modules() {
         // sqlite-vec replaces the cause with an error of its own.
-        if let Some(code) = hidden_failures::cause() {
+        if let Some(code) = hidden_cause() {
             return of_code(code);
         }
         if let Err(limit) = check_memory() {
@@ -137,4 +139,17 @@ fn too_much_memory() -> Error {
         "SQL_TOO_MUCH_MEMORY",
         "the statement exceeds the memory limit: process fewer or smaller values per statement",
     )
+}
+
+/// The result code of a local failure that may have caused the running statement's error.
+fn hidden_cause() -> Option<c_int> {
+    let handle = context::with(|c| c.connection.get());
+    if handle.is_null() {
+        return None;
+    }
+    // SAFETY: the context holds the handle only while a statement runs on it.
+    let is_interrupted = unsafe { ffi::sqlite3_is_interrupted(handle) } != 0;
+    hidden_failures::recorded()
+        .or(is_interrupted.then_some(ffi::SQLITE_INTERRUPT))
+        .or(memory::was_exhausted().then_some(ffi::SQLITE_NOMEM))
 }

@@ -3,8 +3,6 @@
 use std::ffi::c_int;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::runtime::context;
-
 /// A range of allocation sizes, and the total bytes of them that a statement may hold.
 struct SizeClass {
     below: c_int,
@@ -27,28 +25,10 @@ const SIZE_CLASSES: [SizeClass; 4] = [
 const ROW_LISTS: usize = 2;
 const LARGE: usize = SIZE_CLASSES.len() - 1;
 
-/// Allocations of at least this size are charged as copies. That includes R*Tree nodes.
-const MIN_COPY_BYTES: c_int = 256;
-
-/// Copying this many bytes costs as much as scanning one.
-const COPY_COST_DIVISOR: c_int = 2;
-
-/// One byte of a small allocation costs as much as scanning this many.
-const SMALL_COST_FACTOR: c_int = 4;
-
-/// Small allocations are free up to this total, since a connection's free lists serve some of them.
-const FREE_SMALL_BYTES: i64 = 1 << 20;
-
 /// Allocation fails when less stack than this (in bytes), or less than half of the initial stack,
 /// is left. That bounds SQLite's recursion, whose cleanup goes up to 1.7 times as deep. Writes have
 /// enough stack never to reach it.
 pub(crate) const STACK_LEFT: usize = 256 << 10;
-
-/// sqlite-vec does not handle every failed allocation. So a statement that has to stop may still
-/// allocate this many bytes, which lasts until the progress handler ends it.
-const OVERDRAFT_BYTES: i64 = 64 << 20;
-/// The largest allocation of an overdraft, apart from a search's buffer: a vector parsed from JSON.
-const MAX_OVERDRAFT_ALLOCATION: c_int = 1 << 20;
 
 /// The account ID of untracked allocations.
 pub(crate) const UNTRACKED: u32 = 0;
@@ -63,7 +43,7 @@ pub(crate) struct Account {
     /// The peak of `held` during the last statement.
     pub(crate) peak: [i64; SIZE_CLASSES.len()],
     pub(crate) refused: bool,
-    /// See [`OVERDRAFT_BYTES`].
+    /// See [`Account::overdraw`].
     pub(crate) overdrawn: i64,
     /// The largest allocation since the statement last started a vector search.
     pub(crate) search_buffer: Option<c_int>,
@@ -91,17 +71,8 @@ impl Account {
         classes.iter().position(|class| bytes < class.below).unwrap_or(LARGE)
     }
 
-    fn limit(&self, class: usize) -> i64 {
+    pub(super) fn limit(&self, class: usize) -> i64 {
         SIZE_CLASSES[class].limit() * if class == ROW_LISTS { self.row_list_factor } else { 1 }
-    }
-
-    /// Whether a statement that has to stop still gets this allocation.
-    pub(crate) fn overdraw(&mut self, bytes: c_int) -> bool {
-        self.overdrawn += i64::from(bytes.clamp(MIN_COPY_BYTES, MAX_OVERDRAFT_ALLOCATION));
-        let may_be_buffer = self.search_buffer.is_some_and(|largest| bytes > largest);
-        (bytes <= MAX_OVERDRAFT_ALLOCATION || may_be_buffer)
-            && self.overdrawn <= OVERDRAFT_BYTES
-            && context::has_added_modules()
     }
 
     /// Whether usage was high enough that another node might exceed the limit.
@@ -163,60 +134,12 @@ impl Accounts {
         }
     }
 
-    pub(crate) fn take(&mut self, bytes: c_int, charge: impl FnOnce(c_int) -> bool) -> Option<u32> {
-        let granted = self.granted;
-        let Some(account) = self.current() else { return Some(UNTRACKED) };
-        if !granted && super::stack::remaining().is_some_and(|left| left < account.stack_left) {
-            account.refused = true;
-            return None;
-        }
-        let class = account.class(bytes);
-        let more = account.held[class] + i64::from(bytes);
-        account.peak[class] = account.peak[class].max(more);
-        let may_take = granted
-            || more <= account.limit(class)
-                && match cost(bytes, more) {
-                    // The common case, several times per row.
-                    0 => true,
-                    cost => account.compiles || charge(cost),
-                };
-        if !may_take {
-            account.refused = true;
-            let may_overdraw = more <= account.limit(class) || account.search_buffer.is_some();
-            if !(may_overdraw && account.overdraw(bytes)) {
-                return None;
-            }
-        }
-        if let Some(largest) = &mut account.search_buffer {
-            *largest = bytes.max(*largest);
-        }
-        account.held[class] = more;
-        Some(account.id)
-    }
-
     pub(crate) fn refund(&mut self, bytes: c_int, id: u32) {
         for account in [&mut self.command, &mut self.statement] {
             if account.id == id {
                 account.held[account.class(bytes)] -= i64::from(bytes);
             }
         }
-    }
-}
-
-/// The sizes of SQLite's page sets, pages and statement journal. Their number depends on free pages
-/// and earlier commands, so they are free, or cheap if a value could have that size.
-const PAGER_SIZES: [c_int; 3] = [496, 512, 4096];
-
-const JOURNAL_SIZE: c_int = 65_544;
-
-/// The cost of an allocation in scanned bytes, given the total `held` in its class.
-fn cost(bytes: c_int, held: i64) -> c_int {
-    match bytes {
-        _ if PAGER_SIZES.contains(&bytes) => 0,
-        JOURNAL_SIZE => bytes / 16,
-        MIN_COPY_BYTES.. => bytes / COPY_COST_DIVISOR,
-        _ if held > FREE_SMALL_BYTES => bytes * SMALL_COST_FACTOR,
-        _ => 0,
     }
 }
 

@@ -7,8 +7,8 @@ use std::ffi::c_int;
 
 use rusqlite::ffi;
 
+use crate::runtime::context;
 use crate::runtime::context::Scoped;
-use crate::runtime::{context, memory};
 
 /// Records failures until the guard is dropped.
 pub(crate) fn watch() -> Scoped<Option<c_int>> {
@@ -47,17 +47,4 @@ pub(crate) fn note_stop(stops: bool) -> bool {
 /// The result code of the statement's first recorded failure.
 pub(crate) fn recorded() -> Option<c_int> {
     context::with(|c| c.local_failure.get()).filter(|code| *code != ffi::SQLITE_OK)
-}
-
-/// The result code of a local failure that may have caused the running statement's error.
-pub(crate) fn cause() -> Option<c_int> {
-    let handle = context::with(|c| c.connection.get());
-    if handle.is_null() {
-        return None;
-    }
-    // SAFETY: the context holds the handle only while a statement runs on it.
-    let is_interrupted = unsafe { ffi::sqlite3_is_interrupted(handle) } != 0;
-    recorded()
-        .or(is_interrupted.then_some(ffi::SQLITE_INTERRUPT))
-        .or(memory::was_exhausted().then_some(ffi::SQLITE_NOMEM))
 }

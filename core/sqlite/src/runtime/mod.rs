@@ -3,6 +3,7 @@
 
 pub(crate) mod accounts;
 pub(crate) mod active_read;
+mod allocation_policy;
 pub(crate) mod allocator;
 pub(crate) mod budget;
 pub(crate) mod callback_hooks;

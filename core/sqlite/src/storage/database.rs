@@ -28,7 +28,7 @@ use crate::storage::checkpointer::{CheckpointHints, Checkpointer, Mode};
 use crate::storage::content_hash;
 use crate::storage::digests::Digests;
 use crate::storage::image_file::ImageFile;
-use crate::storage::space::SharedSpace;
+use crate::storage::usage::SharedSpace;
 use crate::vfs::checksums::Checksums;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::file_names::FileNames;

@@ -20,7 +20,7 @@ use crate::policy::{modules, schema};
 use crate::runtime::internal;
 use crate::sql::{module_of, quote, shadow_tables, tokens};
 use crate::storage::content_hash::rowid_name;
-use crate::storage::copy::{check_cancelled, on_copy};
+use crate::storage::private_copy::{check_cancelled, on_copy};
 
 /// Dumps the closed database `copy` to `out`, which errors call `to`. A non-empty `only` selects
 /// tables by `LIKE` pattern, along with their dependent objects.

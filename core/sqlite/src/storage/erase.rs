@@ -22,7 +22,7 @@ use crate::runtime::error::bad_image;
 use crate::runtime::{error, internal};
 use crate::state::outboxes::IS_REJECTION;
 use crate::state::record::{RecordMessage, RowMessage};
-use crate::storage::copy::{check_cancelled, on_copy};
+use crate::storage::private_copy::{check_cancelled, on_copy};
 
 /// The page size of every replica.
 const PAGE_BYTES: usize = 4096;

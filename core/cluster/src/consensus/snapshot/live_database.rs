@@ -28,7 +28,7 @@ pub(crate) struct LiveDatabase {
     /// The index reported to openraft.
     index: u64,
     /// Set if the receiver asked for the transfer, outside Raft.
-    pub(super) request: Option<PagesRequest>,
+    pub(crate) request: Option<PagesRequest>,
 }
 
 impl LiveDatabase {

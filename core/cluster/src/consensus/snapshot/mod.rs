@@ -5,8 +5,6 @@ pub(super) mod io;
 pub(super) mod live_database;
 pub(super) mod old_copy;
 pub(super) mod progress;
-pub(super) mod pull;
 pub(super) mod receive;
-mod requested;
 pub(super) mod retention;
 pub(super) mod send;

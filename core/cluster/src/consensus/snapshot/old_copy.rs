@@ -19,10 +19,10 @@ const MIN_DIFF_BYTES: u64 = 256 << 10;
 pub(super) const HASH_BUFFER: usize = 1 << 20;
 
 /// Identifies a page by 128 bits of its SHA-256.
-pub(super) type PageHash = [u8; 16];
+pub(crate) type PageHash = [u8; 16];
 
 /// See [`PageHash`].
-pub(super) fn page_hash(page: &[u8]) -> PageHash {
+pub(crate) fn page_hash(page: &[u8]) -> PageHash {
     let mut hash = PageHash::default();
     hash.copy_from_slice(&Sha256::digest(page)[..16]);
     hash

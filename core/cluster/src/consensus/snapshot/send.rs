@@ -93,7 +93,7 @@ pub(crate) async fn send(
 }
 
 /// The fields of the first message that depend only on `image`.
-pub(super) fn describe(image: &Image) -> Result<proto::SnapshotBegin> {
+pub(crate) fn describe(image: &Image) -> Result<proto::SnapshotBegin> {
     let (applied, meta) = (image.applied(), codec::snapshot_meta(image.applied())?);
     Ok(proto::SnapshotBegin {
         last_log_id: meta.last_log_id.as_ref().map(codec::log_id_to_proto),
@@ -107,7 +107,7 @@ pub(super) fn describe(image: &Image) -> Result<proto::SnapshotBegin> {
 }
 
 /// Compresses `bytes` into a `SnapshotChunk`.
-pub(super) fn encode_chunk(transfer: u64, runs: Vec<u64>, bytes: &[u8]) -> Bytes {
+pub(crate) fn encode_chunk(transfer: u64, runs: Vec<u64>, bytes: &[u8]) -> Bytes {
     let data = lz4_flex::block::compress_prepend_size(bytes).into();
     codec::encode(&proto::SnapshotChunk { transfer, runs, data, crc: crc32c::crc32c(bytes) })
 }

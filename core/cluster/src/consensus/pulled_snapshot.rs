@@ -10,11 +10,11 @@ use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::error::Result;
 use quorumlite_sqlite::Image;
 
-use super::io::{PAGES_PER_REQUEST, blocking, not_ready};
-use super::old_copy::page_hash;
-use super::send::{describe, encode_chunk};
-use crate::consensus::follow::other_history;
-use crate::consensus::{Consensus, codec};
+use super::follow::other_history;
+use super::snapshot::io::{PAGES_PER_REQUEST, blocking, not_ready};
+use super::snapshot::old_copy::page_hash;
+use super::snapshot::send::{describe, encode_chunk};
+use super::{Consensus, codec};
 use crate::proto::{self, FetchPagesRequest, PinImageResponse};
 
 /// The uncompressed bytes in one response; at least the largest page.

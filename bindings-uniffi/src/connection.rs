@@ -1,17 +1,13 @@
 //! [`NativeConnection`]: a session whose calls block the calling thread, for drivers on the JVM.
 
-mod calls;
-mod limits;
-
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub(crate) use calls::Connection;
 use parking_lot::Mutex;
 use quorumlite::driver::{self, SharedNode};
 use quorumlite::{ConnectionSetting, Error, Node, SessionOptions};
 
-use crate::direct::{Registration, Target};
+use crate::direct::{Connection, Registration, Target};
 use crate::node::{NativeNode, install_http};
 use crate::operation::{Result, detachable};
 use crate::runtime::{is_exiting, runtime};

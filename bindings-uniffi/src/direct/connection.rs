@@ -13,7 +13,7 @@ use quorumlite::{
 };
 
 use super::limits::{Limits, may_commit};
-use crate::direct::{BlockingCall, DirectReply};
+use super::messages::{BlockingCall, DirectReply};
 use crate::rows::Rows;
 
 /// The JVM's collectors handle arrays of 512 KiB or more slowly.
@@ -24,7 +24,7 @@ const CASTS: &str = "SELECT CAST(?1 AS INTEGER), CAST(?1 AS REAL), CAST(?1 AS TE
 /// The caller runs one call at a time. Any thread may interrupt or close.
 pub(crate) struct Connection {
     runtime: &'static Runtime,
-    pub(super) node: Node,
+    pub(crate) node: Node,
     pub(crate) session: Session,
     /// Replaced when it is cancelled, so that an interrupt affects no later call.
     interrupt: Mutex<Cancel>,
@@ -39,7 +39,7 @@ struct Cursor {
 }
 
 impl Connection {
-    pub(super) fn new(
+    pub(crate) fn new(
         runtime: &'static Runtime,
         node: Node,
         options: SessionOptions,
@@ -54,12 +54,12 @@ impl Connection {
         })
     }
 
-    pub(super) fn interrupt(&self) {
+    pub(crate) fn interrupt(&self) {
         let running = std::mem::take(&mut *self.interrupt.lock());
         running.cancel();
     }
 
-    pub(super) async fn close(&self) {
+    pub(crate) async fn close(&self) {
         self.cursors.lock().clear();
         self.session.close().await;
     }

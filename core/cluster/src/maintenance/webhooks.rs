@@ -9,10 +9,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
-use super::options::WebhookOptions;
-use super::sender::Sender;
+use super::webhook_sender::Sender;
 use crate::replica::Replica;
 use crate::routing::writes::Writes;
+use crate::webhook::WebhookOptions;
 
 pub(crate) struct Webhooks {
     options: WebhookOptions,

@@ -11,13 +11,13 @@ use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_transport::{CallError, Lane};
 
-use super::data::{Snapshot, SnapshotData};
-use super::io::not_ready;
-use super::live_database::LiveDatabase;
-use super::retention::LogRetention;
-use super::send::send;
-use crate::consensus::apply::queue::ApplyQueue;
-use crate::consensus::{Consensus, MemberEntry, codec, types};
+use super::apply::queue::ApplyQueue;
+use super::snapshot::data::{Snapshot, SnapshotData};
+use super::snapshot::io::not_ready;
+use super::snapshot::live_database::LiveDatabase;
+use super::snapshot::retention::LogRetention;
+use super::snapshot::send::send;
+use super::{Consensus, MemberEntry, codec, types};
 use crate::proto::{Method, PagesRequest};
 use crate::random::random_u64;
 

@@ -1,19 +1,18 @@
-//! Resources of the command line tool that the owner removes if the tool is killed. This is not a
-//! stable interface.
+//! [`Console`]: the command line tool's web console, which the owner stops if the tool is killed.
+//! This is not a stable interface.
 
 use quorumlite_base::boxed::boxed;
-use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_cluster::hex;
-use quorumlite_cluster::random::{random_id, random_u64};
+use quorumlite_cluster::random::random_id;
 use tokio_util::sync::DropGuard;
 
-use super::Node;
+use super::{BoundServer, HttpOptions};
 use crate::backend::Route;
-use crate::http::{BoundServer, HttpOptions};
 use crate::local::LocalNode;
+use crate::node::Node;
 use crate::protocol::admin_call::Call;
-use crate::protocol::{reply, request, unexpected};
+use crate::protocol::{reply, unexpected};
 use crate::remote::RemoteObject;
 
 /// A web console in the owner's process. Dropping this stops it.
@@ -51,15 +50,6 @@ impl Console {
     }
 }
 
-/// The name of a feed that the caller creates and drops. If another process owns the node, it also
-/// drops the feed when this guard is dropped or this process exits.
-#[doc(hidden)]
-pub struct TemporaryFeed {
-    /// A random name.
-    pub name: String,
-    _stop: CancelOnDrop,
-}
-
 impl Node {
     /// Starts a console on a loopback port; 0 selects a free one.
     #[doc(hidden)]
@@ -74,23 +64,4 @@ impl Node {
             Ok(Console { url, server })
         })
     }
-
-    /// Registers the name of a temporary feed with the owner, and with each of its successors.
-    #[doc(hidden)]
-    pub fn temporary_feed(&self) -> impl Future<Output = Result<TemporaryFeed>> + Send {
-        boxed(async move {
-            let name = format!("changes-{:016x}", random_u64()?);
-            let stop = Cancel::child([self.backend.closing()]);
-            if let Route::Remote(node) = self.backend.route() {
-                let register = request::Body::from(Call::TemporaryFeed(name.clone()));
-                let first = node.create_object(register.clone()).await?;
-                node.keep_object(register, Some(first), stop.clone(), hold);
-            }
-            Ok(TemporaryFeed { name, _stop: stop.on_drop() })
-        })
-    }
-}
-
-async fn hold(object: RemoteObject) {
-    object.link.ended().await;
 }

@@ -19,10 +19,9 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::feeds;
 use quorumlite_sqlite::feeds::FeedState;
 
-use super::endpoint::{Endpoint, Request};
-use super::options::WebhookOptions;
 use crate::replica::Replica;
 use crate::routing::writes::Writes;
+use crate::webhook::{Endpoint, Request, WebhookOptions};
 
 /// The stored size of a batch, unless one record is larger. All members must use the same value.
 const BATCH_BYTES: usize = 256 << 10;

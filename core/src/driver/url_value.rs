@@ -1,0 +1,44 @@
+//! [`UrlValue`]: an option's value in a connection URL, and its conversions.
+
+use std::time::Duration;
+
+use quorumlite_base::error::{Error, Result};
+
+/// The value of an option in a URL, typed like the [`Config`](crate::Config) option of that name.
+// No `Debug`: it may be a secret.
+#[derive(Clone, PartialEq)]
+pub enum UrlValue {
+    /// A string, a path or the name of an enum variant.
+    Text(String),
+    /// True for `1`, `true`, `yes` and `on`.
+    Bool(bool),
+    /// A count or a number of bytes.
+    Integer(u64),
+    /// A duration.
+    Seconds(f64),
+    /// Addresses, separated by commas or given repeatedly.
+    List(Vec<String>),
+}
+
+pub(super) fn parse_value(kind: &str, text: String) -> Option<UrlValue> {
+    Some(match kind {
+        "bool" => UrlValue::Bool(["1", "true", "yes", "on"].contains(&&*text.to_lowercase())),
+        "u32" | "u64" => UrlValue::Integer(text.parse().ok()?),
+        "duration" => UrlValue::Seconds(text.parse().ok()?),
+        "list" => UrlValue::List(text.split_terminator(',').map(String::from).collect()),
+        _ => UrlValue::Text(text),
+    })
+}
+
+pub(super) fn seconds(name: &str, value: f64) -> Result<Duration> {
+    Duration::try_from_secs_f64(value)
+        .map_err(|_| invalid(&format!("{name} in the URL must be a number of seconds")))
+}
+
+pub(super) fn count(name: &str, value: u64) -> Result<u32> {
+    value.try_into().map_err(|_| invalid(&format!("{name} in the URL is too large")))
+}
+
+pub(super) fn invalid(message: &str) -> Error {
+    Error::config("CONFIG_URL", message)
+}
