@@ -63,8 +63,9 @@ demo-build: $(STAMPS)/venv
 	MAKEFLAGS= cargo build $(CARGO_FLAGS) -p quorumlite-python --no-default-features $(DEMO_FEATURES)
 
 # The two sides of a + run at the same time. Among tests, each side needs about one core.
+# docs-test hides our jar in Maven's local repository, so it must not run beside drivers-test.
 STAGES = rust-build+tools python-build,$(call with,NODE,node-build),lint+$(call with,KOTLIN,kotlin-build) rust-test \
-	python-test,docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),$(call with,KOTLIN,drivers-test),client-test
+	python-test,$(call with,KOTLIN,drivers-test),docs-test+$(call with,NODE,node-test),$(call with,KOTLIN,kotlin-test),client-test
 SLOW_STAGES = rust-slow-test $(if $(filter Linux,$(shell uname)),sqlite-upgrade-test) \
 	instructions example-test guides-test django-test $(call with,NODE,node-example-test console-test) \
 	$(call with,KOTLIN,kotlin-slow-test kotlin-drivers-test kotlin-example-test $(call with,NODE,demo-mixed)) \
