@@ -78,8 +78,8 @@ fn parse(url: &str, further: &[(&str, &str)]) -> Result<(String, BTreeMap<String
         let (name, text) = pair.split_once('=').unwrap_or((pair, ""));
         let name = decode(name);
         let Some((_, kind)) = all().find(|(known, _)| *known == name) else {
-            let known: Vec<_> = all().map(|(name, _)| *name).collect();
-            return Err(invalid(&format!("unknown URL option {name}: {}", known.join(", "))));
+            let known = all().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+            return Err(invalid(&format!("a URL has no option {name}: use one of {known}")));
         };
         let value = parse_value(kind, decode(text))
             .ok_or_else(|| invalid(&format!("{name} in the URL must be a number")))?;
