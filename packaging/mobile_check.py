@@ -34,6 +34,7 @@ from mobile_toolchain import (
     SOURCES,
 )
 from project import ROOT, TARGET, PackagingError, run, say
+from targets import TARGETS
 
 # The target is missed (docs/platforms.md). The limit keeps the library from growing further.
 TARGET_DOWNLOAD_BYTES = 5_000_000
@@ -91,17 +92,20 @@ def check_android_library(library, processor):
 
 
 def check_ios_library(library):
-    renamed, linked, system = (BUILD / name for name in ("ios.a", "ios.dylib", "libSystem.tbd"))
+    renamed, linked = BUILD / "ios.a", BUILD / "ios.dylib"
     run(SWIFT / "rename-sqlite.sh", library, renamed)
-    # zig has this list for macOS only, so a function that only iOS lacks is not detected.
-    stub = (toolchain.zig_folder() / "lib/libc/darwin" / system.name).read_text()
-    stub = re.sub(r"arm64e\.\w+-", "arm64e-", stub)
-    system.write_text(re.sub(r"arm64e?-macos", "arm64-ios", stub))
+    # These lists are for macOS, so a function that only iOS lacks is not detected.
+    frameworks = toolchain.framework_stubs(TARGETS["aarch64-apple-darwin"]).glob("*/*.tbd")
+    stubs = []
+    for source in [toolchain.zig_folder() / "lib/libc/darwin/libSystem.tbd", *frameworks]:
+        text = re.sub(r"arm64e\.\w+-", "arm64e-", source.read_text())
+        stubs.append(BUILD / source.name)
+        stubs[-1].write_text(re.sub(r"arm64e?-macos", "arm64-ios", text))
     entries = set(re.findall(rb"\0(_uniffi_quorumlite_uniffi_fn_\w+)(?=\0)", renamed.read_bytes()))
     options = ["-dylib", "-dead_strip", "-arch", "arm64", "-platform_version", "ios"]
     options += [OLDEST_IOS, OLDEST_IOS]
     options += [word for name in entries for word in ("-exported_symbol", name.decode())]
-    run(ROOT / "packaging/ld64.py", *options, renamed, system, "-o", linked)
+    run(ROOT / "packaging/ld64.py", *options, renamed, *stubs, "-o", linked)
 
     names = [name.decode() for name in re.findall(rb"\0_(\w+)(?=\0)", linked.read_bytes())]
     is_renamed = "quorumlite_sqlite3_step" in names and "sqlite3_step" not in names
