@@ -48,6 +48,9 @@ mvn -q -B -Dstyle.color=never -f "$kotlin/../pom.xml" -P release package ${MAVEN
     "-Dquorumlite.target=$build" "-Dproject.build.outputTimestamp=$epoch" \
     ${QUORUMLITE_URL:+"-Dquorumlite.url=$QUORUMLITE_URL"} ${QUORUMLITE_SCM:+"-Dquorumlite.scm=$QUORUMLITE_SCM"}
 
+# The drivers' parent is not released: their poms are flattened.
+rm -r "$build/quorumlite-drivers"
+
 # Not by `mvn deploy`, which writes the time of day, and into the local repository too.
 for pom in "$build"/*.pom "$build"/quorumlite-*/*.pom; do
     name=$(basename "$pom" "-$version.pom")

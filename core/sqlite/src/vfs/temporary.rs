@@ -70,7 +70,7 @@ pub(crate) fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
 
 /// Windows keeps a file's name until it is closed, so each open file needs its own.
 #[cfg(windows)]
-pub fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
+pub(crate) fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
     /// After this many names, fall back to the system's directory.
     const MAX_NAMES: u32 = 10_000;
     /// SQLite expects URI parameters after a name, and four zero bytes before it.
