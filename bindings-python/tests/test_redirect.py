@@ -172,6 +172,28 @@ def test_warnings(run_python: RunPython) -> None:
     assert "app.db was written as a plain SQLite file" in isolated.stderr
 
 
+def test_a_misspelled_variable_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("QUORUMLITE_PORT", "set by Kubernetes")
+    call(*RUN, "no-such-program", status=127)
+    monkeypatch.setenv("QUORUMLITE_BACKUP", "store")
+    assert "mean QUORUMLITE_BACKUPS?" in call(*RUN, "no-such-program", status=2).stderr
+
+
+def test_failing_backups_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("file").touch()
+    monkeypatch.setenv("QUORUMLITE_BACKUPS", "file/store")
+    script = f"import faulthandler as f; f.dump_traceback_later({HANG}, exit=1); {INSERT}; input()"
+    command, pipe = [*RUN, sys.executable, "-c", script], subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stderr=pipe, text=True) as process:
+        assert any("app.db: backups are failing" in line for line in process.stderr)
+        process.communicate("\n")
+
+
+def test_the_tool_names_the_directory_of_a_redirected_file() -> None:
+    call(*RUN, sys.executable, "-c", INSERT)
+    assert "use app.db.quorumlite" in call(*TOOL, "status", "app.db", status=2).stderr
+
+
 def test_databases_cannot_share_an_address(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("QUORUMLITE_DATABASES", "first.db")
     monkeypatch.setenv("QUORUMLITE_LISTEN", "127.0.0.1:0")

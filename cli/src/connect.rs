@@ -8,6 +8,7 @@ use quorumlite::{Config, Node};
 
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
+use crate::redirect::paths;
 use crate::run::{threads, unless_interrupted};
 
 /// An open handle and its runtime.
@@ -26,10 +27,13 @@ impl NodeConnection {
     /// Opens the node in this process, creating `dir` if it is missing.
     pub fn exclusive(dir: &Path, options: &NodeOptions) -> Result<NodeConnection, Failure> {
         if dir.is_file() {
-            let file = dir.display();
+            let (file, redirected) = (dir.display(), paths::directory(dir));
+            let advice = match redirected.is_dir() {
+                true => format!("use {}, to which it is redirected", redirected.display()),
+                false => format!("`quorumlite load DIR {file}` creates one from an SQLite file"),
+            };
             let message = format!(
-                "{file} is a file, and Quorumlite keeps a database in a directory: \
-                 `quorumlite load DIR {file}` creates one from an SQLite file"
+                "{file} is a file, and Quorumlite keeps a database in a directory: {advice}"
             );
             return Err(Failure::usage(message));
         }

@@ -23,7 +23,7 @@ pub struct RestoreArgs {
     /// The data directory to create. If omitted, the backups are listed.
     dir: Option<PathBuf>,
     /// Restore to this time, such as 2027-03-01T12:00:00Z or '2027-03-01 13:00+01:00'.
-    #[arg(long, value_name = "TIME", requires = "dir", conflicts_with = "to_index")]
+    #[arg(long, value_name = "TIME", requires = "dir", conflicts_with = "to_index", value_parser = time)]
     to_time: Option<Timestamp>,
     /// Restore to this log index.
     #[arg(long, value_name = "INDEX", requires = "dir")]
@@ -145,6 +145,10 @@ fn list(all: &[StoredBackup], json: bool) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+fn time(text: &str) -> Result<Timestamp, &'static str> {
+    text.parse().map_err(|_| "give a date, a time and a UTC offset, such as 2027-03-01T12:00:00Z")
 }
 
 /// Formats a time as `--to-time` accepts it.

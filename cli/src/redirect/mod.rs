@@ -3,11 +3,12 @@
 //! The Python and Node.js packages intercept their drivers and call these functions. They are in
 //! this crate because the options are the environment variables of `quorumlite serve`.
 
+mod alarms;
 pub(crate) mod eject;
 mod hooks;
 mod monitor;
 mod options;
-mod paths;
+pub(crate) mod paths;
 pub(crate) mod run;
 #[cfg(unix)]
 mod signals;
@@ -33,6 +34,7 @@ use crate::failure::print_error;
 pub async fn open(file: &Path, position: usize, is_connecting: bool) -> Result<SharedNode> {
     let dir = paths::directory(file);
     let shared = SharedNode::open(options::config(&dir, position)?.import_file(file)).await?;
+    alarms::report(file, shared.node());
     if !is_connecting {
         let local = ReadOptions { consistency: Some(Consistency::None), ..ReadOptions::default() };
         let schema =

@@ -27,6 +27,9 @@ const UNSHARED: [&str; 9] = [
     "RESTORE",
 ];
 
+/// Variables that have no command line flag of the same name.
+const WITHOUT_FLAG: [&str; 4] = ["DATABASES", "SECRET", "TOKEN", "BACKUP_KEY"];
+
 /// Whether the database at `position` (from 0) is configured as a member of a cluster.
 pub fn is_member(position: usize) -> bool {
     is_set(&variable("LISTEN", position))
@@ -50,6 +53,7 @@ pub fn config(dir: &Path, position: usize) -> Result<Config> {
         let name = variable(&arg.get_id().as_str().to_uppercase(), position);
         with_named_variable(arg, name)
     });
+    check_spelling(&command)?;
     let matches = command.try_get_matches_from(["quorumlite"]);
     let mut options = matches.and_then(|m| NodeOptions::from_arg_matches(&m)).map_err(|e| {
         let text = e.to_string();
@@ -60,6 +64,23 @@ pub fn config(dir: &Path, position: usize) -> Result<Config> {
     options.role.get_or_insert(Role::Voter);
     let config = options.config(dir)?;
     config.validate().map(|()| config)
+}
+
+/// Refuses a variable that is one typing error away from an option. Other unknown names are allowed,
+/// because Kubernetes defines some for each service called `quorumlite`.
+fn check_spelling(command: &Command) -> Result<()> {
+    let arguments = command.get_arguments().map(|arg| arg.get_id().as_str().to_uppercase());
+    let known: Vec<_> = arguments.chain(WITHOUT_FLAG.map(String::from)).collect();
+    for name in env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        let Some(option) = name.strip_prefix("QUORUMLITE_") else { continue };
+        let option = option.trim_start_matches(|c: char| c.is_ascii_digit() || c == '_');
+        let distances = known.iter().map(|known| (strsim::osa_distance(known, option), known));
+        if let Some((1, meant)) = distances.min() {
+            let prefix = name.trim_end_matches(option);
+            return Err(invalid(format!("{name} is not an option: did you mean {prefix}{meant}?")));
+        }
+    }
+    Ok(())
 }
 
 fn variable(option: &str, position: usize) -> String {

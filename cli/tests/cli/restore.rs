@@ -55,7 +55,7 @@ fn automatic_backups_can_be_listed_and_restored() {
         ("verify nowhere", "there is no backup"),
         ("restore store c", "already contains a database"),
         ("restore store e --to-index 9999", "do not reach index 9999"),
-        ("restore store e --to-time 2027-03-01T12:00:00", "--to-time"),
+        ("restore store e --to-time 2027-03-01T12:00:00", "a UTC offset"),
     ] {
         let (status, _, err) = say(refused, "");
         assert!(status == Some(2) && err.contains(why), "{refused}: {err}");

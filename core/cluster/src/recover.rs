@@ -9,6 +9,7 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_log::{Log, LogOptions};
 use quorumlite_sqlite::Database;
 
+use crate::archive::TimelineFile;
 use crate::consensus::MemberInfo;
 use crate::consensus::integrity::{history, repair, startup_check};
 use crate::directory::{DataDirectory, StoredIdentity, hex};
@@ -56,6 +57,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
         return Err(refuse(nothing_to_recover(path)));
     }
     let me = &identity.node_id;
+    let last_log_index = summary.last.map_or(0, |last| last.index);
     let listed = summary.members.iter().find(|m| m.node_id == *me);
     let info = MemberInfo {
         address: listed.map(|m| m.info.address.clone()).unwrap_or_default(),
@@ -69,7 +71,8 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     // old members under the old ID. The flag keeps the node from opening in between.
     let cluster = match identity.cluster_id {
         Some(begun) if identity.recovering => begun,
-        _ => random_id()?,
+        Some(old) => TimelineFile::continue_after_recovery(&directory, &old, last_log_index)?,
+        None => random_id()?,
     };
     let begun = StoredIdentity {
         cluster_id: Some(cluster),
@@ -87,7 +90,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     Ok(Recovery {
         node_id: me.clone(),
         cluster_id: hex(&cluster),
-        last_log_index: summary.last.map_or(0, |last| last.index),
+        last_log_index,
         removed: summary.members.into_iter().map(|m| m.node_id).filter(|id| id != me).collect(),
     })
 }

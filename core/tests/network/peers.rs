@@ -95,6 +95,21 @@ async fn a_peer_that_lost_its_directory_rejoins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_peer_that_lost_its_generated_id_replaces_the_voter_at_its_address() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let peers: Vec<_> = (0..3).map(|_| free_address()).collect();
+    let mut nodes = open_all(dir.path(), &peers).await;
+    let lost = config(dir.path(), 0, &peers);
+    nodes.remove(0).close().await.expect("it closes");
+    std::fs::remove_dir_all(lost.dir()).expect("removed");
+    nodes.push(Node::open(lost).await.expect("it comes back"));
+    assert_eq!(nodes[2].status().expect("a status").members.len(), 3);
+    nodes.remove(0).close().await.expect("it closes");
+    nodes[0].execute("CREATE TABLE t(a)", ()).await.expect("two voters are a majority");
+    close_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn different_peer_lists_do_not_bootstrap() {
     let dir = tempfile::tempdir().expect("a directory");
     let peers: Vec<_> = (0..3).map(|_| free_address()).collect();

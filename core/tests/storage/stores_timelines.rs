@@ -96,3 +96,19 @@ async fn a_late_write_of_the_replaced_node_is_settled_once() {
     replace("third", Some(cluster)).await.unwrap().close().await.unwrap();
     assert_eq!(latest(dir).await.hash, content.hash);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_continue_after_a_lost_quorum_is_recovered() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = original(dir).await;
+    let (before, time) = (write(&node).await, SystemTime::now());
+    node.close().await.unwrap();
+    quorumlite::recover_lost_quorum(dir.join("node")).unwrap();
+    let node = open(dir, quick(dir)).await;
+    assert_eq!(write(&node).await, latest(dir).await);
+    assert_eq!(node.status().unwrap().backup_error, None);
+    node.close().await.unwrap();
+    let earlier = Restore { to_time: Some(time), ..Restore::new(url(dir)) };
+    assert_eq!(restored(earlier).await.unwrap(), before);
+}

@@ -14,7 +14,7 @@ const FAMILY: usize = 8;
 /// How a timeline relates to [`Marker::other`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reason {
-    /// It was restored from the other.
+    /// It was restored or recovered from the other.
     Restore,
     /// Its directory is a copy of the other's.
     Copy,

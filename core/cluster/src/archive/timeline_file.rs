@@ -4,12 +4,14 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
 
-use super::marker::Marker;
+use super::marker::{Marker, Reason, related_id};
 use super::name::microseconds;
+use crate::directory::{DataDirectory, hex};
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct TimelineFile {
@@ -35,6 +37,24 @@ impl TimelineFile {
         let mut lines = text.strip_prefix(cluster.as_str()).unwrap_or_default().lines().skip(1);
         let writer = lines.next().unwrap_or_default().to_owned();
         Ok(TimelineFile { cluster, writer, origin: lines.next().and_then(Marker::parse) })
+    }
+
+    /// Starts the timeline of a cluster that is recovered from `old` at log `index`, and returns
+    /// the new cluster's ID. As after a restore, its backups supersede those of `old`. Blocks.
+    pub(crate) fn continue_after_recovery(
+        directory: &DataDirectory,
+        old: &[u8; 16],
+        index: u64,
+    ) -> Result<[u8; 16]> {
+        let other = Self::load(directory.path(), hex(old))?.timeline().to_owned();
+        let (id, time) = (related_id(&other)?, microseconds(env::wall_clock()));
+        let (timeline, reason) = (hex(&id), Reason::Restore);
+        let file = TimelineFile {
+            cluster: timeline.clone(),
+            writer: Self::identity_of(directory.path()),
+            origin: Some(Marker { timeline, reason, other, index, supersedes: time, time }),
+        };
+        directory.save_file(Self::NAME, &file.to_string(), true).map(|()| id)
     }
 
     /// The inode and birth time of the log's folder, which survive a rename or a remount but not a

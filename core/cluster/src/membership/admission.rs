@@ -86,6 +86,11 @@ impl MembershipService {
                         self.consensus.leadership.check_leader()?;
                         continue;
                     }
+                    if let Some(lost) = self.lost_voter_at(&info.address, &seen).await {
+                        let change = MemberChange::Remove(lost);
+                        self.consensus.membership.change_members(&seen, vec![change]).await?;
+                        continue;
+                    }
                     vec![update(false), MemberChange::Promote(id.clone())]
                 }
                 (Role::Learner, Role::Voter) => {
@@ -101,6 +106,14 @@ impl MembershipService {
                 return Ok(proto::MemberResponse { index: at, listed: None });
             }
         }
+    }
+
+    /// The voter listed at `address`, if it no longer responds there. A node loses a generated ID
+    /// with its directory, and the old ID would count towards the quorum forever.
+    async fn lost_voter_at(&self, address: &str, seen: &CurrentMembership) -> Option<String> {
+        let mut members = seen.members().into_iter();
+        let voter = members.find(|m| m.role == Role::Voter && m.info.address == address)?;
+        (!self.peers.is_reachable(&voter).await).then_some(voter.node_id)
     }
 
     /// Removes the earlier member that the request names, and returns the current owner of the
