@@ -20,6 +20,7 @@ import npm_registry
 import pages
 import project
 import roots
+import snippets
 from machine import Machine, kill
 from project import ROOT, WORK, PackagingError, run, say
 from targets import TARGETS
@@ -114,6 +115,16 @@ def next_standalone(dist):
             patience.cancel()
             kill(server)
     return "writes and reads"
+
+
+def guides(dist):
+    """Follows the how-to guides that install a release."""
+    shutil.rmtree(WORK / "m2/io/quorumlite", ignore_errors=True)
+    env = {"MAVEN_OPTS": f"-Dmaven.repo.local={WORK / 'm2'}", "NEXT_TELEMETRY_DISABLED": "1"}
+    chosen = sorted(filter(snippets.needs_release, ROOT.glob("docs/guides/*.md")))
+    for page in chosen:
+        snippets.run(page, dist, env)
+    return ", ".join(page.stem for page in chosen)
 
 
 def on_arm(language, dist, name, package):
@@ -393,6 +404,7 @@ CASES = {
     "java-windows": java_under_wine,
     "swift": swift,
     "swift-binary-target": lambda dist: swift(dist, "sid"),
+    "guides": guides,
     "deb": deb,
     "mixed": mixed,
     "crates": crates,

@@ -11,13 +11,15 @@ for setup and assertions that readers do not need. A word after the language cha
     from=PATH    must be an excerpt of that tested file, apart from indentation
     untested     skips the block
 
-The tutorials also test the installation, so pages.py runs them.
+The tutorials also test the installation, so pages.py runs them. install_check.py runs the guides
+that install from `../dist`. The variable EXAMPLES names the folder examples/.
 """
 
 import argparse
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -36,7 +38,7 @@ EXCLUDED = re.compile(
     r"getting-started-.*|kotlin|node|rust|swift"  # run in the tutorials' projects
     r"|applications|performance|platforms|testing"  # their commands build this repository
 )
-BLOCK_SECONDS = 90
+BLOCK_SECONDS = 180
 
 # Each interpreter reads a path, runs that file with its output in PATH.out and PATH.err, and prints
 # its working directory. A failure ends it.
@@ -104,7 +106,8 @@ def steps(page):
 class Runner:
     """The directory and the interpreters of one page."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, env):
+        self.env = env | {"EXAMPLES": str(ROOT / "examples")}
         self.folder = folder
         self.cwd = folder / "home"
         self.cwd.mkdir()
@@ -141,7 +144,7 @@ class Runner:
                 INTERPRETERS[language],
                 cwd=self.cwd,
                 # `pip install` may only confirm that the test environment has the packages.
-                env=os.environ | {"PATH": path, "PIP_NO_INDEX": "1"},
+                env=os.environ | self.env | {"PATH": path, "PIP_NO_INDEX": "1"},
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 text=True,
@@ -170,9 +173,15 @@ class Runner:
         self.printed = script.with_suffix(".out").read_text("utf-8")
 
 
-def run(page):
+def needs_release(page):
+    return any("../dist/" in block.text for block in steps(page))
+
+
+def run(page, dist=None, env=None):
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        runner = Runner(Path(folder))
+        runner = Runner(Path(folder), env or {})
+        if dist:
+            shutil.copytree(dist, runner.cwd / "dist")
         try:
             for block in list(steps(page)):
                 runner.step(block)
@@ -197,7 +206,7 @@ def main():
         started = time.monotonic()
         try:
             count = len(list(steps(page)))
-            if count and not (args.quick and page.parent.name == "guides"):
+            if count and not (page.parent.name == "guides" and (args.quick or needs_release(page))):
                 run(page)
                 seconds = time.monotonic() - started
                 print(f"{os.path.relpath(page)}: {count} blocks, {seconds:.1f} s", flush=True)
