@@ -8,8 +8,7 @@ use quorumlite::{Config, Node};
 
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
-use crate::redirect::paths;
-use crate::run::{threads, unless_interrupted};
+use crate::run::{refuse_file, threads, unless_interrupted};
 
 /// An open handle and its runtime.
 pub struct NodeConnection {
@@ -26,17 +25,7 @@ impl NodeConnection {
 
     /// Opens the node in this process, creating `dir` if it is missing.
     pub fn exclusive(dir: &Path, options: &NodeOptions) -> Result<NodeConnection, Failure> {
-        if dir.is_file() {
-            let (file, redirected) = (dir.display(), paths::directory(dir));
-            let advice = match redirected.is_dir() {
-                true => format!("use {}, to which it is redirected", redirected.display()),
-                false => format!("`quorumlite load DIR {file}` creates one from an SQLite file"),
-            };
-            let message = format!(
-                "{file} is a file, and Quorumlite keeps a database in a directory: {advice}"
-            );
-            return Err(Failure::usage(message));
-        }
+        refuse_file(dir)?;
         NodeConnection::open(options.config(dir)?.exclusive(true))
     }
 

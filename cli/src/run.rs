@@ -7,6 +7,7 @@ use quorumlite::Error;
 use quorumlite::host::{Runtime, runtime};
 
 use crate::failure::Failure;
+use crate::redirect::paths;
 
 /// The process's runtime. It is never shut down, because a thread may be blocked on standard input.
 ///
@@ -27,11 +28,28 @@ pub fn require_database(dir: &Path) -> Result<(), Failure> {
     if dir.join("node").is_file() {
         return Ok(());
     }
+    refuse_file(dir)?;
     let message = format!(
         "{} holds no database: check the path, or create one with `quorumlite shell`",
         dir.display()
     );
     Err(Error::config("CONFIG_DIRECTORY", message).into())
+}
+
+/// # Errors
+/// A usage error if `dir` is a file, which is probably an SQLite database.
+pub fn refuse_file(dir: &Path) -> Result<(), Failure> {
+    if dir.is_file() {
+        let (file, redirected) = (dir.display(), paths::directory(dir));
+        let advice = match redirected.is_dir() {
+            true => format!("use {}, to which it is redirected", redirected.display()),
+            false => format!("`quorumlite load DIR {file}` creates one from an SQLite file"),
+        };
+        let message =
+            format!("{file} is a file, and Quorumlite keeps a database in a directory: {advice}");
+        return Err(Failure::usage(message));
+    }
+    Ok(())
 }
 
 /// Drops `work` at Ctrl-C.
