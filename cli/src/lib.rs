@@ -25,6 +25,7 @@ mod output;
 mod overview;
 #[cfg(feature = "http")]
 mod password;
+mod paths;
 mod recover;
 #[doc(hidden)]
 pub mod redirect;

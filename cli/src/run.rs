@@ -7,7 +7,7 @@ use quorumlite::Error;
 use quorumlite::host::{Runtime, runtime};
 
 use crate::failure::Failure;
-use crate::redirect::paths;
+use crate::paths;
 
 /// The process's runtime. It is never shut down, because a thread may be blocked on standard input.
 ///

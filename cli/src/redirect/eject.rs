@@ -10,10 +10,10 @@ use quorumlite::host::sync_dir;
 use quorumlite::{BackupOptions, Config, Consistency, ReadOptions, check, recover_lost_quorum};
 use serde_json::json;
 
-use super::paths::{self, DATABASES, with_suffix};
 use super::{invalid, options, unusable};
 use crate::connect::NodeConnection;
 use crate::failure::{Failure, RETRY_LATER, print_error};
+use crate::paths::{self, DATABASES, with_suffix};
 
 #[derive(Debug, clap::Args)]
 pub struct EjectArgs {

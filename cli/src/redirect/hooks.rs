@@ -7,8 +7,8 @@ use std::{env, fs};
 
 use quorumlite::Result;
 
-use super::paths::{self, DATABASES};
 use super::{create_placeholder, invalid, monitor, options, unusable};
+use crate::paths::{self, DATABASES};
 
 /// The variable that lists the files which this process or an ancestor monitors.
 const MONITORED: &str = "QUORUMLITE_MONITORED";

@@ -8,7 +8,6 @@ pub(crate) mod eject;
 mod hooks;
 mod monitor;
 mod options;
-pub(crate) mod paths;
 pub(crate) mod run;
 #[cfg(unix)]
 mod signals;
@@ -17,14 +16,15 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+pub use crate::paths::resolve;
 pub use hooks::install;
 pub use monitor::finish;
 pub use options::is_member;
-pub use paths::resolve;
 use quorumlite::driver::SharedNode;
 use quorumlite::{Consistency, Error, ReadOptions, Result};
 
 use crate::failure::print_error;
+use crate::paths;
 
 /// Opens the node of `file`, which is at `position` (from 0) in `QUORUMLITE_DATABASES`.
 /// `is_connecting` is false if a cluster member starts before the application has asked for it.

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant, SystemTime};
 use quorumlite::Result;
 use quorumlite::host::{file_stamp, spawn_thread};
 
-use super::paths;
 use crate::failure::print_error;
+use crate::paths;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a running application may take to connect before the warning.
