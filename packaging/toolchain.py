@@ -66,6 +66,8 @@ def settings(target):
 
 def linking(target):
     """The options of rustc for the crate that is linked."""
+    if target.system == "linux":
+        return [f"-Clink-arg=-Wl,-T,{ROOT / 'packaging/optional_code.ld'}"]
     if target.system != "darwin":
         return []
     system = framework_stubs(target) / "libSystem.tbd"
