@@ -8,7 +8,7 @@ use quorumlite::{Config, Node};
 
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
-use crate::run::{refuse_file, threads, unless_interrupted};
+use crate::run::{refuse_wrong_path, threads, unless_interrupted};
 
 /// An open handle and its runtime.
 pub struct NodeConnection {
@@ -25,7 +25,7 @@ impl NodeConnection {
 
     /// Opens the node in this process, creating `dir` if it is missing.
     pub fn exclusive(dir: &Path, options: &NodeOptions) -> Result<NodeConnection, Failure> {
-        refuse_file(dir)?;
+        refuse_wrong_path(dir)?;
         NodeConnection::open(options.config(dir)?.exclusive(true))
     }
 

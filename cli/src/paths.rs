@@ -51,6 +51,12 @@ pub fn directory(file: &Path) -> PathBuf {
     with_suffix(file, ".quorumlite")
 }
 
+/// The data directory of a redirected file in `folder`; the first by name if there are several.
+pub fn directory_within(folder: &Path) -> Option<PathBuf> {
+    let paths = fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path());
+    paths.filter(|path| *path == directory(&path.with_extension("")) && path.is_dir()).min()
+}
+
 /// The file that each process rewrites at its first connection.
 pub fn marker(file: &Path) -> PathBuf {
     directory(file).join("quorumlite.redirected")

@@ -25,10 +25,10 @@ pub fn threads() -> Result<&'static Runtime, Failure> {
 /// # Errors
 /// `Config` if `dir` has no database. Opening it would create one by accident.
 pub fn require_database(dir: &Path) -> Result<(), Failure> {
-    if dir.join("node").is_file() {
+    if holds_database(dir) {
         return Ok(());
     }
-    refuse_file(dir)?;
+    refuse_wrong_path(dir)?;
     let message = format!(
         "{} holds no database: check the path, or create one with `quorumlite shell`",
         dir.display()
@@ -36,9 +36,14 @@ pub fn require_database(dir: &Path) -> Result<(), Failure> {
     Err(Error::config("CONFIG_DIRECTORY", message).into())
 }
 
+fn holds_database(dir: &Path) -> bool {
+    dir.join("node").is_file()
+}
+
 /// # Errors
-/// A usage error if `dir` is a file, which is probably an SQLite database.
-pub fn refuse_file(dir: &Path) -> Result<(), Failure> {
+/// A usage error if `dir` is a file, which is probably an SQLite database, or if it is only the
+/// folder of a redirected file.
+pub fn refuse_wrong_path(dir: &Path) -> Result<(), Failure> {
     if dir.is_file() {
         let (file, redirected) = (dir.display(), paths::directory(dir));
         let advice = match redirected.is_dir() {
@@ -49,7 +54,13 @@ pub fn refuse_file(dir: &Path) -> Result<(), Failure> {
             format!("{file} is a file, and Quorumlite keeps a database in a directory: {advice}");
         return Err(Failure::usage(message));
     }
-    Ok(())
+    match paths::directory_within(dir) {
+        Some(inner) if !holds_database(dir) => {
+            let (dir, inner) = (dir.display(), inner.display());
+            Err(Failure::usage(format!("{dir} is not a data directory: use {inner}")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Drops `work` at Ctrl-C.

@@ -84,6 +84,22 @@ fn a_dump_ends_by_ctrl_c() {
 }
 
 #[test]
+fn a_redirected_file_or_its_folder_is_refused_with_the_right_path() {
+    let project = tempfile::tempdir().expect("a directory");
+    let (file, data) = (project.path().join("app.db"), project.path().join("app.db.quorumlite"));
+    std::fs::write(&file, "").expect("a file");
+    ask(&data, "CREATE TABLE t(a)");
+    for command in ["shell", "status"] {
+        for path in [project.path(), &file] {
+            let (status, _, err) = outcome(&run(on(command, path, ""), ""));
+            assert_eq!(status, Some(2), "{command}: {err}");
+            assert!(err.contains(&format!("use {}", data.display())), "{command}: {err}");
+        }
+    }
+    assert!(!project.path().join("node").exists());
+}
+
+#[test]
 fn a_directory_reports_its_state() {
     let home = tempfile::tempdir().expect("a directory");
     let data = home.path().join("data");
