@@ -17,6 +17,19 @@ blocks() {
         END { exit !found }' "$guide" "$language_page" || fail "no block is marked $1"
 }
 
+# api_examples HEADER FILE...: each example in the files' documentation comments, as the body of a function.
+# HEADER opens the function, and has %d for its number.
+api_examples() {
+    header=$1
+    shift
+    awk -v header="$header" '
+        { sub(/^ *(\*|\/\/\/) ?/, "") }
+        /^```(kotlin|swift)$/ { printf header "\n", ++found; open = 1; next }
+        open && /^```$/ { print "}"; open = 0 }
+        open
+        END { exit !found }' "$@" || fail "the API documentation has no examples"
+}
+
 # only_marks MARK...: no block is left out because nobody has thought of it.
 only_marks() {
     awk -v marks=" $* " '

@@ -211,6 +211,8 @@ def maven(dist):
         for name in [fresh, "bindings-uniffi/guide.sh", *guides]:
             (machine.home / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(ROOT / name, machine.home / name)
+        documented = "bindings-uniffi/kotlin/src/main/kotlin"
+        shutil.copytree(ROOT / documented, machine.home / documented)
         machine.run(f"{fresh} dist/maven", seconds=1800)
         (machine.home / "pom.xml").write_text(pages.code("kotlin", "xml pom"))
         command = f"mvn {offline} dependency:copy-dependencies && ls target/dependency/quorumlite-*"

@@ -45,6 +45,8 @@ suspend fun main(): Unit = Quorumlite.open("data/n1").use { node ->
 END
     blocks fragment
     echo 'println("$left $first") }'
+    # These are compiled, but not run.
+    api_examples 'suspend fun example%d(node: Node) {' "$here"/../src/main/kotlin/io/quorumlite/*.kt
 } >src/main/kotlin/Fragments.kt
 
 # What the page calls. Offline, Maven reads no folder either unless it is told; and no compiler is to outlive it.

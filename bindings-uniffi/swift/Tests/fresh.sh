@@ -7,6 +7,7 @@
 # SCRATCH is a folder that keeps what was built. With a TARBALL, which package.sh has made, that is the package;
 # otherwise this folder is, as the page says for one from source.
 set -euo pipefail
+shopt -s extglob
 scratch=$1
 package=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 guide=$package/../../docs/getting-started-swift.md
@@ -55,6 +56,8 @@ let node = try await Quorumlite.open(Config(directory: "data/n1"))
 SWIFT
     blocks fragment
     echo 'print(left)'
+    # These are compiled, but not run. The example of LiveQuery needs SwiftUI.
+    api_examples 'func example%d(node: Node) async throws {' "$package"/Sources/Quorumlite/!(LiveQuery).swift
 } >Sources/app/main.swift
 build
 prints "3 1 false" {1..3}" ann" "3 people" "insert tea" SQLITE_CONSTRAINT_PRIMARYKEY 70 -- run "$app"
