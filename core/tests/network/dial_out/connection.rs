@@ -115,6 +115,7 @@ mod slow {
         let phone = site.open_replica().await;
         site.proxy.silence();
         insert(&phone).await;
+        let events = phone.events().unwrap();
         for rows in 2..30 {
             let cut = async {
                 tokio::time::sleep(Duration::from_millis(rows as u64)).await;
@@ -122,7 +123,14 @@ mod slow {
             };
             tokio::join!(insert(&phone), cut);
             assert_eq!(local_count(&phone).await, rows);
-            until(&phone, "a connection", |s| s.connected).await;
+            // The status may still show the old connection. A cut during the next handshake would
+            // fail the next write with `OFFLINE`.
+            let reconnected = async {
+                for kind in [EventKind::Disconnected, EventKind::Connected] {
+                    while events.next().await.unwrap().kind != kind {}
+                }
+            };
+            tokio::time::timeout(Duration::from_secs(60), reconnected).await.unwrap();
         }
         site.finish(phone).await;
     }
