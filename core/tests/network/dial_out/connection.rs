@@ -3,7 +3,7 @@
 use quorumlite::{EventKind, ReadOptions};
 
 use super::*;
-use crate::support::Cluster;
+use crate::support::{Cluster, TEST_TIMEOUT};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_relays_every_call_and_can_be_lost() {
@@ -130,7 +130,7 @@ mod slow {
                     while events.next().await.unwrap().kind != kind {}
                 }
             };
-            tokio::time::timeout(Duration::from_secs(60), reconnected).await.unwrap();
+            tokio::time::timeout(TEST_TIMEOUT, reconnected).await.unwrap();
         }
         site.finish(phone).await;
     }
