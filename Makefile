@@ -170,7 +170,7 @@ check-cycles: $(STAMPS)/venv
 check-minimal:
 	LIBSQLITE3_FLAGS= cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
 
-# A user's project has neither our lock file nor our [patch] section.
+# A user's project does not have our lock file.
 check-unlocked:
 	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && cd "$$dir" && cargo init --quiet --name app && \
 		cargo add --quiet --path $(CURDIR)/core && cargo check --target-dir $(TARGET)

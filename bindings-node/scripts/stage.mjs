@@ -12,7 +12,7 @@ const ROOT = dirname(PACKAGE);
 export function stageRust(stage) {
   mkdirSync(join(stage, "bindings-node"), { recursive: true });
   const manifest = readFileSync(join(ROOT, "Cargo.toml"), "utf8");
-  const members = 'members = ["bindings-node", "cli", "core", "patches/base2histogram"]';
+  const members = 'members = ["bindings-node", "cli", "core"]';
   const staged = manifest.replace(/^members = \[[^\]]*\]$/m, members);
   if (!staged.includes(members)) throw new Error("Cargo.toml has no line with members = [...]");
   writeFileSync(join(stage, "Cargo.toml"), staged);
@@ -26,7 +26,7 @@ export function stageRust(stage) {
   const unneeded =
     /^(core|core.http|cli).tests$|^core.(codegen|protogen)$|^core.sim.(?!disk)|^core.http.console.(?!dist)/;
   const filter = (path) => !unneeded.test(relative(ROOT, path));
-  for (const name of [".cargo", "cli", "core", "patches"]) {
+  for (const name of [".cargo", "cli", "core"]) {
     cpSync(join(ROOT, name), join(stage, name), { recursive: true, dereference: true, filter });
   }
 }

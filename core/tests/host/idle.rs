@@ -89,7 +89,7 @@ async fn an_idle_node_takes_little_memory() {
     let node = Node::open(Config::new(dir.path())).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let taken = resident() - before;
-    // Without our patch, base2histogram's tables would take 26 MB.
+    // With its feature `runtime-stats`, openraft's histogram tables would take 26 MB.
     assert!(taken < 16_000, "{taken} KiB");
     node.close().await.unwrap();
 }

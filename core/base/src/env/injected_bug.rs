@@ -48,8 +48,6 @@ bugs! {
     KeepLeadingAfterRestart,
     /// Responses time out when the next heartbeat is due.
     ImpatientHeartbeats,
-    /// A follower does not notice that its leader is silent.
-    SleepThroughSilence,
     /// A linearizable read is answered without the barrier.
     ReadWithoutBarrier,
     /// The leader returns a read index without confirming its leadership.

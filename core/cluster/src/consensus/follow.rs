@@ -5,7 +5,7 @@
 //! of any follower.
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_sqlite::FIRST_FEATURE_VERSION;
 
@@ -152,7 +152,7 @@ impl Consensus {
             entries,
         };
         let stored = self.raft.append_entries(append).await.map_err(|e| self.raft.stopped(&e))?;
-        if !matches!(stored, AppendEntriesResponse::Success) {
+        if stored.is_err() {
             return Ok(false);
         }
         let (mut applied, mut reference) =

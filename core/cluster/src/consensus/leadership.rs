@@ -370,7 +370,8 @@ fn is_predecessor(listed: &MemberInfo, directory: DirectoryId) -> bool {
 }
 
 /// Tells `fast_path` whether this node is alone, and enables elections only while the membership
-/// refers to this `directory`. See also [`PAUSED_ELECTION_DELAY`].
+/// refers to this `directory` and the node is not suspended. See also
+/// [`PAUSED_ELECTION_DELAY`].
 ///
 /// Raft identifies members by name. A node that replaced a member replays old memberships, in which
 /// its name may be the only voter, and would elect itself. Elections start disabled, so there is no
@@ -381,6 +382,7 @@ pub(super) async fn follow_membership(
     fast_path: FastPath,
     health: Health,
     contact: watch::Receiver<Option<Instant>>,
+    mut suspended: watch::Receiver<bool>,
 ) {
     let (mut metrics, mut condition, started) = (raft.server_metrics(), health.watch(), env::now());
     loop {
@@ -399,11 +401,13 @@ pub(super) async fn follow_membership(
         let is_paused = condition.borrow_and_update().is_paused();
         let is_leaderless =
             env::since(contact.borrow().unwrap_or(started)) >= PAUSED_ELECTION_DELAY;
-        raft.runtime_config().elect(is_this_node && (!is_paused || is_leaderless));
+        let may_campaign = is_this_node && !*suspended.borrow_and_update();
+        raft.runtime_config().elect(may_campaign && (!is_paused || is_leaderless));
         tokio::select! {
             biased;
             changed = metrics.changed() => if changed.is_err() { return },
             _ = condition.changed() => {}
+            Ok(()) = suspended.changed() => {}
             () = env::sleep(CONTACT_TIMEOUT), if is_paused => {}
         }
     }

@@ -11,6 +11,7 @@ mod follow;
 #[cfg(test)]
 mod fuzz;
 mod handle;
+mod heartbeats;
 pub(crate) mod integrity;
 mod leadership;
 mod member;
@@ -26,7 +27,6 @@ mod snapshot;
 mod start;
 mod status;
 mod storage;
-mod tick_timer;
 mod timing;
 pub mod types;
 

@@ -36,14 +36,13 @@ use super::read::freshness::Freshness;
 use super::read::index::ReadIndex;
 use super::snapshot::progress::Transfers;
 use super::snapshot::receive::SnapshotReceiver;
-use super::start::{init_histogram_tables, start_failed, start_raft};
+use super::start::{start_failed, start_raft};
 use super::storage::export::LogExport;
 use super::storage::log_store::LogStore;
 use super::storage::shutdown::{ShutdownTimer, release};
 use super::storage::state_machine::{ApplyThread, StateMachine, TRANSACTION_ENTRIES};
-use super::tick_timer::TickTimer;
 use super::types::NodeId;
-use super::{leadership, membership};
+use super::{heartbeats, leadership, membership};
 
 /// The part of a node's configuration that consensus uses.
 #[derive(Clone)]
@@ -162,7 +161,6 @@ impl Consensus {
         let stopped = |e: &dyn std::fmt::Display| failure.get().unwrap_or_else(|| start_failed(e));
         let state = log_store.get_log_state().await.map_err(|e| stopped(&e))?;
         let fresh = state.last_log_id.is_none() && log.vote().is_none();
-        init_histogram_tables();
         let starting = start_raft(node_id.clone(), network, log_store, machine);
         let raft = match tasks.scope(starting.instrument(span.clone())).await {
             Ok(raft) => raft,
@@ -207,23 +205,17 @@ impl Consensus {
             transfers.clone(),
             feature_versions,
         ));
-        env::spawn(leadership::follow_membership(
-            raft.inner.clone(),
-            directory_id,
-            fast_path,
-            database.health().clone(),
-            service.contacts(),
-        ));
-        let timer = TickTimer {
-            raft: raft.inner.clone(),
-            freshness: freshness.clone(),
-            contact: service.contacts(),
-            suspended: client.watch_suspended(),
-        };
-        if options.is_dial_out {
-            raft.runtime_config().tick(false);
-        } else {
-            tasks.spawn(failure.clone().guard("the tick timer", timer.run()));
+        if !options.is_dial_out {
+            env::spawn(leadership::follow_membership(
+                raft.inner.clone(),
+                directory_id,
+                fast_path,
+                database.health().clone(),
+                service.contacts(),
+                client.watch_suspended(),
+            ));
+            let heartbeats = heartbeats::run(raft.inner.clone(), freshness.clone());
+            tasks.spawn(failure.clone().guard("the heartbeat timer", heartbeats));
         }
         if !fresh {
             service.admit();

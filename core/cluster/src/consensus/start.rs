@@ -1,12 +1,10 @@
 //! How openraft is set up and started.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use base2histogram::LogScale;
 use openraft::SnapshotPolicy;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::fork;
 
 use super::network::client::Network;
 use super::storage::log_store::LogStore;
@@ -43,19 +41,14 @@ pub(super) fn start_failed(e: &dyn std::fmt::Display) -> Error {
         .with_retryable(false)
 }
 
-/// Initializes openraft's histogram tables. A fork during their lazy initialization would deadlock
-/// the child.
-pub(super) fn init_histogram_tables() {
-    static INITIALIZED: OnceLock<()> = OnceLock::new();
-    fork::once(&INITIALIZED, || _ = LogScale::get(LogScale::DEFAULT_WIDTH));
-}
-
 fn raft_config() -> Result<Arc<openraft::Config>> {
     let config = openraft::Config {
         cluster_name: "quorumlite".into(),
         heartbeat_interval: HEARTBEAT.as_millis() as u64,
         election_timeout_min: ELECTION_MIN.as_millis() as u64,
         election_timeout_max: ELECTION_MAX.as_millis() as u64,
+        // See `heartbeats`.
+        enable_tick: false,
         // Until the membership is known to mean this node: see `follow_membership`.
         enable_elect: false,
         enable_pre_vote: Some(!InjectedBug::SkipPreVote.is_active()),
@@ -71,7 +64,7 @@ fn raft_config() -> Result<Arc<openraft::Config>> {
         state_machine_channel_size: Some(1 << 24),
         // A new learner may vote once it is this close to the end of the log.
         replication_lag_threshold: 64,
-        backoff: "50ms,100ms,200ms..1s".into(),
+        backoff: Some("50ms,100ms,200ms..1s".into()),
         ..Default::default()
     };
     config.validate().map(Arc::new).map_err(|e| start_failed(&e))

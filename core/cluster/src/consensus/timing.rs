@@ -14,9 +14,12 @@ pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(800);
 /// election timeout.
 pub const LEADER_TIMEOUT: Duration = Duration::from_millis(2000);
 
-/// The minimum RPC timeout. openraft's defaults are the heartbeat interval and the shortest
-/// election timeout, so no leader could be elected over a slower link. Dead peers are detected by
-/// their connections and their silence.
+/// The timeout of a heartbeat. A follower with a stalled disk does not respond, and must get the
+/// next heartbeat before it starts an election.
+pub(crate) const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(800);
+
+/// The timeout of votes and other short requests. With the timeouts that openraft suggests, no
+/// leader could be elected over a slow link.
 pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The slowest supported link in bytes per second: 64 kbit/s less TCP and TLS overhead. On a slower

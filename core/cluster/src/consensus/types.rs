@@ -83,10 +83,10 @@ pub type CommittedLeaderId = <LeaderId as openraft::vote::RaftLeaderId>::Committ
 pub type LogId = openraft::LogId<CommittedLeaderId>;
 pub type Vote = openraft::Vote<LeaderId>;
 pub type Membership = openraft::Membership<NodeId, SharedInfo>;
-pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, NodeId, SharedInfo>;
-pub type Payload = openraft::EntryPayload<EntryData, NodeId, SharedInfo>;
+pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
+pub type Payload = openraft::EntryPayload<EntryData, Membership>;
 pub type Entry = openraft::Entry<CommittedLeaderId, Payload>;
-pub type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, NodeId, SharedInfo>;
+pub type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
 /// Shared member metadata, which keeps Raft's errors small.

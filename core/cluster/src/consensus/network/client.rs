@@ -12,8 +12,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::env::simulation::{Observed, observe};
@@ -32,7 +32,7 @@ use crate::consensus::snapshot::data::{Snapshot, SnapshotData};
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::retention::LogRetention;
 use crate::consensus::snapshot::send;
-use crate::consensus::timing::{RPC_TIMEOUT, transfer_time};
+use crate::consensus::timing::{HEARTBEAT, HEARTBEAT_TIMEOUT, RPC_TIMEOUT, transfer_time};
 use crate::consensus::types::{LogId, NodeId, Payload, SharedInfo, TypeConfig, Vote};
 use crate::proto;
 use crate::proto::Method;
@@ -159,7 +159,7 @@ impl PeerNetwork {
         let request = proto::VoteRequest {
             vote: Some(codec::vote_to_proto(&rpc.vote)),
             last_log_id: rpc.last_log_id.as_ref().map(codec::log_id_to_proto),
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
             pre_vote,
             directory: directory_to_proto(self.directory),
         };
@@ -184,9 +184,13 @@ fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The timeout for an append with `bytes` in flight.
-fn append_timeout(bytes: usize) -> Duration {
-    APPEND_TIMEOUT + transfer_time(bytes)
+/// The timeout for an append on `lane` with `bytes` in flight.
+fn append_timeout(lane: Lane, bytes: usize) -> Duration {
+    match lane {
+        Lane::Control if InjectedBug::ImpatientHeartbeats.is_active() => HEARTBEAT,
+        Lane::Control => HEARTBEAT_TIMEOUT,
+        _ => APPEND_TIMEOUT + transfer_time(bytes),
+    }
 }
 
 /// An append in flight, with the range of log IDs that it carries.
@@ -200,52 +204,28 @@ struct InFlight {
 }
 
 impl InFlight {
-    /// The result, and whether the stream can continue.
     fn finish(
         self,
         answer: Result<bytes::Bytes, CallError>,
         echo: &TimestampEcho,
-    ) -> (RpcResult<StreamAppendResult<TypeConfig>>, bool) {
-        let response = match answer.map_err(rpc_error).and_then(|body| append_response(body, echo))
-        {
-            Ok(response) => response,
-            Err(e) => return (Err(e), false),
+    ) -> RpcResult<AppendResult<TypeConfig>> {
+        let body = answer.map_err(rpc_error)?;
+        let decode = || {
+            let response: proto::AppendResponse = codec::decode(body, "an append response")?;
+            echo.record(response.timestamp);
+            match (response.outcome, self.prev) {
+                (0, _) => Ok(Ok(self.last)),
+                (2, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+                (3, _) => Ok(Err(AppendError::HigherVote(codec::vote_from_proto(response.vote)?))),
+                _ => Err(codec::malformed("an append response")),
+            }
         };
-        if response.is_conflict() && self.prev.is_none() {
-            let e = codec::malformed("an append response");
-            return (Err(RPCError::Network(NetworkError::new(&e))), false);
-        }
-        let complete = match &response {
-            AppendEntriesResponse::Success => true,
-            AppendEntriesResponse::PartialSuccess(upto) => *upto == self.last,
-            _ => false,
-        };
-        (Ok(response.into_stream_result(self.prev, self.last)), complete)
+        decode().map_err(|e| RPCError::Network(NetworkError::new(&e)))
     }
 }
 
 fn too_far_behind() -> RPCError<TypeConfig> {
     RPCError::Network(NetworkError::from_string("it is too far behind"))
-}
-
-fn append_response(
-    body: bytes::Bytes,
-    echo: &TimestampEcho,
-) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
-    let decode = || {
-        let response: proto::AppendResponse = codec::decode(body, "an append response")?;
-        echo.record(response.timestamp);
-        Ok(match response.outcome {
-            0 => AppendEntriesResponse::Success,
-            1 => AppendEntriesResponse::PartialSuccess(
-                response.log_id.as_ref().map(codec::log_id_from_proto),
-            ),
-            2 => AppendEntriesResponse::Conflict,
-            3 => AppendEntriesResponse::HigherVote(codec::vote_from_proto(response.vote)?),
-            _ => return Err(codec::malformed("an append response")),
-        })
-    };
-    decode().map_err(|e: quorumlite_base::error::Error| RPCError::Network(NetworkError::new(&e)))
 }
 
 /// Sends appends in order with up to [`WINDOW`] unanswered, and returns their results in order.
@@ -309,7 +289,7 @@ where
         let body = codec::encode(&request);
         let bytes = body.len();
         let before: usize = self.in_flight.iter().map(|append| append.bytes).sum();
-        let timeout = append_timeout(before + bytes);
+        let timeout = append_timeout(self.network.lane, before + bytes);
         let call = self.network.post(self.network.lane, Method::Append, body, timeout);
         let mut answer: BoxFuture<'static, _> = Box::pin(call.await?.wait());
         let is_commands =
@@ -321,8 +301,7 @@ where
         Ok(())
     }
 
-    /// The next result, and whether the stream can continue.
-    async fn next(&mut self) -> Option<(RpcResult<StreamAppendResult<TypeConfig>>, bool)> {
+    async fn next(&mut self) -> Option<RpcResult<AppendResult<TypeConfig>>> {
         loop {
             let Some(mut oldest) = self.in_flight.pop_front() else {
                 if self.input_ended {
@@ -330,7 +309,7 @@ where
                 }
                 let rpc = self.input.next().await?;
                 if let Err(e) = self.send(rpc).await {
-                    return Some((Err(e), false));
+                    return Some(Err(e));
                 }
                 continue;
             };
@@ -344,7 +323,7 @@ where
                 rpc = self.input.next(), if !full => rpc,
                 // The answer may take minutes, and the log is not purged before this stream has ended.
                 () = self.network.retention.abandoned(oldest.first) => {
-                    return Some((Err(too_far_behind()), false));
+                    return Some(Err(too_far_behind()));
                 }
             };
             self.in_flight.push_front(oldest);
@@ -382,24 +361,19 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
-        let input = futures_util::stream::empty::<AppendEntriesRequest<TypeConfig>>();
+    ) -> RpcResult<AppendResult<TypeConfig>> {
+        let input = futures_util::stream::iter([rpc]);
         let mut pipeline =
-            Pipeline { network: self, input, input_ended: true, in_flight: VecDeque::new() };
-        pipeline.send(rpc).await?;
-        match pipeline.in_flight.pop_front() {
-            Some(only) => {
-                append_response(only.answer.await.map_err(rpc_error)?, &pipeline.network.echo)
-            }
-            None => Err(RPCError::Unreachable(Unreachable::from_string("the append was not sent"))),
-        }
+            Pipeline { network: self, input, input_ended: false, in_flight: VecDeque::new() };
+        let not_sent = || Err(Unreachable::from_string("the append was not sent").into());
+        pipeline.next().await.unwrap_or_else(not_sent)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -408,7 +382,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             if self.lane == Lane::Control {
                 return Box::pin(async { Err(absent) });
             }
-            // Raft retries entries at once. It can cancel a wait within the stream.
+            // Raft retries entries at once, so the stream waits before it fails.
             let failure: BoxStream<'s, _> = Box::pin(futures_util::stream::once(async move {
                 self.addresses.absences.wait(self.target.as_str()).await;
                 Err(absent)
@@ -419,8 +393,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             Pipeline { network: self, input, input_ended: false, in_flight: VecDeque::new() };
         let results = futures_util::stream::unfold(Some(pipeline), |state| async move {
             let mut pipeline = state?;
-            let (result, proceed) = pipeline.next().await?;
-            let proceed = proceed && matches!(result, Ok(Ok(_)));
+            let result = pipeline.next().await?;
+            let proceed = matches!(result, Ok(Ok(_)));
             Some((result, proceed.then_some(pipeline)))
         });
         let results: BoxStream<'s, _> = Box::pin(results);

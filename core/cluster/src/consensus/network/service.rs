@@ -8,9 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest};
 use quorumlite_base::env;
 use quorumlite_base::env::{InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -236,7 +234,7 @@ impl RaftService {
         let followed =
             self.follower_clock.sent(request.echo).and_then(|at| at.checked_sub(quorum_age));
         let response = self.raft.append_entries(rpc).await.map_err(fatal)?;
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(response, Err(AppendError::HigherVote(_))) {
             self.record_leader_contact();
             if let Some(followed) = followed {
                 self.freshness.follow(term, leader_commit.as_ref(), followed);
@@ -247,13 +245,9 @@ impl RaftService {
             ..Default::default()
         };
         match response {
-            AppendEntriesResponse::Success => {}
-            AppendEntriesResponse::PartialSuccess(upto) => {
-                out.outcome = 1;
-                out.log_id = upto.as_ref().map(codec::log_id_to_proto);
-            }
-            AppendEntriesResponse::Conflict => out.outcome = 2,
-            AppendEntriesResponse::HigherVote(vote) => {
+            Ok(_) => {}
+            Err(AppendError::Conflict { .. }) => out.outcome = 2,
+            Err(AppendError::HigherVote(vote)) => {
                 out.outcome = 3;
                 out.vote = Some(codec::vote_to_proto(&vote));
             }
@@ -265,11 +259,16 @@ impl RaftService {
         self.check_admitted()?;
         let request: proto::VoteRequest = codec::decode(body, "a vote request")?;
         check_recipient(&request.directory, self.raft.directory_id)?;
-        let mut rpc = VoteRequest::new(
+        let mut rpc = VoteRequest::<TypeConfig>::new(
             codec::vote_from_proto(request.vote)?,
             request.last_log_id.as_ref().map(codec::log_id_from_proto),
         );
-        rpc.leadership_transfer = request.leadership_transfer;
+        // A transfer starts the term after that of the leader who asked for it.
+        let is_previous = |vote: &Vote| {
+            vote.committed && vote.leader_id.term.checked_add(1) == Some(rpc.vote.leader_id.term)
+        };
+        rpc.leadership_transfer_from =
+            request.leadership_transfer.then(|| self.vote()).filter(is_previous);
         let response = if request.pre_vote {
             self.raft.pre_vote(rpc).await
         } else {

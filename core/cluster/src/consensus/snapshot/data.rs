@@ -10,7 +10,7 @@ use quorumlite_sqlite::Image;
 use super::io::{CHUNK_BYTES, blocking, storage_failed};
 use super::live_database::LiveDatabase;
 use crate::consensus::apply::queue::ReadyImage;
-use crate::consensus::types::{CommittedLeaderId, NodeId, SharedInfo};
+use crate::consensus::types::{CommittedLeaderId, Membership};
 
 /// The content of a snapshot.
 pub(crate) enum SnapshotData {
@@ -58,4 +58,4 @@ fn copy_image(image: &Image, path: &Path) -> Result<()> {
     file.sync_all().map_err(io)
 }
 
-pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, NodeId, SharedInfo, SnapshotData>;
+pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, Membership, SnapshotData>;
