@@ -28,6 +28,9 @@ LONG_RUN = $(NEXTEST) --profile long --ignore-default-filter --no-capture
 failover-test: rust-build cargo-nextest ## Measure how long calls wait when the leader is killed, closed or suspended
 	QUORUMLITE_FAILOVERS=$(or $(FAILOVERS),20) $(LONG_RUN) --test availability failover::
 
+slow-member-test: rust-build cargo-nextest ## Measure commits while a member's disk is slow or hangs (needs root)
+	QUORUMLITE_SLOW_MEMBER_SECONDS=$(or $(SECONDS),10) $(LONG_RUN) --test availability slow_members::
+
 connection-flood-test: rust-build cargo-nextest ## Measure writes while 2,000 unauthenticated connections are open
 	QUORUMLITE_FLOOD_SECONDS=$(or $(SECONDS),60) $(LONG_RUN) --test availability unauthenticated::
 

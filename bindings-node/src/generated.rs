@@ -385,6 +385,7 @@ pub struct Member {
     pub version: Option<String>,
     pub snapshot: Option<SnapshotProgress>,
     pub http_url: Option<String>,
+    pub problem: Option<String>,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -401,6 +402,7 @@ impl From<quorumlite::Member> for Member {
             version: from.version,
             snapshot: from.snapshot.map(Into::into),
             http_url: from.http_url,
+            problem: from.problem,
         }
     }
 }

@@ -300,6 +300,7 @@ pub(crate) struct Member {
     pub version: Option<String>,
     pub snapshot: Option<SnapshotProgress>,
     pub http_url: Option<String>,
+    pub problem: Option<String>,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -316,6 +317,7 @@ impl From<quorumlite::Member> for Member {
             version: from.version,
             snapshot: from.snapshot.map(Into::into),
             http_url: from.http_url,
+            problem: from.problem,
         }
     }
 }
@@ -565,6 +567,7 @@ impl<'py> IntoPyObject<'py> for Member {
         dict.set_item("version", self.version)?;
         dict.set_item("snapshot", self.snapshot)?;
         dict.set_item("http_url", self.http_url)?;
+        dict.set_item("problem", self.problem)?;
         Ok(dict)
     }
 }

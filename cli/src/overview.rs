@@ -97,6 +97,9 @@ pub fn write_members(members: &[Member], json: bool, out: &mut dyn Write) -> Res
         let http = member.http_url.as_ref().map(|url| format!(", {url}")).unwrap_or_default();
         let (id, role) = (&member.node_id, member.role.as_str());
         writeln!(out, "{id} {address} {role}{answers}{applied}{http}")?;
+        if let Some(problem) = &member.problem {
+            writeln!(out, "  warning: {problem}")?;
+        }
     }
     Ok(())
 }

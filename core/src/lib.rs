@@ -94,9 +94,6 @@ pub use offline::{check, recover_lost_quorum};
 pub use quorumlite_base::cancel::Cancel;
 pub use quorumlite_base::changes::{Change, ChangeOp, Commit, FeedOptions, Webhook, WebhookFormat};
 pub use quorumlite_base::consistency::Consistency;
-#[cfg(feature = "simulation")]
-#[doc(hidden)]
-pub use quorumlite_base::env::simulation;
 pub use quorumlite_base::error::{Error, ErrorKind, Result};
 pub use quorumlite_base::events::{Event, EventKind, EventStream};
 pub use quorumlite_base::role::Role;
@@ -148,3 +145,22 @@ pub use write_queue::QueuedWrite;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/getting-started-rust.md")]
 struct GettingStarted;
+
+/// The hooks of `core/sim`.
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod simulation {
+    pub use quorumlite_base::env::simulation::*;
+
+    use crate::Node;
+    use crate::backend::Backend;
+    pub use crate::local::ClientProbe;
+
+    /// The handle on which the owner of `node` would run the calls of a client process.
+    pub fn client_handle(node: &Node, probe: std::sync::Arc<ClientProbe>) -> Option<Node> {
+        let Backend::Local(owner) = &node.backend else { return None };
+        let local = owner.another_weak();
+        local.set_client_probe(probe);
+        Some(Node::new(local))
+    }
+}

@@ -454,6 +454,12 @@ export interface Member {
    * has no server, or has not responded since this node opened.
    */
   httpUrl: string | null;
+  /**
+   * Why the member is slow although it responds, and what to do: its disk is slow or hangs, it
+   * is behind the others, or one of its client processes is suspended. `null` if it has no such
+   * problem or did not respond.
+   */
+  problem: string | null;
 }
 
 /**

@@ -661,6 +661,10 @@ class Member(Record):
     http_url: str | None
     """The URL of the member's HTTP server, as of its last response. It is ``None`` if the
     member has no server, or has not responded since this node opened."""
+    problem: str | None
+    """Why the member is slow although it responds, and what to do: its disk is slow or hangs,
+    it is behind the others, or one of its client processes is suspended. ``None`` if it has no
+    such problem or did not respond."""
 
 
 def make_member(fields: dict[str, Any]) -> Member:
@@ -676,6 +680,7 @@ def make_member(fields: dict[str, Any]) -> Member:
         fields["version"],
         fields["snapshot"] and make_snapshot_progress(fields["snapshot"]),
         fields["http_url"],
+        fields["problem"],
     )
 
 

@@ -50,7 +50,7 @@ pub enum EventKind {
     BackupMade,
     /// Uploading a backup or the log failed and will be retried.
     BackupFailed,
-    /// This node is short of space, or its replica is damaged.
+    /// This node is short of space or its replica is damaged, or a member is slow.
     Alarm,
     /// The cause of an earlier alarm is gone.
     AlarmCleared,

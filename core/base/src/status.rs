@@ -199,6 +199,10 @@ pub struct Member {
     /// The URL of the member's HTTP server, as of its last response. It is `None` if the member has
     /// no server, or has not responded since this node opened.
     pub http_url: Option<String>,
+    /// Why the member is slow although it responds, and what to do: its disk is slow or hangs, it is
+    /// behind the others, or one of its client processes is suspended. `None` if it has no such
+    /// problem or did not respond.
+    pub problem: Option<String>,
 }
 
 impl Member {
@@ -217,6 +221,7 @@ impl Member {
             version: None,
             snapshot: None,
             http_url: None,
+            problem: None,
         }
     }
 }

@@ -1122,6 +1122,13 @@ pub struct PingResponse {
     /// About how many bytes one write may add there, counting free pages; absent if unknown.
     #[prost(uint64, optional, tag = "14")]
     pub writable_bytes: ::core::option::Option<u64>,
+    /// These three are described in `problem.rs`.
+    #[prost(uint64, tag = "30")]
+    pub disk_stall_ms: u64,
+    #[prost(uint64, tag = "31")]
+    pub staleness_ms: u64,
+    #[prost(uint32, optional, tag = "32")]
+    pub suspended_client: ::core::option::Option<u32>,
 }
 /// Requests the content hash at an applied index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -41,7 +41,9 @@ use crate::maintenance::replica_check::ReplicaCheck;
 use crate::maintenance::status::Reporter;
 use crate::maintenance::void::ApplyRecovery;
 use crate::maintenance::webhooks::Webhooks;
-use crate::maintenance::{backups, observer, replica_check, shipper, status, watchdog};
+use crate::maintenance::{
+    backups, observer, replica_check, shipper, slow_leader, status, watchdog,
+};
 use crate::membership::feature_versions::VersionUpgrade;
 use crate::membership::service::MembershipService;
 use crate::membership::{digests, feature_versions, removal, voter_manager};
@@ -358,6 +360,7 @@ impl ClusterCore {
                     core.bootstrap.publish_address_later(config);
                     if core.replica.server.is_some() {
                         observer::start_polling(&core.observer);
+                        slow_leader::start(&core.peers);
                         removal::start(&core.membership);
                         voter_manager::start(&core.replica);
                         feature_versions::start(&core.upgrade);

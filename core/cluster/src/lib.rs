@@ -34,6 +34,7 @@ mod maintenance;
 mod membership;
 mod outbox;
 mod peers;
+mod problem;
 pub mod proto;
 pub mod random;
 pub mod recover;

@@ -4,7 +4,8 @@
 //! with a fast clock from moving command time into the future.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use quorumlite_transport::{CallError, Lane, Local};
 use tokio::sync::{Notify, Semaphore};
 
 use crate::consensus::{Consensus, MemberEntry, codec};
+use crate::problem::{Problem, Vitals};
 use crate::proto;
 use crate::proto::Method;
 use crate::replica::Replica;
@@ -39,6 +41,9 @@ pub(crate) struct PeerHealth {
     pub clock_offset_us: Option<i64>,
     /// The version of the library that it runs, if reported.
     pub version: Option<String>,
+    pub is_damaged: bool,
+    pub vitals: Vitals,
+    pub problem: Option<Problem>,
 }
 
 /// Pings the other members and remembers their last responses.
@@ -53,6 +58,9 @@ pub struct Peers {
     health: Mutex<BTreeMap<String, Option<PeerHealth>>>,
     /// The last known URL of each member's HTTP server, including this node's.
     http_urls: Mutex<BTreeMap<String, Option<String>>>,
+    /// The index that this node had applied at the last poll.
+    applied_at_poll: AtomicU64,
+    suspended_client: Mutex<Weak<u32>>,
     pub(crate) wake: Arc<Notify>,
     /// Notified after each poll.
     pub(crate) polled: Notify,
@@ -67,6 +75,8 @@ impl Peers {
             digest_polls: Semaphore::new(64),
             health: Mutex::default(),
             http_urls: Mutex::new(BTreeMap::from([(replica.node_id().to_owned(), http_url)])),
+            applied_at_poll: AtomicU64::new(0),
+            suspended_client: Mutex::default(),
             wake: Arc::default(),
             polled: Notify::new(),
         })
@@ -86,9 +96,11 @@ impl Peers {
         if self.replica.is_dial_out() {
             return;
         }
+        let applied = self.consensus.database().applied_index();
+        let expected = self.applied_at_poll.swap(applied, Ordering::Relaxed);
         let others = self.consensus.membership.others();
         let asked = others.map(|m| async move {
-            let answer = self.poll_member(&m).await;
+            let answer = self.poll_member(&m, expected).await;
             (m.node_id, answer)
         });
         let answers = futures_util::future::join_all(asked).await;
@@ -96,12 +108,14 @@ impl Peers {
         self.polled.notify_one();
     }
 
-    async fn poll_member(&self, member: &MemberEntry) -> Option<PeerHealth> {
+    /// `expected` is an index that the member should have applied by now.
+    async fn poll_member(&self, member: &MemberEntry, expected: u64) -> Option<PeerHealth> {
         let (before, begun) = (self.consensus.clock().now_us(), env::now());
         let pong = self.ping_member(member).await?;
         let round_trip = env::since(begun);
         let halfway = before + round_trip.as_micros() as i64 / 2;
         let clock_offset_us = (pong.clock_us != 0).then(|| pong.clock_us.saturating_sub(halfway));
+        let vitals = Vitals::from_ping(&pong);
         let version = Some(pong.version).filter(|version| !version.is_empty());
         Some(PeerHealth {
             applied_index: pong.applied_index,
@@ -110,7 +124,29 @@ impl Peers {
             writable_bytes: pong.writable_bytes,
             clock_offset_us,
             version,
+            is_damaged: pong.damaged,
+            vitals,
+            problem: vitals.problem(expected),
         })
+    }
+
+    pub(crate) fn own_vitals(&self) -> Vitals {
+        Vitals::measure(&self.consensus, self.suspended_client.lock().upgrade().map(|pid| *pid))
+    }
+
+    /// The problem of each member that has one, including this node.
+    pub(crate) fn problems(&self) -> BTreeMap<String, Problem> {
+        let health = self.health();
+        let expected = health.values().flatten().map(|answer| answer.applied_index).max();
+        let own = self.own_vitals().problem(expected.unwrap_or(0));
+        let others = health.into_iter().map(|(id, answer)| (id, answer.and_then(|a| a.problem)));
+        let all = others.chain([(self.replica.node_id().to_owned(), own)]);
+        all.filter_map(|(id, problem)| Some((id, problem?))).collect()
+    }
+
+    /// Reports the client process `pid` as suspended, until the last clone of `pid` is dropped.
+    pub fn report_suspended_client(&self, pid: &Arc<u32>) {
+        *self.suspended_client.lock() = Arc::downgrade(pid);
     }
 
     pub(crate) fn compare_clocks(&self) {
@@ -172,7 +208,9 @@ impl Peers {
         self.consensus.membership.record_contact(node_id);
         self.note_engine(pong.engine);
         self.replica.record_membership(&pong);
-        self.consensus.leadership.note_quarantine(node_id, pong.damaged);
+        let damaged = pong.damaged.then_some("until its damaged replica is repaired");
+        let slow = Vitals::from_ping(&pong).has_slow_disk().then_some("while its disk is slow");
+        self.consensus.leadership.note_unfit(node_id, damaged.or(slow));
         // A starting node also pings its own ID, to find another process that uses it.
         if node_id != self.replica.node_id() {
             let url = Some(pong.http_url.clone()).filter(|url| !url.is_empty());
@@ -212,6 +250,7 @@ impl Peers {
             writable_bytes: self.consensus.database().measure_disk().writable(),
             free_bytes: self.consensus.database().free_bytes().map_or(0, |free| free.max(1)),
             http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),
+            ..self.own_vitals().to_ping()
         }))
     }
 

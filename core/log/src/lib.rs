@@ -32,6 +32,7 @@ mod read_only;
 mod recovery;
 mod segment;
 mod shared;
+mod stall;
 mod state;
 mod storage;
 mod writer;
@@ -49,6 +50,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cache::Cache;
 use in_memory::InMemory;
+use quorumlite_base::env;
 use quorumlite_base::env::threads;
 use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::host::disk::Cause;
@@ -56,6 +58,7 @@ use quorumlite_base::host::{disk, files, folder};
 use quorumlite_base::metrics::Buckets;
 use quorumlite_base::sync::Mutex;
 use shared::{Shared, Work};
+pub use stall::Stall;
 use storage::{Directory, Storage};
 use writer::{SharedWriter, Writer};
 
@@ -358,6 +361,11 @@ impl Log {
     /// The duration of the last sync.
     pub fn last_sync(&self) -> Duration {
         self.0.shared.last_sync()
+    }
+
+    /// How long writes have recently waited for the disk. Does not block.
+    pub fn stall(&self) -> Stall {
+        self.0.shared.stall.lock().at(env::now())
     }
 
     /// The error that failed the log, if any. A failed log accepts no writes.

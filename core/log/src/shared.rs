@@ -19,6 +19,7 @@ use crate::format::record_frame_len;
 use crate::index::Index;
 use crate::recovery::Recovered;
 use crate::segment::{RecordLocation, Segment};
+use crate::stall::StallMeter;
 use crate::{
     Done, LogOptions, LogPosition, LogState, MAX_PAYLOAD_BYTES, Owner, Record, storage_failed,
 };
@@ -39,6 +40,7 @@ pub(super) struct Shared {
     pub syncs: Histogram,
     /// The duration of the last sync in microseconds.
     last_sync: AtomicU64,
+    pub stall: Mutex<StallMeter>,
 }
 
 /// One change for the writer.
@@ -197,7 +199,8 @@ impl Shared {
         let syncs = Histogram::default();
         let (has_failed, last_sync) = Default::default();
         let (core, wake) = (Mutex::new(core), Condvar::new());
-        Shared { core, has_failed, wake, options, dir, syncs, last_sync }
+        let stall = Mutex::new(StallMeter::new(env::now()));
+        Shared { core, has_failed, wake, options, dir, syncs, last_sync, stall }
     }
 
     /// Records the duration of a sync.

@@ -136,8 +136,10 @@ impl Writer {
     fn write_queued(mut self: Box<Self>) -> Option<Box<Writer>> {
         let batch = self.shared.take_batch();
         let last = batch.last;
+        self.shared.stall.lock().set_writing(true, env::now());
         let result = catch_unwind(AssertUnwindSafe(|| self.process(batch)))
             .unwrap_or_else(|_| Err(io::Error::other("the log's writer panicked")));
+        self.shared.stall.lock().set_writing(false, env::now());
         match result {
             Ok(()) => (!last).then_some(self),
             Err(error) => {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorumlite::simulation::InjectedBug;
 
 use crate::campaign::{self, Campaign};
-use crate::plan::{Fault, MemberFault, Plan, Workload};
+use crate::plan::{Fault, MemberFault, Plan, Sickness, Workload};
 use crate::trace::FAILED;
 
 /// Prints a table of results row by row, for `only` or else all bugs. Returns whether
@@ -69,6 +69,10 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         IgnoreBaseVersion | LeaseNeverExpires => {
             can_fail_over && plan.checks_write_lock && plan.member_fault.is_none()
         }
+        CatchUpWithLock => plan.sickness == Some(Sickness::DelayedSnapshot),
+        RetryLockAtOnce => plan.sickness == Some(Sickness::FollowerDisk),
+        SlowLeaderKeepsLeading => plan.sickness == Some(Sickness::LeaderDisk),
+        SuspendedClientKeepsLock => plan.sickness == Some(Sickness::SuspendedClient),
         NeverPurge | LeakEntries => injects(Fault::Purge),
         BusyKillsStateMachine => can_fail_over && injects(Fault::Snapshot),
         BootstrapWithoutPeers => loses_disk && plan.initial_peers > 1,

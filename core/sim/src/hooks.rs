@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::thread::sleep;
 
 use quorumlite::simulation::{self, Connecting, Listener, Observed, Simulator};
-use quorumlite_sim_disk::calls::BEFORE_SYNC;
+use quorumlite_sim_disk::calls::{BEFORE_SYNC, BEFORE_WRITE};
 
-use crate::identity::caller;
+use crate::identity::{caller, this_machine};
 use crate::invariants::invariants;
 use crate::probes::equal_state;
 use crate::trace::note;
@@ -19,9 +19,20 @@ struct Hooks;
 pub fn install() {
     simulation::install(&Hooks);
     BEFORE_SYNC.get_or_init(|| sync);
+    BEFORE_WRITE.get_or_init(|| write);
+}
+
+fn write() {
+    // The simulator itself writes to flip bits.
+    let Some(machine) = this_machine() else { return };
+    let frozen_until = world().machine(machine).disk_frozen_until;
+    if frozen_until > kernel::now() {
+        sleep(frozen_until - kernel::now());
+    }
 }
 
 fn sync() {
+    write();
     let stalled_until = world().machine(caller()).disk_stalls_until;
     sleep(stalled_until.saturating_sub(kernel::now()) + rng::up_to(world().plan.sync));
 }

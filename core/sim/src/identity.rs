@@ -24,7 +24,8 @@ pub fn current_node() -> String {
     this_machine().map(name).unwrap_or_default()
 }
 
-fn this_machine() -> Option<usize> {
+/// `None` for the simulator.
+pub fn this_machine() -> Option<usize> {
     thread_local!(static KNOWN: Cell<Option<Option<usize>>> = const { Cell::new(None) });
     if KNOWN.get().is_none() {
         let processes = PROCESSES.locked();

@@ -36,7 +36,10 @@ pub struct Machine {
     /// Its files were damaged, so its node may be quarantined or rejoin.
     pub has_flipped_bits: bool,
     pub clock_ahead_ms: i64,
+    /// Syncs wait until then.
     pub disk_stalls_until: Duration,
+    /// Writes and syncs wait until then.
+    pub disk_frozen_until: Duration,
     pub next_command_takes: Option<Duration>,
 }
 
@@ -74,6 +77,7 @@ impl Machine {
             has_flipped_bits: false,
             clock_ahead_ms: 0,
             disk_stalls_until: Duration::ZERO,
+            disk_frozen_until: Duration::ZERO,
             next_command_takes: None,
         }
     }

@@ -53,6 +53,8 @@ pub struct Plan {
     pub devices: usize,
     /// Members are also suspended and resumed.
     pub suspends: bool,
+    /// After the other faults, one member is slow while all members write.
+    pub sickness: Option<Sickness>,
 }
 
 impl Plan {
@@ -96,7 +98,12 @@ impl Plan {
             checks_write_lock: one_in(random, 4),
             devices: pick(random, &[0, 0, 0, 0, 0, 1, 1, 2]),
             suspends: one_in(random, 6),
+            sickness: one_in(random, 3).then(|| pick(random, Sickness::ALL)),
         };
+        // A requested membership change can take effect at any later time. On slow links, too few
+        // transactions commit to compare rates.
+        let is_steady = voters >= 3 && plan.member_fault.is_none() && plan.latency.as_millis() < 20;
+        let plan = Plan { sickness: plan.sickness.filter(|_| is_steady), ..plan };
         // The builds of an upgrade are too old for outboxes.
         if plan.is_upgraded { Plan { devices: 0, ..plan } } else { plan }
     }
@@ -172,7 +179,7 @@ pub enum Fault {
     PowerCut,
     /// Machines restart with new addresses.
     Move,
-    /// Syncs take seconds.
+    /// Syncs take seconds, or all writes do.
     DiskStall,
     /// Other programs fill disks for a while.
     DiskFull,
@@ -245,4 +252,26 @@ impl MemberFault {
         MemberFault::OldDisk,
         MemberFault::BitFlip,
     ];
+}
+
+/// A fault that leaves a member running, and that must not stop the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sickness {
+    /// A follower needs a snapshot that the leader cannot send yet.
+    DelayedSnapshot,
+    /// A follower's disk answers once a second, or hangs.
+    FollowerDisk,
+    /// The same for the leader.
+    LeaderDisk,
+    /// All disks answer once a second.
+    AllDisks,
+    /// A client process is suspended while it holds the write lock.
+    SuspendedClient,
+}
+
+impl Sickness {
+    pub const ALL: &[Sickness] = {
+        use Sickness::*;
+        &[DelayedSnapshot, FollowerDisk, LeaderDisk, AllDisks, SuspendedClient]
+    };
 }

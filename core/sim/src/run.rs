@@ -65,6 +65,11 @@ impl Run {
             write_lock::check_commits();
             nemesis::interrupt_holder();
         }
+        if let Some(sickness) = world.plan.sickness {
+            std::thread::sleep(RECOVERY_TIME);
+            liveness::check();
+            sickness.inject();
+        }
 
         liveness::check_devices();
         note!("CLUSTER IS IDLE");

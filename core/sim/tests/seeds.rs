@@ -40,6 +40,7 @@ mod slow {
             "device-faults",
             "outbox-rejections",
             "suspensions",
+            "sicknesses",
         ] {
             assert!(report.contains(reached), "no seed has come to {reached}: {report}");
         }

@@ -1,6 +1,7 @@
 //! [`LocalNode`]: the state of one handle to a node in this process: its lifetime, default options
 //! and write queue. Transactions, sessions, locks and backups are built on it.
 
+mod client_probe;
 mod lazy_timers;
 mod no_op;
 mod open;
@@ -8,10 +9,12 @@ mod options;
 mod read;
 mod writes;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+pub use client_probe::ClientProbe;
+pub(crate) use client_probe::PROBE_INTERVAL;
 use lazy_timers::LazyTimers;
 pub(crate) use lazy_timers::Timed;
 pub use options::{ReadOptions, WriteOptions};
@@ -44,6 +47,8 @@ struct Handle {
     /// This handle does not keep the node open.
     is_weak: bool,
     serves_http: AtomicBool,
+    /// Set if this handle runs the calls of another process.
+    client_probe: OnceLock<Arc<ClientProbe>>,
     /// Holds the name of an in-memory node until `close` is called.
     memory: Mutex<Option<Arc<Claim>>>,
     /// The highest index that reads may have seen. Only other nodes can be behind it.
@@ -78,6 +83,7 @@ impl LocalNode {
                 slot,
                 is_weak,
                 serves_http: AtomicBool::new(false),
+                client_probe: OnceLock::new(),
                 memory: Mutex::new(memory),
                 read_upper_bound: AtomicU64::new(0),
                 queue: Arc::default(),
@@ -109,6 +115,15 @@ impl LocalNode {
     pub(crate) fn for_http(self) -> LocalNode {
         self.handle.serves_http.store(true, Ordering::Release);
         self
+    }
+
+    /// Marks a new handle as that of a client process that answers pings.
+    pub(crate) fn set_client_probe(&self, probe: Arc<ClientProbe>) {
+        _ = self.handle.client_probe.set(probe);
+    }
+
+    pub(crate) fn client_probe(&self) -> Option<&Arc<ClientProbe>> {
+        self.handle.client_probe.get()
     }
 
     pub(crate) fn is_dial_out(&self) -> bool {

@@ -51,6 +51,7 @@ impl Dialer {
         deadline: Instant,
     ) -> Result<Option<Link>> {
         let hello = Hello {
+            answers_pings: true,
             keeps_open: self.keeps_open,
             timeout_us: to_micros(self.timeout),
             consistency: self.consistency.as_str().to_owned(),

@@ -169,6 +169,10 @@ async fn run(link: CloseOnDrop, stream: Arc<Stream>, mut reader: FrameReader) {
             shared.received.fetch_add(1, Ordering::SeqCst);
             match reply.body {
                 Some(reply::Body::Callback(callback)) => shared.callbacks.handle(callback),
+                Some(reply::Body::Ping(empty)) => {
+                    let pong = request::Body::Pong(empty);
+                    shared.outbox.send(request_frame(&Request::default(), &pong));
+                }
                 _ => shared.deliver(reply),
             }
         }

@@ -17,9 +17,12 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::callbacks::Invocations;
 use super::handover::Handover;
-use crate::local::LocalNode;
+use crate::local::{ClientProbe, LocalNode};
 use crate::node::Node;
-use crate::protocol::{CallbackSet, Claim, ClaimAction, ClaimSet, Hello, MAX_DIRECT, Outbox};
+use crate::protocol::{
+    CallbackSet, Claim, ClaimAction, ClaimSet, Empty, Hello, MAX_DIRECT, Outbox, Reply, frame,
+    reply,
+};
 
 /// The limit on a client's objects, on its long polls, and on its other calls in flight.
 const MAX_OPEN: usize = 100_000;
@@ -66,6 +69,12 @@ impl Client {
         outbox: Arc<Outbox>,
         handover: Arc<Handover>,
     ) -> Client {
+        if hello.answers_pings {
+            let (outbox, ping) = (outbox.clone(), frame(&Reply::from(reply::Body::Ping(Empty {}))));
+            local.set_client_probe(ClientProbe::new(hello.pid, move || {
+                _ = outbox.send(ping.clone())
+            }));
+        }
         Client {
             node: Node::new(local.clone()),
             local,

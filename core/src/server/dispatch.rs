@@ -41,6 +41,9 @@ pub(super) async fn answer(
         Some(Body::CallbackResult(result)) => return client.invocations.complete(result),
         Some(Body::Disconnect(_)) => return client.disconnect(),
         Some(Body::Ping(_)) => return finish(Ok(Reply::default())),
+        Some(Body::Pong(_)) => {
+            return client.local.client_probe().into_iter().for_each(|probe| probe.answered());
+        }
         Some(body) => body,
         None if id == 0 => return,
         None => return finish(Err(unsupported())),
@@ -110,9 +113,11 @@ fn route<'a>(
             Ok(Reply { body: client.node.outbox().call(call, timeout).await?, ..Reply::default() })
         }),
         Body::Backup(call) => boxed(backups::handle(client, call, timeout)),
-        Body::Cancel(_) | Body::Ping(_) | Body::CallbackResult(_) | Body::Disconnect(_) => {
-            boxed(async { Err(unsupported()) })
-        }
+        Body::Cancel(_)
+        | Body::Ping(_)
+        | Body::Pong(_)
+        | Body::CallbackResult(_)
+        | Body::Disconnect(_) => boxed(async { Err(unsupported()) }),
     }
 }
 

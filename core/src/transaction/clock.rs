@@ -13,11 +13,20 @@ pub(super) struct Clock {
     pub(super) idle_since: Instant,
     pub(super) watch: Option<AbortHandle>,
     pub(super) is_stopped: bool,
+    /// It belongs to another process, and holds the write lock or waits for it.
+    pub(super) is_client_writer: bool,
 }
 
 impl Clock {
     pub(super) fn new() -> Clock {
-        Clock { began: None, running: 0, idle_since: env::now(), watch: None, is_stopped: false }
+        Clock {
+            began: None,
+            running: 0,
+            idle_since: env::now(),
+            watch: None,
+            is_stopped: false,
+            is_client_writer: false,
+        }
     }
 
     pub(super) fn stop(&mut self) {

@@ -62,8 +62,12 @@ impl Inner {
             }
             // Keys are not in the speculative state.
             let may_inherit = !progress.has_writes && self.key.is_none();
-            let (lock, inherited) =
-                self.cancel.unless(core.writes.lock(self.limits(), may_inherit)).await?;
+            self.watch_client();
+            let locked = self.cancel.unless(core.writes.lock(self.limits(), may_inherit)).await;
+            let (lock, inherited) = locked.map_err(|error| {
+                self.unwatch_client();
+                self.check().err().unwrap_or(error)
+            })?;
             let is_current = progress.version == lock.base();
             let own = progress.snapshot.as_ref();
             match own.filter(|own| progress.has_writes && is_current && own.is_active()) {
@@ -72,7 +76,10 @@ impl Inner {
                     let recorded = progress.take_record();
                     progress.record(recorded.into_iter().filter(|r| !r.is_query));
                 }
-                None => self.rebase(progress, &lock, inherited).await?,
+                None => {
+                    let rebased = self.rebase(progress, &lock, inherited).await;
+                    rebased.inspect_err(|_| self.unwatch_client())?;
+                }
             }
             progress.recorded.iter_mut().for_each(Recorded::settle);
             progress.lock = Some(lock);
@@ -190,7 +197,7 @@ impl Inner {
         let writes = before.filter(|r| !r.is_query).map(|r| &r.statement).collect();
         let read_set = ReadSet::of(reads, writes, self.callbacks.lock().clone(), read);
         // Only applied writes are in the history.
-        let is_applied = lock.wait_applied(self.limits()).await? == lock.base();
+        let is_applied = lock.wait_applied(self.limits()).await? == Some(lock.base());
         let database = self.node.core()?.consensus.database().clone();
         let (deadline, cancel) = (self.limits().deadline, self.cancel.clone());
         let is_unchanged = move || database.validate(read_set, deadline, &cancel);

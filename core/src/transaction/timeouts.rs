@@ -1,17 +1,18 @@
 //! Enforces a transaction's idle and total timeouts by releasing its snapshot and its lock.
+//! A transaction of a suspended client process also loses the lock, if others are waiting for it.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::env::blocking;
+use quorumlite_base::env::{InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_cluster::WaitLimits;
 use quorumlite_sqlite::Backpressure;
 
 use super::local::{Inner, lock_lost};
-use crate::local::Timed;
+use crate::local::{PROBE_INTERVAL, Timed};
 
 /// The limit of a long-running statement, for work that the step budget does not count.
 const MAX_STATEMENT_TIME: Duration = Duration::from_secs(3600);
@@ -78,6 +79,44 @@ impl Inner {
         self.node.lazy_timers().add(self, self.node.runtime());
     }
 
+    /// Call this before the transaction waits for the lock. A client's suspension is then noticed
+    /// in the queue, so that several suspended clients do not each delay the others.
+    pub(super) fn watch_client(self: &Arc<Self>) {
+        if self.node.client_probe().is_some() {
+            self.clock.lock().is_client_writer = true;
+            self.node.lazy_timers().add(self, self.node.runtime());
+        }
+    }
+
+    /// Call this if the transaction did not get the lock.
+    pub(super) fn unwatch_client(&self) {
+        self.clock.lock().is_client_writer = false;
+    }
+
+    fn is_lock_wanted(&self) -> bool {
+        self.node.core().is_ok_and(|core| core.writes.is_lock_wanted())
+    }
+
+    /// Aborts the transaction if its client is suspended and in the way of other writers. A
+    /// standalone node waits for it, as SQLite does. Returns whether to check again.
+    fn check_client(&self) -> bool {
+        let (Some(probe), Ok(core)) = (self.node.client_probe(), self.node.core()) else {
+            return false;
+        };
+        let is_writer = self.clock.lock().is_client_writer;
+        if is_writer
+            && self.is_lock_wanted()
+            && core.consensus.membership.members().len() > 1
+            && let Some(pid) = probe.is_suspended()
+        {
+            tracing::warn!(pid = *pid, "a suspended client process has lost the write lock");
+            core.peers.report_suspended_client(&pid);
+            self.abort(lock_lost("its process was suspended while other writers were waiting"));
+            return false;
+        }
+        is_writer && !InjectedBug::SuspendedClientKeepsLock.is_active()
+    }
+
     pub(super) fn running(self: &Arc<Self>) -> Running {
         self.clock.lock().running += 1;
         Running(Arc::downgrade(self))
@@ -100,7 +139,7 @@ impl Inner {
             Expired::Total => ("took", "total_timeout", self.options.total_timeout),
         };
         match &progress.lock {
-            Some(lock) if expired == Expired::Idle && !lock.is_wanted() => {
+            Some(_) if expired == Expired::Idle && !self.is_lock_wanted() => {
                 return Some(env::now() + IDLE_HOLDER_INTERVAL);
             }
             Some(_) => {
@@ -145,9 +184,14 @@ async fn watch(transaction: Weak<Inner>, cancel: Cancel) {
         while let Some(at) = async { transaction.upgrade()?.enforce().await }.await {
             env::sleep_until(at).await;
         }
-        Ok(())
     };
-    if let Err(reason) = cancel.unless(enforce).await
+    let check_client = async {
+        while transaction.upgrade().is_some_and(|transaction| transaction.check_client()) {
+            env::sleep(PROBE_INTERVAL).await;
+        }
+    };
+    let both = async { Ok(tokio::join!(enforce, check_client)) };
+    if let Err(reason) = cancel.unless(both).await
         && let Some(transaction) = transaction.upgrade()
     {
         let mut progress = transaction.progress.lock().await;

@@ -4,7 +4,8 @@
 
 pub mod authority;
 pub mod churn;
-#[cfg(unix)]
+#[cfg(target_os = "linux")]
+pub mod freezable_disk;
 #[cfg(target_os = "linux")]
 pub mod no_files;
 pub mod process;

@@ -118,14 +118,17 @@ pub struct Processes {
 
 impl Processes {
     pub fn start(test: &'static str, count: usize) -> Processes {
+        let mut all = Processes::prepare(test, count);
+        (0..count).for_each(|i| all.open(i));
+        all
+    }
+
+    /// A cluster whose processes are not started yet.
+    pub fn prepare(test: &'static str, count: usize) -> Processes {
         let dir = tempfile::tempdir().expect("a directory");
         let addresses = (0..count).map(|_| free_address()).collect();
         let members = (0..count).map(|_| None).collect();
-        let mut all = Processes { test, dir, addresses, members };
-        for i in 0..count {
-            all.open(i);
-        }
-        all
+        Processes { test, dir, addresses, members }
     }
 
     pub fn kill(&mut self, i: usize) {
@@ -133,10 +136,13 @@ impl Processes {
     }
 
     pub fn open(&mut self, i: usize) {
+        self.members[i] = Some(Process::start(self.test, &self.setup(i)));
+    }
+
+    /// What [`Process::start`] needs to open member `i`, or to become a client of it.
+    pub fn setup(&self, i: usize) -> String {
         let join = if i == 0 { "" } else { &self.addresses[0] };
-        let (dir, address) = (self.dir.path().display(), &self.addresses[i]);
-        let setup = format!("{dir}|n{}|{address}|{join}", i + 1);
-        self.members[i] = Some(Process::start(self.test, &setup));
+        format!("{}|n{}|{}|{join}", self.dir.path().display(), i + 1, self.addresses[i])
     }
 
     pub fn others(&mut self) -> impl Iterator<Item = &mut Process> {

@@ -670,6 +670,10 @@ public struct Member: Sendable, Hashable {
     /// The URL of the member's HTTP server, as of its last response. It is `nil` if the member
     /// has no server, or has not responded since this node opened.
     public let httpUrl: String?
+    /// Why the member is slow although it responds, and what to do: its disk is slow or hangs,
+    /// it is behind the others, or one of its client processes is suspended. `nil` if it has no
+    /// such problem or did not respond.
+    public let problem: String?
 }
 
 extension Member {
@@ -685,6 +689,7 @@ extension Member {
         version = native.version
         snapshot = native.snapshot.map { SnapshotProgress($0) }
         httpUrl = native.httpUrl
+        problem = native.problem
     }
 }
 

@@ -86,6 +86,14 @@ bugs! {
     WriteThroughLock,
     /// The write lock's lease is kept until its node releases it.
     LeaseNeverExpires,
+    /// A node keeps the write lock while it waits for a snapshot.
+    CatchUpWithLock,
+    /// A slow node that has returned the write lock asks for it again at once.
+    RetryLockAtOnce,
+    /// A leader whose disk hangs keeps leading.
+    SlowLeaderKeepsLeading,
+    /// A suspended client keeps the write lock until its idle timeout.
+    SuspendedClientKeepsLock,
     /// Apply omits the first chunk of a large transaction.
     SkipFirstChunk,
     /// A feed omits some commits.

@@ -226,6 +226,9 @@ fn peers(status: &Status, all: &mut Vec<Sample>) {
         "Log entries that the member lacks; only the leader knows.",
         &|m| m.lag.map(|lag| lag as f64),
     );
+    add("quorumlite_peer_problem", "1 if the member responds, but is slow or behind.", &|m| {
+        m.reachable.map(|_| u8::from(m.problem.is_some()).into())
+    });
     add("quorumlite_peer_round_trip_seconds", "How long the member took to answer.", &|m| {
         m.round_trip_us.map(|us| seconds(us as f64))
     });

@@ -273,6 +273,7 @@ impl Bootstrap {
         if let Err(e) = &ready
             && e.retryable()
             && (e.code() == "NO_LEADER"
+                || !self.consensus.apply.is_applying()
                 || !self.consensus.database().applied().has_feature_version())
         {
             // A single node elects itself in milliseconds, so the process was suspended or starved.

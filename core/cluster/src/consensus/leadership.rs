@@ -47,8 +47,8 @@ pub struct Leadership {
     pub(super) addresses: Addresses,
     pub(super) database: Database,
     pub(super) service: Arc<RaftService>,
-    /// The members that were quarantined when they were last pinged.
-    pub(super) quarantined: Mutex<Vec<NodeId>>,
+    /// The members that should not lead, as of their last ping, and why.
+    pub(super) unfit: Mutex<BTreeMap<NodeId, &'static str>>,
     /// Only on a dial-out replica: the leader and term that its member has reported.
     pub(super) reported: Option<Mutex<Option<(String, u64)>>>,
 }
@@ -146,15 +146,17 @@ impl Leadership {
     /// Transfers leadership, if this node has it, to spare the others an election timeout. Returns
     /// when another node leads or all attempts have failed.
     pub(crate) async fn step_down(&self) {
-        let quarantined = self.quarantined.lock().clone();
-        step_down_avoiding(&self.raft, &self.client, quarantined).await;
+        let unfit = self.unfit.lock().keys().cloned().collect();
+        step_down_avoiding(&self.raft, &self.client, unfit).await;
     }
 
-    /// Records whether a member is quarantined, so that transfers avoid it.
-    pub(crate) fn note_quarantine(&self, node_id: &str, is_quarantined: bool) {
-        let mut quarantined = self.quarantined.lock();
-        quarantined.retain(|id| id.as_str() != node_id);
-        quarantined.extend(is_quarantined.then(|| NodeId::from(node_id)));
+    /// Records why a member should not lead, if it should not, so that transfers avoid it.
+    pub(crate) fn note_unfit(&self, node_id: &str, reason: Option<&'static str>) {
+        let mut unfit = self.unfit.lock();
+        match reason {
+            Some(reason) => unfit.insert(node_id.into(), reason),
+            None => unfit.remove(&node_id.into()),
+        };
     }
 
     /// Ends the lease of `leader`, whose process has exited, so that this node grants votes at
@@ -224,9 +226,8 @@ impl Leadership {
             // Raft would wait for itself to take over, and take no writes meanwhile.
             return Ok(());
         }
-        if self.quarantined.lock().contains(&id) {
-            let message =
-                format!("{to:?} cannot become the leader until its damaged replica is repaired");
+        if let Some(reason) = self.unfit.lock().get(&id) {
+            let message = format!("{to:?} cannot become the leader {reason}");
             return Err(Error::config("CONFIG_TRANSFER", message));
         }
         let end = self.raft.metrics().borrow_watched().last_log_index;

@@ -282,21 +282,22 @@ impl RaftMembership {
     #[cfg(any(test, feature = "testing"))]
     pub async fn begin_change(&self, change: MemberChange) -> tokio::sync::OwnedMutexGuard<()> {
         let changing = self.change_lock.clone().lock_owned().await;
-        let mut metrics = self.raft.server_metrics();
-        let begun = async {
-            while !is_joint(metrics.borrow_and_update().membership_config.membership()) {
-                metrics.changed().await.expect("Raft runs");
+        let seen = self.current_membership().await.expect("Raft runs").membership;
+        let mut nodes: BTreeMap<_, _> =
+            seen.nodes().map(|(id, it)| (id.clone(), it.clone())).collect();
+        let (before, mut after): (BTreeSet<_>, BTreeSet<_>) =
+            (seen.voter_ids().collect(), seen.voter_ids().collect());
+        for step in change.into_raft(&seen) {
+            match step {
+                ChangeMembers::SetNodes(set) => nodes.extend(set),
+                ChangeMembers::RemoveVoters(ids) => after.retain(|id| !ids.contains(id)),
+                other => panic!("no test needs {other:?}"),
             }
-        };
-        let seen = self.current_membership().await.expect("Raft runs");
-        let retain = !matches!(change, MemberChange::Remove(_));
-        let change = ChangeMembers::Batch(change.into_raft(&seen.membership));
-        let change = self.raft.change_membership(change, retain);
-        tokio::select! {
-            biased;
-            () = begun => {}
-            _ = change => panic!("it was completed"),
         }
+        // Raft itself would change a single voter in one step.
+        let joint = Membership::new(vec![before, after], nodes).expect("a valid membership");
+        let blank = super::types::Payload::Blank;
+        self.raft.append_membership(joint, blank, []).await.expect("this node leads");
         changing
     }
 

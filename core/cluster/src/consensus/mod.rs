@@ -44,4 +44,5 @@ pub use read::barrier::ReadBarrier;
 pub use read::index::{FollowerAck, ReadIndexes};
 pub(crate) use snapshot::io::not_ready;
 pub use storage::state_machine::TRANSACTION_ENTRIES;
+pub(crate) use timing::HEARTBEAT;
 pub use timing::{LEADER_TIMEOUT, transfer_time};

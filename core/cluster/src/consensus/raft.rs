@@ -227,7 +227,7 @@ impl Consensus {
                 addresses: addresses.clone(),
                 database: database.clone(),
                 service: service.clone(),
-                quarantined: Mutex::default(),
+                unfit: Mutex::default(),
                 reported: options.is_dial_out.then(Mutex::default),
             },
             membership: RaftMembership {

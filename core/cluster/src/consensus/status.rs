@@ -1,8 +1,11 @@
 //! The status and metrics of a Raft node.
 
+use std::time::Duration;
+
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use quorumlite_base::metrics::Buckets;
+use quorumlite_log::Stall;
 
 use super::raft::Consensus;
 
@@ -54,6 +57,25 @@ impl Consensus {
     /// How long the syncs of the log took.
     pub(crate) fn log_syncs(&self) -> Buckets {
         self.log.syncs()
+    }
+
+    /// How long the log has recently waited for the disk.
+    pub(crate) fn disk_stall(&self) -> Stall {
+        self.log.stall()
+    }
+
+    /// Whether a write of the log has been waiting for more than 3 s.
+    pub(crate) fn disk_hangs(&self) -> bool {
+        self.log.stall().current > Some(Duration::from_secs(3))
+    }
+
+    /// Makes an idle log write and sync a frame that changes nothing, so that
+    /// [`Consensus::disk_stall`] shows whether the disk responds.
+    pub(crate) fn probe_disk(&self) {
+        if self.log.stall().current.is_none() {
+            // A failure is recorded in the log, and stops the node.
+            _ = self.log.save_owner(self.directory_id(), Box::new(drop));
+        }
     }
 
     /// A warning about clock skew, if any.

@@ -22,6 +22,10 @@ pub(crate) const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(800);
 /// leader could be elected over a slow link.
 pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The timeout of an append, excluding transfer time. It allows for disk stalls; transport pings
+/// detect dead connections sooner.
+pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The slowest supported link in bytes per second: 64 kbit/s less TCP and TLS overhead. On a slower
 /// link a large append would time out and restart forever.
 const MIN_BANDWIDTH: u64 = 7000;

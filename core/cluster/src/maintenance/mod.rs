@@ -12,6 +12,7 @@ mod repair;
 pub(super) mod replica_check;
 mod scrub;
 pub(super) mod shipper;
+pub(super) mod slow_leader;
 pub(super) mod space;
 pub(super) mod status;
 mod verdict;

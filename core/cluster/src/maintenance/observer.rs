@@ -16,10 +16,13 @@ use tracing::Instrument;
 
 use crate::consensus::Consensus;
 use crate::peers::Peers;
+use crate::problem::Problem;
 use crate::replica::Replica;
 
 /// The interval at which members are pinged.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// The same while a member has a problem, so that its end is noticed soon.
+const PROBLEM_INTERVAL: Duration = Duration::from_secs(1);
 /// Connections that close within this time trigger one poll.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 
@@ -33,6 +36,7 @@ pub(crate) struct Observed {
     /// Ids, addresses and roles.
     members: Vec<(String, String, Role)>,
     unreachable: BTreeSet<String>,
+    problems: BTreeMap<String, Problem>,
     stopped: Option<String>,
     halted: Option<Halted>,
     divergence: Option<String>,
@@ -74,6 +78,15 @@ impl Observed {
         for id in self.unreachable.difference(&now.unreachable).filter(is_member) {
             let message = format!("{id} is reachable again");
             events.push(Event::new(EventKind::PeerReachable, message).about(id));
+        }
+        for (id, problem) in &now.problems {
+            if self.problems.get(id) != Some(problem) {
+                events.push(Event::new(EventKind::Alarm, format!("{id}: {problem}")).about(id));
+            }
+        }
+        for id in self.problems.keys().filter(|id| !now.problems.contains_key(*id)) {
+            let message = format!("{id} no longer reports a problem");
+            events.push(Event::new(EventKind::AlarmCleared, message).about(id));
         }
         match (&self.halted, &now.halted) {
             (None, Some(halted)) => {
@@ -196,6 +209,7 @@ impl Observer {
             leader: self.consensus.leadership.leader_in_term(),
             members: members.map(|m| (m.node_id, m.info.address, m.role)).collect(),
             unreachable: silent.map(|(id, _)| id).collect(),
+            problems: self.peers.problems(),
             stopped: failure.map(|e| e.message().to_owned()),
             halted: self.consensus.database().halted(),
             divergence: self.divergence(),
@@ -251,10 +265,12 @@ pub(crate) fn start_polling(observer: &Arc<Observer>) {
             observer.peers.poll_all().await;
             observer.observe();
             observer.peers.compare_clocks();
+            let interval =
+                if observer.peers.problems().is_empty() { INTERVAL } else { PROBLEM_INTERVAL };
             let resumed = observer.replica.client.resumed();
             drop(observer);
             tokio::select! {
-                () = env::sleep(env::coalesced_delay(INTERVAL)) => {}
+                () = env::sleep(env::coalesced_delay(interval)) => {}
                 () = wake.notified() => env::sleep(DEBOUNCE).await,
             }
             resumed.await;

@@ -156,6 +156,7 @@ impl Reporter {
     /// All members, with their last ping responses.
     pub(crate) fn known_members(&self) -> Vec<Member> {
         let answers = self.peers.health();
+        let problems = self.peers.problems();
         let lags = self.consensus.leadership.lags();
         let mut snapshots = self.consensus.transfers().in_progress();
         let applied_index = self.consensus.database().applied_index();
@@ -180,6 +181,7 @@ impl Reporter {
                 },
                 snapshot: snapshots.remove(&m.node_id),
                 http_url: self.peers.http_url(&m.node_id),
+                problem: problems.get(&m.node_id).map(ToString::to_string),
                 node_id: m.node_id,
                 address: m.info.address,
                 role: m.role,
@@ -202,6 +204,11 @@ impl Reporter {
         }
         if self.consensus.database().health().get().is_full() {
             return self.consensus.database().space_warning();
+        }
+        if self.consensus.disk_hangs() {
+            let reason = "this node's disk has not responded for more than 3 s: check the disk, \
+                          and use another node meanwhile";
+            return Some(reason.to_owned());
         }
         if self.consensus.leadership.leader().is_some() {
             return None;

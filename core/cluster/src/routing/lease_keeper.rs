@@ -14,7 +14,7 @@ use quorumlite_base::error::{Error, Result};
 use tokio::sync::mpsc;
 
 use super::leader::Request;
-use super::lease::{LEASE_TIME, Lease, LeaseState, Outgoing, RENEW_INTERVAL};
+use super::lease::{LEASE_TIME, Lease, LeaseState, Outgoing, Pipeline, RENEW_INTERVAL};
 use super::reads::read_error;
 use super::writes::Writes;
 use crate::consensus::{MAX_BYTES, MAX_COMMANDS, codec};
@@ -24,6 +24,11 @@ use crate::random::random_u64;
 
 /// A lease that was unused for this long is released, together with its overlay.
 const LINGER: Duration = Duration::from_millis(20);
+
+/// A holder loses a recalled lease if it has sent nothing while the disk hung for this long.
+const DISK_TIMEOUT: Duration = LEASE_TIME;
+/// The same for a long-running transaction, which may itself overload the disk.
+const LONG_RUNNING_DISK_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Keeper {
     writes: Arc<Writes>,
@@ -39,7 +44,7 @@ pub(super) fn start(writes: &Arc<Writes>) -> Result<Lease> {
         tokio::select! {
             biased;
             () = keeper.send_all(outgoing) => {}
-            _ = async { tokio::join!(keeper.renew(), keeper.retire_when_idle()) } => {}
+            _ = async { tokio::join!(keeper.keep(), keeper.retire_when_idle()) } => {}
         }
         keeper.release().await;
     });
@@ -86,6 +91,41 @@ impl Keeper {
                 }
             });
             _ = reply.send(index);
+        }
+    }
+
+    /// Renews the lease, and gives it up if the holder may be waiting for a disk that hangs. The
+    /// holder's thread cannot be interrupted then, and no timeout would end its transaction.
+    async fn keep(&self) {
+        tokio::select! {
+            biased;
+            () = self.renew() => {}
+            () = self.disk_hangs() => {}
+        }
+        tracing::warn!("gave up the write lock, because this node's disk does not respond");
+        self.lease.status.send_modify(|status| status.is_broken = true);
+        self.release().await;
+    }
+
+    /// Returns when other nodes are waiting, the holder sends nothing, and the disk hangs.
+    async fn disk_hangs(&self) {
+        let (consensus, mut status) = (&self.writes.consensus, self.lease.status.subscribe());
+        let mut active = (0, env::now());
+        loop {
+            _ = status.wait_for(|status| status.is_recalled).await;
+            env::sleep(RENEW_INTERVAL).await;
+            let Pipeline { sent, answered, .. } = *self.lease.pipeline.borrow();
+            if sent != active.0 || answered != sent {
+                active = (sent, env::now());
+                continue;
+            }
+            let is_long_running = self.lease.is_long_running.load(Ordering::Relaxed);
+            let timeout = if is_long_running { LONG_RUNNING_DISK_TIMEOUT } else { DISK_TIMEOUT };
+            let hung = consensus.disk_stall().current.unwrap_or_default();
+            if hung.min(env::since(active.1)) >= timeout && status.borrow().is_recalled {
+                return;
+            }
+            consensus.probe_disk();
         }
     }
 

@@ -6,12 +6,14 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, watch};
 
 use super::deadline::WaitLimits;
 use super::lease::{Lease, LeaseState};
+use super::lock_delays::LockDelays;
 use crate::proto;
 use crate::replica::Replica;
 
@@ -52,6 +54,7 @@ pub(super) struct QueueState {
     /// The holder that the leader announced last, and when.
     announced: Option<(Holder, Instant)>,
     wanted: Option<Instant>,
+    pub delays: LockDelays,
 }
 
 impl LockQueue {
@@ -132,9 +135,48 @@ impl LockQueue {
         }
     }
 
-    /// Whether another writer of this node is waiting, or has just given up.
+    /// Whether a writer on any node waits for this node's holder, or one here has just given up.
     pub(super) fn is_wanted(&self) -> bool {
-        self.state.lock().wanted.is_some_and(|at| env::since(at) < WANTED_FOR)
+        let state = self.state.lock();
+        let (wanted, granted) = (state.wanted, state.granted.upgrade());
+        drop(state);
+        wanted.is_some_and(|at| env::since(at) < WANTED_FOR)
+            || granted.is_some_and(|lease| lease.status.borrow().is_recalled)
+    }
+
+    /// Whether this node may ask for a lease now: see [`LockDelays`].
+    pub(super) fn may_request(&self) -> bool {
+        let delays = self.state.lock().delays;
+        InjectedBug::RetryLockAtOnce.is_active()
+            || self.replica.consensus.database().applied_index() >= delays.missed_index
+                && delays.pause(env::now()).is_zero()
+    }
+
+    /// Waits for [`LockQueue::may_request`].
+    ///
+    /// # Errors
+    /// `Busy` (`SQLITE_BUSY`) at `deadline`, or the error that stopped this node.
+    pub(super) async fn wait_to_request(&self, deadline: Instant) -> Result<()> {
+        let mut applied = self.replica.consensus.apply.applied();
+        while !self.may_request() {
+            self.replica.check_running()?;
+            let (now, missed) = (env::now(), self.state.lock().delays.missed_index);
+            if now >= deadline {
+                return Err(busy(
+                    "this node is too far behind the others to take the write lock. Retry later \
+                     or use another node; status() shows the problem",
+                ));
+            }
+            let check = deadline.min(now + CHECK_INTERVAL);
+            let was_behind = *applied.borrow() < missed;
+            let caught_up = async { applied.wait_for(|index| *index >= missed).await.is_ok() };
+            tokio::select! {
+                biased;
+                true = caught_up, if was_behind => {}
+                () = env::sleep_until(check) => {}
+            }
+        }
+        Ok(())
     }
 
     /// This node's holder, or else the one that the leader has announced.
@@ -181,15 +223,19 @@ pub(super) fn ago(ms: u64) -> Instant {
 
 /// The error after waiting too long for the write lock. Nothing was applied.
 pub(super) fn locked(holder: Option<Holder>) -> Error {
-    const SQLITE_BUSY: i32 = 5;
     let cause = holder.map_or("earlier writes have not finished".to_owned(), |holder| {
         let seconds = env::since(holder.since).as_secs_f64();
         format!("node {:?} has held the write lock for {seconds:.1} s", holder.node_id)
     });
-    let message = format!(
-        "database is locked: {cause}. Commit or roll back transactions sooner, or allow a longer \
-         wait with PRAGMA busy_timeout or the timeout option"
-    );
+    busy(&format!(
+        "{cause}. Commit or roll back transactions sooner, or allow a longer wait with PRAGMA \
+         busy_timeout or the timeout option"
+    ))
+}
+
+fn busy(reason: &str) -> Error {
+    const SQLITE_BUSY: i32 = 5;
+    let message = format!("database is locked: {reason}");
     Error::new(ErrorKind::Busy, "SQLITE_BUSY", message).with_sqlite_code(SQLITE_BUSY)
 }
 

@@ -8,6 +8,7 @@ pub(super) mod leader;
 pub(super) mod lease;
 pub(super) mod lease_arbiter;
 pub(super) mod lease_keeper;
+mod lock_delays;
 pub(super) mod lock_queue;
 pub(super) mod reads;
 mod relay;

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{Key, Locked, Snapshot, Step, WRITE_LOCK_FEATURE_VERSION};
@@ -25,6 +26,7 @@ use super::deadline::WaitLimits;
 use super::leader::maybe_applied;
 use super::lease::{Lease, LeaseStatus, Lineage, Outgoing, Overlay, Pipeline};
 use super::lease_keeper;
+use super::lock_delays::LockDelays;
 use super::lock_queue::locked;
 use super::request_id::ExternalId;
 use super::writes::{Writes, with_key_advice};
@@ -37,6 +39,9 @@ const MAX_OVERLAY_AGE: Duration = Duration::from_millis(100);
 /// How long after its deadline a command waits for the keeper's more precise error.
 const REPLY_GRACE: Duration = Duration::from_millis(50);
 
+/// How often a long-running transaction checks whether this node has caught up.
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Dropping this releases the lock.
 pub struct WriteGuard {
     writes: Arc<Writes>,
@@ -45,6 +50,8 @@ pub struct WriteGuard {
     /// The number of the lease's last command that the inherited overlay includes, or 0.
     predecessors: u64,
     chunks: u32,
+    /// How long it waited for the lease.
+    queued: Duration,
     _turn: OwnedRwLockWriteGuard<()>,
 }
 
@@ -67,6 +74,11 @@ impl Writes {
         self.arbiter.holder().is_some()
     }
 
+    /// Whether a writer on any node waits for this node's transactions.
+    pub fn is_lock_wanted(&self) -> bool {
+        self.arbiter.queue.is_wanted()
+    }
+
     /// Waits for the write lock. Dropping the future gives up the place in the queue.
     ///
     /// Returns the previous holder's snapshot if possible. Otherwise this node has applied every
@@ -80,9 +92,10 @@ impl Writes {
         mut limits: WaitLimits,
         may_inherit: bool,
     ) -> Result<(WriteGuard, Option<Arc<Snapshot>>)> {
-        // If a replica that cannot catch up waited with the lock, no node could write.
+        // A replica that is known to be unable to catch up does not ask for the lock at all.
         let health = self.consensus.database().health();
         let (mut condition, timeout) = (health.watch(), limits.deadline - env::now());
+        let lock_deadline = limits.lock_deadline(env::now());
         loop {
             while !health.get().can_catch_up() {
                 health.check_sound()?;
@@ -99,19 +112,34 @@ impl Writes {
                     return Err(self.arbiter.queue.timed_out());
                 }
             }
-            tokio::select! {
+            let acquired = tokio::select! {
                 biased;
-                acquired = self.acquire(limits, may_inherit) => return acquired,
-                _ = condition.wait_for(|now| !now.can_catch_up()) => {}
+                acquired = self.acquire(limits, may_inherit) => acquired?,
+                _ = condition.wait_for(|now| !now.can_catch_up()) => continue,
+            };
+            if let Some(acquired) = acquired {
+                return Ok(acquired);
             }
+            let deadline = lock_deadline.max(limits.deadline);
+            while let Err(error) = boxed(self.arbiter.queue.wait_to_request(deadline)).await {
+                if !limits.long_running || !self.consensus.apply.is_applying() {
+                    return Err(error);
+                }
+                env::sleep(APPLY_POLL_INTERVAL).await;
+            }
+            let left = deadline.saturating_duration_since(env::now());
+            limits.busy_timeout = limits.busy_timeout.map(|busy_timeout| busy_timeout.min(left));
+            limits.deadline =
+                env::now() + if limits.long_running { timeout } else { timeout.min(left) };
         }
     }
 
+    /// Returns `None` if this node is too far behind to use the lock: see [`LockDelays`].
     async fn acquire(
         self: &Arc<Self>,
         mut limits: WaitLimits,
         may_inherit: bool,
-    ) -> Result<(WriteGuard, Option<Arc<Snapshot>>)> {
+    ) -> Result<Option<(WriteGuard, Option<Arc<Snapshot>>)>> {
         let (queue, start) = (&self.arbiter.queue, env::now());
         let (timeout, lock_deadline) = (limits.deadline - start, limits.lock_deadline(start));
         let turn = queue.exclude(limits).await?;
@@ -120,8 +148,11 @@ impl Writes {
         let lease = queue.state.lock().lease.take();
         let lease = match lease.filter(|lease| lease.state.admits_more()) {
             Some(lease) => lease,
-            None => lease_keeper::start(self)?,
+            None if queue.may_request() => lease_keeper::start(self)?,
+            None => return Ok(None),
         };
+        let requested = env::now();
+        lease.state.is_long_running.store(limits.long_running, Ordering::Relaxed);
         queue.state.lock().lease = Some(lease.clone());
         let mut status = lease.state.status.subscribe();
         let is_decided = |status: &LeaseStatus| status.grant.is_some() || status.is_broken;
@@ -144,16 +175,19 @@ impl Writes {
             lineage,
             predecessors: 0,
             chunks: 0,
+            queued: env::since(requested),
             _turn: turn,
         };
         let overlay = guard.lease.state.overlay.lock().take();
         let inherited = overlay.filter(|_| may_inherit).and_then(|overlay| guard.inherit(overlay));
-        if inherited.is_none() {
-            boxed(guard.catch_up(WaitLimits { deadline: env::now() + timeout, ..limits })).await?;
+        let limits = WaitLimits { deadline: env::now() + timeout, ..limits };
+        if inherited.is_none() && !boxed(guard.catch_up(limits)).await? {
+            let _lease = queue.state.lock().lease.take();
+            return Ok(None);
         }
         queue.state.lock().held =
             Some((env::now(), *guard.lease.state.ready.get_or_init(env::now)));
-        Ok((guard, inherited))
+        Ok(Some((guard, inherited)))
     }
 }
 
@@ -172,20 +206,22 @@ impl WriteGuard {
         })
     }
 
-    async fn catch_up(&mut self, limits: WaitLimits) -> Result<()> {
-        let root = self.wait_applied(limits).await?;
+    /// Starts a new lineage on the current data. Returns false if that is not applied in time.
+    async fn catch_up(&mut self, limits: WaitLimits) -> Result<bool> {
+        let Some(root) = self.wait_applied(limits).await? else { return Ok(false) };
         // The top bit sets these apart from the versions of other writes.
         let first = 1 << 63 | random_u64()? >> 2;
         self.lineage = Lineage { shared_since: None, root, versions: first..=first };
-        Ok(())
+        Ok(true)
     }
 
     /// Waits until this node has applied every earlier write, and returns the data version.
+    /// Returns `None` if that would keep other nodes waiting for too long.
     ///
     /// # Errors
     /// As [`Writes::lock`]; `Timeout` if this node does not catch up.
-    pub async fn wait_applied(&self, limits: WaitLimits) -> Result<u64> {
-        let Writes { replica, consensus, .. } = &*self.writes;
+    pub async fn wait_applied(&self, limits: WaitLimits) -> Result<Option<u64>> {
+        let Writes { replica, consensus, arbiter, .. } = &*self.writes;
         let mut pipeline = self.lease.state.pipeline.subscribe();
         let timeout = limits.deadline - env::now();
         let drained = pipeline.wait_for(|pipeline| pipeline.answered == pipeline.sent);
@@ -198,21 +234,34 @@ impl WriteGuard {
         let granted = self.lease.state.status.borrow().grant.map_or(0, |(index, _)| index);
         let index =
             granted.max(pipeline.borrow().index).max(consensus.database().last_claim_index());
-        match limits.long_running {
-            true => replica.wait_while_applying(index, timeout).await?,
-            false => replica.wait_applied(index, env::now() + timeout).await?,
+        let applied = async {
+            match limits.long_running {
+                true => replica.wait_while_applying(index, timeout).await,
+                false => replica.wait_applied(index, env::now() + timeout).await,
+            }
+        };
+        let mut recalled = None;
+        let too_late = async {
+            _ = self.lease.state.status.subscribe().wait_for(|status| status.is_recalled).await;
+            recalled = Some(env::now());
+            env::sleep(LockDelays::limit(self.queued)).await;
+        };
+        let is_applied = tokio::select! {
+            biased;
+            applied = applied => applied.map(|()| true)?,
+            () = too_late, if !InjectedBug::CatchUpWithLock.is_active() => false,
+        };
+        if let Some(recalled) = recalled {
+            let delays = &mut arbiter.queue.state.lock().delays;
+            delays.record(self.queued, env::since(recalled), env::now());
+            delays.missed_index = index;
         }
-        Ok(consensus.database().data_version())
+        Ok(is_applied.then(|| consensus.database().data_version()))
     }
 
     /// The data version on which this transaction runs.
     pub fn base(&self) -> u64 {
         self.lineage.base()
-    }
-
-    /// Whether a writer on any node is waiting.
-    pub fn is_wanted(&self) -> bool {
-        self.writes.arbiter.queue.is_wanted() || self.lease.state.status.borrow().is_recalled
     }
 
     /// Queues statements that take effect only with the commit. The future gives the log index.

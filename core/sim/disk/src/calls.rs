@@ -26,6 +26,9 @@ static RECORDERS: Mutex<Vec<Arc<Recorder>>> = Mutex::new(Vec::new());
 /// Called before each watched sync, to simulate its latency.
 pub static BEFORE_SYNC: OnceLock<fn()> = OnceLock::new();
 
+/// Called before each watched write, to simulate a disk that hangs.
+pub static BEFORE_WRITE: OnceLock<fn()> = OnceLock::new();
+
 #[derive(Clone)]
 struct Open {
     recorder: Arc<Recorder>,
@@ -356,6 +359,9 @@ unsafe fn write_file(fd: c_int, data: *const c_void, len: size_t, at: Option<u64
         done as ssize_t
     };
     let Some(Open { recorder, target: Target::File(id) }) = watched(fd) else { return real() };
+    if let Some(wait) = BEFORE_WRITE.get() {
+        wait();
+    }
     let mut state = lock(&recorder.state);
     // SAFETY: asks for the position of an open file.
     let offset = at.unwrap_or_else(|| unsafe { libc::lseek64(fd, 0, libc::SEEK_CUR) } as u64);

@@ -7,6 +7,7 @@ mod links;
 mod members;
 mod processes;
 mod scenarios;
+mod sickness;
 mod snapshots;
 
 use std::sync::RwLock;
@@ -41,6 +42,7 @@ impl Fault {
             Fault::PowerCut => processes::crash(true),
             Fault::Move => processes::change_addresses(),
             Fault::DiskFull => processes::fill_disks(),
+            Fault::DiskStall if rng::one_in(2) => processes::slow_disks(),
             Fault::DiskStall => processes::stall_disk(),
             Fault::DiskFailure => processes::fail_disk(),
             Fault::Transfer => members::transfer_to(members::any_machine()),

@@ -142,6 +142,21 @@ pub fn stall_disk() {
     sleep(time);
 }
 
+/// For `time`, the disks of `machines` let waiting writes through only once in each `period`.
+pub fn freeze_disks(machines: &[usize], period: Duration, time: Duration) {
+    note!("FAULT the disks of {} answer every {period:.3?}, for {time:.3?}", names(machines));
+    let end = kernel::now() + time;
+    while kernel::now() < end {
+        let until = end.min(kernel::now() + period);
+        machines.iter().for_each(|machine| world().machine(*machine).disk_frozen_until = until);
+        sleep(until - kernel::now() + world().plan.sync * 2);
+    }
+}
+
+pub fn slow_disks() {
+    freeze_disks(&victims(), rng::millis(rng::pick(&[300..=1000, 6000..=6000])), fault_duration());
+}
+
 pub fn fill_disks() {
     let machines = victims();
     note!("FAULT the disks of {} fill up", names(&machines));

@@ -2,4 +2,5 @@
 
 pub mod equal_state;
 pub mod liveness;
+pub mod sound_majority;
 pub mod write_lock;

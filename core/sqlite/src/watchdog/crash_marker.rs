@@ -347,8 +347,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let killed_late = |mark: &mut CrashMarker| {
             in_a_statement(mark);
-            let seen = mark.monitor().watch(0);
-            mark.monitor().watch(seen);
+            mark.monitor().flag_slow();
         };
         for crashes in 1..=4 {
             let mark = crash(dir.path(), 7, killed_late);
@@ -398,16 +397,17 @@ mod tests {
     }
 
     #[test]
-    fn fast_transactions_are_not_flagged_slow() {
+    fn each_transaction_has_its_own_number() {
         let dir = tempfile::tempdir().unwrap();
         let mut mark = CrashMarker::open(dir.path(), 0);
         let mut seen = 0;
         for index in 1..10 {
             mark.begin(index, index);
-            seen = mark.monitor().watch(seen);
+            let running = mark.monitor().transaction();
+            assert!(running > std::mem::replace(&mut seen, running));
             mark.ended(index);
+            assert_eq!(mark.monitor().transaction(), 0);
         }
-        assert!(!decode(&std::fs::read(dir.path().join(FILE)).unwrap()).unwrap().slow);
     }
 
     #[test]

@@ -73,14 +73,14 @@ impl ApplyMonitor {
         (used.saturating_sub(seen.since) > bound).then_some(entry)
     }
 
-    /// Flags a slow transaction in the marker. Call this twice a second, passing the previous
-    /// result as `seen`.
-    pub fn watch(&self, seen: u64) -> u64 {
-        let busy = self.busy.load(Ordering::Acquire);
-        if busy != 0 && busy == seen {
-            // At worst this flags the next transaction, whose crash then scores fewer points.
-            write(self.file.as_ref(), SLOW_AT, &[1]);
-        }
-        busy
+    /// The number of the running transaction, or 0 if there is none.
+    pub fn transaction(&self) -> u64 {
+        self.busy.load(Ordering::Acquire)
+    }
+
+    /// Flags the running transaction as slow in the marker. At worst this flags the next
+    /// transaction, whose crash then scores fewer points.
+    pub fn flag_slow(&self) {
+        write(self.file.as_ref(), SLOW_AT, &[1]);
     }
 }

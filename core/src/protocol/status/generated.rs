@@ -175,6 +175,8 @@ pub(crate) struct Member {
     pub snapshot: Option<SnapshotProgress>,
     #[prost(string, optional, tag = "2552367")]
     pub http_url: Option<String>,
+    #[prost(string, optional, tag = "22312680")]
+    pub problem: Option<String>,
 }
 
 impl From<quorumlite_base::status::Member> for Member {
@@ -191,6 +193,7 @@ impl From<quorumlite_base::status::Member> for Member {
             version: from.version,
             snapshot: from.snapshot.map(Into::into),
             http_url: from.http_url,
+            problem: from.problem,
         }
     }
 }
@@ -364,6 +367,7 @@ impl From<Member> for quorumlite_base::status::Member {
             version: from.version,
             snapshot: from.snapshot.map(Into::into),
             http_url: from.http_url,
+            problem: from.problem,
         }
     }
 }

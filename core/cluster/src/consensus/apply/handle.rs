@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorumlite_base::env;
+use quorumlite_base::env::blocking;
 use quorumlite_base::error::Result;
 use quorumlite_sqlite::{ApplyMonitor, Database};
 use tokio::sync::watch;
@@ -75,8 +76,17 @@ pub(crate) async fn watch_apply_progress(
 ) {
     let mut seen = 0;
     while let Some(pace) = pace.upgrade() {
-        seen = pace.watch(seen);
-        drop(pace);
+        seen = match pace.transaction() {
+            // This writes a file, and a disk that hangs must not block the runtime.
+            running if running != 0 && running == seen => {
+                _ = blocking::run(move || pace.flag_slow()).await;
+                running
+            }
+            running => {
+                drop(pace);
+                running
+            }
+        };
         if *applied.borrow() >= *queued_index.borrow_and_update()
             && queued_index.changed().await.is_err()
         {

@@ -32,7 +32,9 @@ use crate::consensus::snapshot::data::{Snapshot, SnapshotData};
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::retention::LogRetention;
 use crate::consensus::snapshot::send;
-use crate::consensus::timing::{HEARTBEAT, HEARTBEAT_TIMEOUT, RPC_TIMEOUT, transfer_time};
+use crate::consensus::timing::{
+    APPEND_TIMEOUT, HEARTBEAT, HEARTBEAT_TIMEOUT, RPC_TIMEOUT, transfer_time,
+};
 use crate::consensus::types::{LogId, NodeId, Payload, SharedInfo, TypeConfig, Vote};
 use crate::proto;
 use crate::proto::Method;
@@ -42,9 +44,6 @@ const WINDOW: usize = 8;
 /// No entries are read from the log while this many bytes are unacknowledged. The appends of an
 /// earlier stream count against the transport's queue, which is bounded too.
 const WINDOW_BYTES: usize = 32 << 20;
-/// The timeout of an append, excluding transfer time. It allows for disk stalls; transport pings
-/// detect dead connections sooner.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The backoff range after a follower rejects an append.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);

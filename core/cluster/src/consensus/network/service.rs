@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
+};
 use quorumlite_base::env;
 use quorumlite_base::env::{InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -24,7 +26,7 @@ use crate::consensus::propose::space::check_append;
 use crate::consensus::read::freshness::Freshness;
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::receive::SnapshotReceiver;
-use crate::consensus::timing::LEADER_TIMEOUT;
+use crate::consensus::timing::{APPEND_TIMEOUT, LEADER_TIMEOUT};
 use crate::consensus::types::{Entry, NodeId, TypeConfig, Vote};
 use crate::consensus::{codec, types};
 use crate::proto;
@@ -233,7 +235,10 @@ impl RaftService {
         let quorum_age = Duration::from_millis(request.quorum_age_ms.unwrap_or(0));
         let followed =
             self.follower_clock.sent(request.echo).and_then(|at| at.checked_sub(quorum_age));
-        let response = self.raft.append_entries(rpc).await.map_err(fatal)?;
+        let response = match rpc.entries.is_empty() {
+            true => self.heartbeat(rpc).await?,
+            false => self.raft.append_entries(rpc).await.map_err(fatal)?,
+        };
         if !matches!(response, Err(AppendError::HigherVote(_))) {
             self.record_leader_contact();
             if let Some(followed) = followed {
@@ -253,6 +258,20 @@ impl RaftService {
             }
         }
         Ok(codec::encode(&out))
+    }
+
+    /// Raft answers a heartbeat only when the earlier entries are on disk. If the disk hangs, this
+    /// node must still know its leader, and waiting heartbeats must not use up the connection.
+    async fn heartbeat(
+        &self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendResult<TypeConfig>> {
+        if rpc.vote == self.vote() {
+            self.record_leader_contact();
+        }
+        let late = |_| Error::new(ErrorKind::Timeout, "TIMEOUT", "this member waits for its disk");
+        let response = env::timeout(APPEND_TIMEOUT, self.raft.append_entries(rpc)).await;
+        response.map_err(late)?.map_err(fatal)
     }
 
     async fn request_vote(&self, body: Bytes) -> Result<Bytes> {

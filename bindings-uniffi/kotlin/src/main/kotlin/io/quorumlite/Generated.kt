@@ -622,6 +622,12 @@ public data class Member(
      * has no server, or has not responded since this node opened.
      */
     val httpUrl: String?,
+    /**
+     * Why the member is slow although it responds, and what to do: its disk is slow or hangs,
+     * it is behind the others, or one of its client processes is suspended. `null` if it has no
+     * such problem or did not respond.
+     */
+    val problem: String?,
 )
 
 internal fun io.quorumlite.ffi.Member.toPublic() = Member(
@@ -636,6 +642,7 @@ internal fun io.quorumlite.ffi.Member.toPublic() = Member(
     version = version,
     snapshot = snapshot?.toPublic(),
     httpUrl = httpUrl,
+    problem = problem,
 )
 
 /**

@@ -1,0 +1,296 @@
+//! Three processes commit transactions continuously, while one of them is slow or hangs.
+//!
+//! The bounds here are generous, since other machines are slow and loaded. `make slow-member-test`
+//! measures for longer, prints the results and applies the documented bounds.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use quorumlite::{Config, Node, SessionOptions, TransactionOptions};
+use rustix::process::Signal;
+
+use crate::support::freezable_disk::FreezableDisk;
+use crate::support::process::{self, Process, Processes};
+use crate::support::sessions::{connect_with, fails, insert_mebibytes, run};
+use crate::support::{TEST_TIMEOUT, eventually_sync};
+
+const MEMBER: &str = "slow_members::child_node";
+const WRITERS: usize = 2;
+/// How often a slow disk and a hanging one answer.
+const SLOW: Duration = Duration::from_secs(1);
+const HANGING: Duration = Duration::from_secs(120);
+
+/// The entry point of the child process, not a test.
+#[test]
+fn child_node() {
+    let Some(config) = process::setup() else { return };
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let node = runtime.block_on(Node::open(Config::max_log_bytes(config, 1 << 20))).unwrap();
+    let options = SessionOptions { idle_timeout: 10 * TEST_TIMEOUT, ..Default::default() };
+    let session = runtime.block_on(connect_with(&node, options));
+    let (commits, is_writing) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
+    let mut reader = None;
+    process::serve(|command| {
+        let (sql, status) = (command[1..].join(" "), node.status().unwrap());
+        match command[0] {
+            "state" => return status.state.to_owned(),
+            "term" => return status.term.to_string(),
+            "purged" => return status.purged_index.to_string(),
+            "applied" => return status.applied_index.to_string(),
+            "commits" => return commits.load(Ordering::Relaxed).to_string(),
+            "not_serving" => return status.not_serving.unwrap_or_default(),
+            "problems" => {
+                let problem =
+                    |m: quorumlite::Member| Some(format!("{}: {}", m.node_id, m.problem?));
+                return status.members.into_iter().filter_map(problem).collect();
+            }
+            "fail" => return runtime.block_on(fails(&session, &sql)).code().to_owned(),
+            "run" => runtime.block_on(run(&session, &sql)),
+            "fill" => runtime.block_on(insert_mebibytes(&session, 1)),
+            "write" if !is_writing.swap(true, Ordering::Relaxed) => {
+                for _ in 0..WRITERS {
+                    runtime.spawn(write(node.clone(), commits.clone()));
+                }
+            }
+            "begin_read" => {
+                let (idle_timeout, total_timeout) = (10 * TEST_TIMEOUT, 10 * TEST_TIMEOUT);
+                let options =
+                    TransactionOptions { idle_timeout, total_timeout, ..Default::default() };
+                let reader = reader.insert(node.begin(options).unwrap());
+                runtime.block_on(reader.query("SELECT count(*) FROM t", ())).unwrap();
+            }
+            "end_read" => drop(reader.take()),
+            other => panic!("unknown command {other}"),
+        }
+        String::new()
+    });
+}
+
+/// Writes as a driver does by default: the transaction takes the lock at its first write.
+async fn write(node: Node, commits: Arc<AtomicU64>) {
+    loop {
+        let Ok(session) = node.session(SessionOptions::default()) else { return };
+        'session: loop {
+            for sql in ["BEGIN", "UPDATE counter SET n = n + 1", "COMMIT"] {
+                if session.execute(sql, ()).await.is_err() {
+                    break 'session;
+                }
+            }
+            commits.fetch_add(1, Ordering::Relaxed);
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// The seconds for which rates are measured, if the documented bounds apply.
+fn benchmark_seconds() -> Option<u64> {
+    Some(std::env::var("QUORUMLITE_SLOW_MEMBER_SECONDS").ok()?.parse().expect("seconds"))
+}
+
+fn check_time(what: &str, took: Duration, documented: Duration) {
+    println!("{what}: {took:.1?}");
+    assert!(took < documented * if benchmark_seconds().is_some() { 1 } else { 4 }, "{what}");
+}
+
+/// `n1` leads. Fields drop in order, so the processes end before their disks are unmounted.
+struct Cluster {
+    all: Processes,
+    disks: Vec<FreezableDisk>,
+}
+
+impl Cluster {
+    /// The members `with_disks` each get a disk of their own. `None` if that is not possible.
+    fn start(with_disks: &[usize]) -> Option<Cluster> {
+        let mut all = Processes::prepare(MEMBER, 3);
+        let mount = |i: &usize| FreezableDisk::mount(all.dir.path().join(format!("n{}", i + 1)));
+        let disks = with_disks.iter().map(mount).collect::<Option<_>>()?;
+        (0..3).for_each(|i| all.open(i));
+        assert_eq!(all.leader(), 0);
+        let mut cluster = Cluster { all, disks };
+        cluster.ask(
+            0,
+            "run CREATE TABLE t(v); CREATE TABLE counter(n); INSERT INTO counter VALUES (0)",
+        );
+        Some(cluster)
+    }
+
+    fn ask(&mut self, i: usize, command: &str) -> String {
+        self.all.members[i].as_mut().expect("it runs").ask(command)
+    }
+
+    fn number(&mut self, i: usize, command: &str) -> u64 {
+        self.ask(i, command).parse().unwrap()
+    }
+
+    fn start_writing(&mut self) {
+        (0..3).for_each(|i| _ = self.ask(i, "write"));
+        self.wait_for_commits(&[0, 1, 2]);
+    }
+
+    fn wait_for_commits(&mut self, members: &[usize]) {
+        for &i in members {
+            let before = self.number(i, "commits");
+            eventually_sync("a commit", || (self.number(i, "commits") > before).then_some(()));
+        }
+    }
+
+    /// The commits of `members` in one measuring period.
+    fn rate(&mut self, members: [usize; 2]) -> f64 {
+        let mut total = || members.map(|i| self.number(i, "commits")).iter().sum::<u64>();
+        let before = total();
+        std::thread::sleep(Duration::from_secs(benchmark_seconds().unwrap_or(2)));
+        (total() - before) as f64
+    }
+
+    /// Checks that `sound` keep their rate, and name `problem`.
+    fn check_sound(&mut self, what: &str, sound: [usize; 2], before: f64, problem: &str) {
+        let share = self.rate(sound) / before;
+        println!("{what}: the others keep {share:.2} of their rate");
+        assert!(share >= if benchmark_seconds().is_some() { 0.8 } else { 0.25 }, "{what}: {share}");
+        self.wait_for_problem(sound, problem);
+    }
+
+    fn wait_for_problem(&mut self, observers: [usize; 2], problem: &str) {
+        for i in observers {
+            eventually_sync(problem, || self.ask(i, "problems").contains(problem).then_some(()));
+        }
+    }
+
+    fn check_recovery(&mut self) {
+        self.wait_for_commits(&[0, 1, 2]);
+        for i in 0..3 {
+            eventually_sync("no problem", || self.ask(i, "problems").is_empty().then_some(()));
+        }
+    }
+}
+
+fn check_follower_disk(what: &str, period: Duration) {
+    let Some(mut cluster) = Cluster::start(&[2]) else { return };
+    cluster.start_writing();
+    let before = cluster.rate([0, 1]);
+    let frozen = cluster.disks[0].freeze(period);
+    cluster.check_sound(what, [0, 1], before, "n3: its disk is slow or hangs");
+    drop(frozen);
+    cluster.check_recovery();
+}
+
+fn check_leader_disk(what: &str, period: Duration) {
+    let Some(mut cluster) = Cluster::start(&[0]) else { return };
+    cluster.start_writing();
+    let before = cluster.rate([1, 2]);
+    let (frozen, began) = (cluster.disks[0].freeze(period), Instant::now());
+    eventually_sync("another leader", || (1..3).find(|i| cluster.ask(*i, "state") == "leader"));
+    check_time(&format!("{what}: another voter leads"), began.elapsed(), Duration::from_secs(5));
+    cluster.wait_for_commits(&[1, 2]);
+    cluster.check_sound(what, [1, 2], before, "n1: its disk is slow or hangs");
+    if period == HANGING {
+        let says_so = || cluster.ask(0, "not_serving").contains("disk").then_some(());
+        eventually_sync("it reports that it does not serve", says_so);
+    }
+    drop(frozen);
+    cluster.check_recovery();
+}
+
+#[test]
+fn a_follower_with_a_slow_disk_does_not_slow_the_others() {
+    check_follower_disk("a follower's disk answers once a second", SLOW);
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_is_replaced() {
+    check_leader_disk("the leader's disk hangs", HANGING);
+}
+
+#[test]
+fn a_suspended_client_loses_the_write_lock_but_an_idle_one_keeps_it() {
+    let Some(mut cluster) = Cluster::start(&[]) else { return };
+    let mut client = Process::start(MEMBER, &cluster.all.setup(1));
+    let insert = |value| format!("run BEGIN IMMEDIATE; INSERT INTO t VALUES ({value})");
+    client.ask(&insert(1));
+    std::thread::scope(|threads| {
+        threads.spawn(|| cluster.ask(2, &format!("{}; COMMIT", insert(2))));
+        // Longer than it takes to notice a suspension.
+        std::thread::sleep(Duration::from_millis(3500));
+        client.ask("run COMMIT");
+    });
+    // The waiter is on another node, and then on the client's own.
+    for waiter in [2, 1] {
+        client.ask(&insert(3));
+        client.signal(Signal::STOP);
+        let began = Instant::now();
+        cluster.ask(waiter, &format!("{}; COMMIT", insert(4)));
+        check_time(
+            "a client is suspended: a writer waits",
+            began.elapsed(),
+            Duration::from_secs(3),
+        );
+        cluster.wait_for_problem([waiter, 1], &format!("n2: its client process {}", client.pid()));
+        client.signal(Signal::CONT);
+        assert_eq!(client.ask("fail COMMIT"), "BUSY_WRITE_LOCK_LOST");
+        client.ask("run ROLLBACK");
+    }
+    eventually_sync("no problem", || cluster.ask(1, "problems").is_empty().then_some(()));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_follower_whose_disk_hangs_does_not_slow_the_others() {
+        check_follower_disk("a follower's disk hangs", HANGING);
+    }
+
+    #[test]
+    fn a_leader_with_a_slow_disk_is_replaced() {
+        check_leader_disk("the leader's disk answers once a second", SLOW);
+    }
+
+    #[test]
+    fn disks_that_are_all_slow_cause_no_election() {
+        let Some(mut cluster) = Cluster::start(&[0, 1, 2]) else { return };
+        cluster.start_writing();
+        let term = cluster.ask(0, "term");
+        for period in [SLOW, 4 * SLOW] {
+            let _frozen: Vec<_> = cluster.disks.iter().map(|disk| disk.freeze(period)).collect();
+            cluster.wait_for_problem([1, 2], "n1: its disk is slow or hangs");
+            (0..3).for_each(|_| cluster.wait_for_commits(&[0]));
+        }
+        cluster.check_recovery();
+        assert_eq!([0, 1, 2].map(|i| cluster.ask(i, "term")), [&*term; 3]);
+    }
+
+    #[test]
+    fn a_holder_whose_disk_hangs_loses_the_write_lock() {
+        for holder in [0, 2] {
+            let Some(mut cluster) = Cluster::start(&[holder]) else { return };
+            cluster.ask(holder, "run BEGIN IMMEDIATE; UPDATE counter SET n = n + 1");
+            let (frozen, began) = (cluster.disks[0].freeze(HANGING), Instant::now());
+            cluster.ask(1, "run BEGIN IMMEDIATE; UPDATE counter SET n = n + 1; COMMIT");
+            check_time("the holder's disk hangs: a writer waits", began.elapsed(), 5 * SLOW);
+            drop(frozen);
+            assert_eq!(cluster.ask(holder, "fail COMMIT"), "CONFLICT");
+        }
+    }
+
+    #[test]
+    fn a_follower_that_waits_for_a_snapshot_does_not_slow_the_others() {
+        let Some(mut cluster) = Cluster::start(&[]) else { return };
+        cluster.start_writing();
+        cluster.ask(0, "begin_read");
+        cluster.all.kill(2);
+        let missed = cluster.number(0, "applied");
+        eventually_sync("a purge", || {
+            cluster.ask(0, "fill");
+            (cluster.number(0, "purged") > missed).then_some(())
+        });
+        let before = cluster.rate([0, 1]);
+        cluster.all.open(2);
+        cluster.ask(2, "write");
+        let what = "a follower waits for a snapshot";
+        cluster.check_sound(what, [0, 1], before, "n3: it is more than 3 s behind");
+        assert!(cluster.number(2, "applied") <= missed, "the snapshot was not delayed");
+        cluster.ask(0, "end_read");
+        cluster.check_recovery();
+    }
+}
