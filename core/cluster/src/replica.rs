@@ -286,14 +286,17 @@ impl Replica {
     }
 
     /// As [`Replica::wait_applied`], but times out only after `timeout` without anything to apply,
-    /// or if the disk is full.
+    /// or if the disk is full or hangs.
     pub async fn wait_while_applying(&self, index: u64, timeout: Duration) -> Result<()> {
         let queued = self.consensus.apply.queued_index();
         loop {
             let database = self.consensus.database();
             let before = database.applied_index();
-            let is_applying =
-                || *queued.borrow() > before && database.health().get().full_at.is_none();
+            let is_applying = || {
+                *queued.borrow() > before
+                    && database.health().get().full_at.is_none()
+                    && !self.consensus.disk_hangs()
+            };
             match self.wait_applied(index, env::now() + timeout).await {
                 Err(e) if e.kind() == ErrorKind::Timeout && is_applying() => {}
                 result => return result,

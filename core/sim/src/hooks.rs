@@ -80,7 +80,7 @@ impl Simulator for Hooks {
                 world().count("truncations");
             }
             Observed::Purged { upto } => {
-                note!("has purged its log up to {upto}");
+                note!("purges its log up to {upto}");
                 world().count("purges");
             }
             Observed::Quarantined { evidence } => {

@@ -154,7 +154,7 @@ impl LocalTransaction {
     /// Whether the transaction has ended in a way that SQLite's can. An application does not expect
     /// to lose the write lock, and would continue with the rest of the transaction.
     pub(crate) fn has_ended(&self) -> bool {
-        self.inner.over.lock().as_ref().is_some_and(|reason| reason.code() != LOCK_LOST)
+        self.inner.over.lock().as_ref().is_some_and(|reason| !is_lock_lost(reason))
     }
 
     /// Returns a statement's parameters and columns, using this transaction's schema.
@@ -271,6 +271,10 @@ pub(crate) fn statement_cancelled() -> Error {
 }
 
 const LOCK_LOST: &str = "BUSY_WRITE_LOCK_LOST";
+
+pub(super) fn is_lock_lost(error: &Error) -> bool {
+    error.code() == LOCK_LOST
+}
 
 pub(super) fn lock_lost(because: impl fmt::Display) -> Error {
     let message = format!(

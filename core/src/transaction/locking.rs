@@ -13,7 +13,7 @@ use quorumlite_base::error::Result;
 use quorumlite_cluster::WriteGuard;
 use quorumlite_sqlite::{ReadKind, ReadSet, Snapshot};
 
-use super::local::{Inner, LocalTransaction, is_conflict};
+use super::local::{Inner, LocalTransaction, is_conflict, is_lock_lost};
 use super::options::TransactionMode;
 use super::progress::Progress;
 use super::record::{Recorded, Validation};
@@ -66,7 +66,7 @@ impl Inner {
             let locked = self.cancel.unless(core.writes.lock(self.limits(), may_inherit)).await;
             let (lock, inherited) = locked.map_err(|error| {
                 self.unwatch_client();
-                self.check().err().unwrap_or(error)
+                self.check().err().filter(is_lock_lost).unwrap_or(error)
             })?;
             let is_current = progress.version == lock.base();
             let own = progress.snapshot.as_ref();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use quorumlite::{Config, Node, SessionOptions, TransactionOptions};
+use quorumlite::{Config, Node, SessionOptions};
 use rustix::process::Signal;
 
 use crate::support::freezable_disk::FreezableDisk;
@@ -30,7 +30,6 @@ fn child_node() {
     let options = SessionOptions { idle_timeout: 10 * TEST_TIMEOUT, ..Default::default() };
     let session = runtime.block_on(connect_with(&node, options));
     let (commits, is_writing) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
-    let mut reader = None;
     process::serve(|command| {
         let (sql, status) = (command[1..].join(" "), node.status().unwrap());
         match command[0] {
@@ -53,14 +52,6 @@ fn child_node() {
                     runtime.spawn(write(node.clone(), commits.clone()));
                 }
             }
-            "begin_read" => {
-                let (idle_timeout, total_timeout) = (10 * TEST_TIMEOUT, 10 * TEST_TIMEOUT);
-                let options =
-                    TransactionOptions { idle_timeout, total_timeout, ..Default::default() };
-                let reader = reader.insert(node.begin(options).unwrap());
-                runtime.block_on(reader.query("SELECT count(*) FROM t", ())).unwrap();
-            }
-            "end_read" => drop(reader.take()),
             other => panic!("unknown command {other}"),
         }
         String::new()
@@ -251,11 +242,14 @@ mod slow {
         let Some(mut cluster) = Cluster::start(&[0, 1, 2]) else { return };
         cluster.start_writing();
         let term = cluster.ask(0, "term");
-        for period in [SLOW, 4 * SLOW] {
-            let _frozen: Vec<_> = cluster.disks.iter().map(|disk| disk.freeze(period)).collect();
-            cluster.wait_for_problem([1, 2], "n1: its disk is slow or hangs");
-            (0..3).for_each(|_| cluster.wait_for_commits(&[0]));
-        }
+        let frozen: Vec<_> = cluster.disks.iter().map(|disk| disk.freeze(SLOW)).collect();
+        cluster.wait_for_problem([1, 2], "n1: its disk is slow or hangs");
+        (0..2).for_each(|_| cluster.wait_for_commits(&[0, 1, 2]));
+        drop(frozen);
+        let frozen: Vec<_> = cluster.disks.iter().map(|disk| disk.freeze(HANGING)).collect();
+        // Longer than a handover takes.
+        std::thread::sleep(Duration::from_secs(8));
+        drop(frozen);
         cluster.check_recovery();
         assert_eq!([0, 1, 2].map(|i| cluster.ask(i, "term")), [&*term; 3]);
     }
@@ -267,7 +261,7 @@ mod slow {
             cluster.ask(holder, "run BEGIN IMMEDIATE; UPDATE counter SET n = n + 1");
             let (frozen, began) = (cluster.disks[0].freeze(HANGING), Instant::now());
             cluster.ask(1, "run BEGIN IMMEDIATE; UPDATE counter SET n = n + 1; COMMIT");
-            check_time("the holder's disk hangs: a writer waits", began.elapsed(), 5 * SLOW);
+            check_time("the holder's disk hangs: a writer waits", began.elapsed(), 6 * SLOW);
             drop(frozen);
             assert_eq!(cluster.ask(holder, "fail COMMIT"), "CONFLICT");
         }
@@ -277,7 +271,8 @@ mod slow {
     fn a_follower_that_waits_for_a_snapshot_does_not_slow_the_others() {
         let Some(mut cluster) = Cluster::start(&[]) else { return };
         cluster.start_writing();
-        cluster.ask(0, "begin_read");
+        let mut reader = Process::start(MEMBER, &cluster.all.setup(0));
+        reader.ask("run BEGIN; SELECT count(*) FROM t");
         cluster.all.kill(2);
         let missed = cluster.number(0, "applied");
         eventually_sync("a purge", || {
@@ -290,7 +285,7 @@ mod slow {
         let what = "a follower waits for a snapshot";
         cluster.check_sound(what, [0, 1], before, "n3: it is more than 3 s behind");
         assert!(cluster.number(2, "applied") <= missed, "the snapshot was not delayed");
-        cluster.ask(0, "end_read");
+        reader.ask("run COMMIT");
         cluster.check_recovery();
     }
 }

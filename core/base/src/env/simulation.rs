@@ -103,7 +103,7 @@ pub enum Observed {
     },
     /// The node passes an entry to SQLite.
     Applying(Entry),
-    /// The node has purged its log.
+    /// The node purges its log.
     Purged {
         /// The last index removed.
         upto: u64,

@@ -45,8 +45,6 @@ pub(super) struct LeaseState {
     pub ready: OnceLock<Instant>,
     /// The lock was used since the keeper last looked.
     pub was_used: AtomicBool,
-    /// Its latest transaction is a migration or a bulk change.
-    pub is_long_running: AtomicBool,
     /// Tells the keeper that a recalled lease may have become idle.
     pub may_be_idle: Notify,
 }

@@ -26,9 +26,7 @@ use crate::random::random_u64;
 const LINGER: Duration = Duration::from_millis(20);
 
 /// A holder loses a recalled lease if it has sent nothing while the disk hung for this long.
-const DISK_TIMEOUT: Duration = LEASE_TIME;
-/// The same for a long-running transaction, which may itself overload the disk.
-const LONG_RUNNING_DISK_TIMEOUT: Duration = Duration::from_secs(30);
+const DISK_TIMEOUT: Duration = Duration::from_secs(3);
 
 struct Keeper {
     writes: Arc<Writes>,
@@ -119,10 +117,8 @@ impl Keeper {
                 active = (sent, env::now());
                 continue;
             }
-            let is_long_running = self.lease.is_long_running.load(Ordering::Relaxed);
-            let timeout = if is_long_running { LONG_RUNNING_DISK_TIMEOUT } else { DISK_TIMEOUT };
             let hung = consensus.disk_stall().current.unwrap_or_default();
-            if hung.min(env::since(active.1)) >= timeout && status.borrow().is_recalled {
+            if hung.min(env::since(active.1)) >= DISK_TIMEOUT && status.borrow().is_recalled {
                 return;
             }
             consensus.probe_disk();

@@ -152,28 +152,36 @@ impl LockQueue {
                 && delays.pause(env::now()).is_zero()
     }
 
-    /// Waits for [`LockQueue::may_request`].
+    /// Waits for [`LockQueue::may_request`]. A `long_running` caller also waits beyond `deadline`
+    /// while this node applies the entries that it missed.
     ///
     /// # Errors
     /// `Busy` (`SQLITE_BUSY`) at `deadline`, or the error that stopped this node.
-    pub(super) async fn wait_to_request(&self, deadline: Instant) -> Result<()> {
-        let mut applied = self.replica.consensus.apply.applied();
+    pub(super) async fn wait_to_request(
+        &self,
+        deadline: Instant,
+        long_running: bool,
+    ) -> Result<()> {
+        let consensus = &self.replica.consensus;
+        let mut applied = consensus.apply.applied();
         while !self.may_request() {
             self.replica.check_running()?;
-            let (now, missed) = (env::now(), self.state.lock().delays.missed_index);
-            if now >= deadline {
+            let missed = self.state.lock().delays.missed_index;
+            let was_behind = *applied.borrow() < missed;
+            let is_applying = || *consensus.apply.queued_index().borrow() > *applied.borrow();
+            if env::now() >= deadline
+                && !(long_running && was_behind && is_applying() && !consensus.disk_hangs())
+            {
                 return Err(busy(
                     "this node is too far behind the others to take the write lock. Retry later \
                      or use another node; status() shows the problem",
                 ));
             }
-            let check = deadline.min(now + CHECK_INTERVAL);
-            let was_behind = *applied.borrow() < missed;
             let caught_up = async { applied.wait_for(|index| *index >= missed).await.is_ok() };
             tokio::select! {
                 biased;
                 true = caught_up, if was_behind => {}
-                () = env::sleep_until(check) => {}
+                () = env::sleep(CHECK_INTERVAL) => {}
             }
         }
         Ok(())

@@ -39,9 +39,6 @@ const MAX_OVERLAY_AGE: Duration = Duration::from_millis(100);
 /// How long after its deadline a command waits for the keeper's more precise error.
 const REPLY_GRACE: Duration = Duration::from_millis(50);
 
-/// How often a long-running transaction checks whether this node has caught up.
-const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(100);
-
 /// Dropping this releases the lock.
 pub struct WriteGuard {
     writes: Arc<Writes>,
@@ -120,14 +117,8 @@ impl Writes {
             if let Some(acquired) = acquired {
                 return Ok(acquired);
             }
-            let deadline = lock_deadline.max(limits.deadline);
-            while let Err(error) = boxed(self.arbiter.queue.wait_to_request(deadline)).await {
-                if !limits.long_running || !self.consensus.apply.is_applying() {
-                    return Err(error);
-                }
-                env::sleep(APPLY_POLL_INTERVAL).await;
-            }
-            let left = deadline.saturating_duration_since(env::now());
+            boxed(self.arbiter.queue.wait_to_request(lock_deadline, limits.long_running)).await?;
+            let left = lock_deadline.saturating_duration_since(env::now());
             limits.busy_timeout = limits.busy_timeout.map(|busy_timeout| busy_timeout.min(left));
             limits.deadline =
                 env::now() + if limits.long_running { timeout } else { timeout.min(left) };
@@ -152,7 +143,6 @@ impl Writes {
             None => return Ok(None),
         };
         let requested = env::now();
-        lease.state.is_long_running.store(limits.long_running, Ordering::Relaxed);
         queue.state.lock().lease = Some(lease.clone());
         let mut status = lease.state.status.subscribe();
         let is_decided = |status: &LeaseStatus| status.grant.is_some() || status.is_broken;

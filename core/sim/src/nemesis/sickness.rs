@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-use quorumlite::TransactionOptions;
+use quorumlite::SessionOptions;
 use quorumlite::simulation::{ClientProbe, client_handle};
 
 use super::admin::is_healthy;
@@ -65,11 +65,9 @@ fn slow_disk(sick: usize, period: Duration, grace: Duration) {
 fn delay_snapshot(leader: usize, sick: usize) {
     let before = Rate::measure(sick);
     let reader = world().call(leader, BOUND, |node| async move {
-        let (idle_timeout, read_only) = (BOUND, true);
-        let reader =
-            node.begin(TransactionOptions { idle_timeout, read_only, ..Default::default() });
-        let reader = reader.ok()?;
-        reader.query("SELECT n FROM counter", ()).await.ok().map(|_| reader)
+        let reader = node.session(SessionOptions::default()).ok()?;
+        reader.execute("BEGIN", ()).await.ok()?;
+        reader.execute("SELECT n FROM counter", ()).await.ok().map(|_| reader)
     });
     keep_down(&[sick], false, || (0..2).for_each(|_| overflow()));
     world().wait_until(BOUND, || world().status(sick).is_some());

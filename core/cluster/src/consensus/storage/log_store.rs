@@ -279,9 +279,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         durable(|done| self.log.truncate_after(index, done)).await
     }
 
+    /// Does not wait for the disk, because Raft sends no heartbeats meanwhile. The log orders the
+    /// purge before later appends, and its failure stops the node.
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        durable(|done| self.log.purge(position(&log_id), done)).await?;
         observe(|| Observed::Purged { upto: log_id.index });
-        Ok(())
+        self.log.purge(position(&log_id), Box::new(drop))
     }
 }
