@@ -1074,6 +1074,10 @@ pub struct PingRequest {
     pub node_id: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "2")]
     pub directory: ::prost::alloc::vec::Vec<u8>,
+    /// The sender is a slow leader. The recipient writes to its disk, so that a later ping shows
+    /// whether that is slow too.
+    #[prost(bool, tag = "10")]
+    pub probes_disk: bool,
 }
 /// A node's health and progress.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

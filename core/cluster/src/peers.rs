@@ -193,6 +193,7 @@ impl Peers {
         let body = codec::encode(&proto::PingRequest {
             node_id: self.replica.node_id().to_owned(),
             directory: self.consensus.directory_id().to_vec(),
+            probes_disk: self.consensus.leadership.is_leader() && self.own_vitals().is_delayed(),
         });
         let method = Method::Ping as u32;
         let call =
@@ -227,6 +228,9 @@ impl Peers {
     pub(crate) fn handle_ping(&self, body: Bytes) -> Result<Bytes> {
         let request: proto::PingRequest = codec::decode(body, "a ping")?;
         self.consensus.membership.record_contact(&request.node_id);
+        if request.probes_disk {
+            self.consensus.probe_disk();
+        }
         let (membership, listed) =
             self.consensus.membership.is_committed_member(&request.node_id, &request.directory);
         let applied = self.consensus.database().applied();

@@ -12,6 +12,8 @@ use crate::proto;
 const SLOW_DISK: Duration = Duration::from_secs(2);
 /// A disk with a lower `Stall::recent` is fast. The gap keeps similar disks from exchanging roles.
 const FAST_DISK: Duration = Duration::from_millis(500);
+/// A leader whose data is older may be slower than the other voters.
+const DELAYED_STALENESS: Duration = Duration::from_secs(1);
 /// A member whose data is older can count as behind.
 const MAX_STALENESS: Duration = Duration::from_secs(3);
 
@@ -22,7 +24,7 @@ pub(crate) struct Vitals {
     /// See `Stall::recent`.
     disk_stall: Duration,
     /// See `Status::staleness_us`; `Duration::MAX` if its data has never been current.
-    pub staleness: Duration,
+    staleness: Duration,
     /// The process ID of a client that lost the write lock and has not responded since.
     suspended_client: Option<u32>,
 }
@@ -73,6 +75,11 @@ impl Vitals {
 
     pub(crate) fn has_fast_disk(&self) -> bool {
         self.disk_stall < FAST_DISK
+    }
+
+    /// Whether a leader with these values should compare itself with the other voters.
+    pub(crate) fn is_delayed(&self) -> bool {
+        !self.has_fast_disk() || self.staleness >= DELAYED_STALENESS
     }
 
     /// The most serious problem. `expected` is an index that another member applied some time ago:

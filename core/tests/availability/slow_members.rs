@@ -246,6 +246,9 @@ mod slow {
         cluster.wait_for_problem([1, 2], "n1: its disk is slow or hangs");
         (0..2).for_each(|_| cluster.wait_for_commits(&[0, 1, 2]));
         drop(frozen);
+        cluster.check_recovery();
+        assert_eq!(cluster.ask(0, "term"), term);
+        // The leader's disk is the first, so the followers are idle when theirs begin to hang.
         let frozen: Vec<_> = cluster.disks.iter().map(|disk| disk.freeze(HANGING)).collect();
         // Longer than a handover takes.
         std::thread::sleep(Duration::from_secs(8));

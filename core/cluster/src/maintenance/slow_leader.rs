@@ -15,12 +15,11 @@ use crate::consensus::HEARTBEAT;
 use crate::peers::Peers;
 use crate::problem::Vitals;
 
-/// A leader whose data is older than this asks the other voters how far they are.
-const MAX_STALENESS: Duration = Duration::from_secs(1);
-/// How much later than they it may finish applying an entry.
+/// A ping from a delayed leader makes an idle voter write to its disk. After this time, a disk that
+/// has not finished no longer counts as fast.
+const PROBE_TIME: Duration = Duration::from_millis(800);
+/// How much later than a majority the leader may finish applying an entry.
 const MAX_APPLY_DELAY: Duration = Duration::from_secs(2);
-/// The pause after a comparison.
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs until the node stops.
 pub(crate) fn start(peers: &Arc<Peers>) {
@@ -37,35 +36,43 @@ pub(crate) fn start(peers: &Arc<Peers>) {
                 }
                 continue;
             }
-            let own = peers.own_vitals();
-            let is_slow = own.has_slow_disk() || own.staleness >= MAX_STALENESS;
-            if is_slow && !InjectedBug::SlowLeaderKeepsLeading.is_active() {
+            if peers.own_vitals().is_delayed() && !InjectedBug::SlowLeaderKeepsLeading.is_active() {
                 hand_over(&peers).await;
             }
             drop(peers);
-            // While all is well, this shares the wake-ups of the heartbeats.
-            env::sleep(env::coalesced_delay(if is_slow { RETRY_INTERVAL } else { HEARTBEAT }))
-                .await;
+            // This shares the wake-ups of the heartbeats.
+            env::sleep(env::coalesced_delay(HEARTBEAT)).await;
         }
     };
     env::spawn(task.in_current_span());
 }
 
-/// Transfers leadership if a majority of the voters is faster than this node.
+/// Transfers leadership if a majority of the voters stays faster than this node.
 async fn hand_over(peers: &Peers) {
-    let (replica, consensus) = (&peers.replica, &peers.replica.consensus);
-    let Some((successor, index)) = fast_majority(peers).await else { return };
-    let mut applied = consensus.apply.applied();
-    let deadline = env::now() + MAX_APPLY_DELAY;
-    while !peers.own_vitals().has_slow_disk() && env::now() < deadline {
-        if *applied.borrow_and_update() >= index {
+    let consensus = &peers.replica.consensus;
+    // The probes are sent by the first poll, which may then wait for a member that is down.
+    let began = env::now();
+    // The first index that the majority had applied before this node, and when that was seen.
+    let mut missing = None;
+    let successor = loop {
+        let majority = fast_majority(peers).await;
+        let Some((successor, index)) = majority else { return env::sleep(PROBE_TIME).await };
+        let own = peers.own_vitals();
+        missing = [missing, Some((index, env::now()))]
+            .into_iter()
+            .flatten()
+            .find(|(index, _)| *index > own.applied_index);
+        if own.has_slow_disk() && env::since(began) >= PROBE_TIME
+            || missing.is_some_and(|(_, since)| env::since(since) >= MAX_APPLY_DELAY)
+        {
+            break successor;
+        }
+        let is_running = consensus.leadership.is_leader() && peers.replica.stopped().is_none();
+        if !is_running || missing.is_none() && own.has_fast_disk() {
             return;
         }
-        _ = env::timeout(HEARTBEAT, applied.changed()).await;
-        if replica.stopped().is_some() {
-            return;
-        }
-    }
+        env::sleep(HEARTBEAT).await;
+    };
     match consensus.leadership.transfer_leadership(&successor).await {
         Ok(()) => tracing::warn!(successor, "this leader is slower than the other voters"),
         Err(error) => tracing::debug!(%error, "a slow leader did not transfer leadership"),
