@@ -20,7 +20,8 @@ pub struct Flags {
     pub advertise: Option<String>,
     /// Addresses of members of the cluster to join. Joining again is harmless, and a node with
     /// this option never bootstraps a new cluster. A service name such as
-    /// `_quorumlite._tcp.example.com` stands for the nodes in its DNS SRV records.
+    /// `_quorumlite._tcp.example.com` stands for the nodes in its DNS SRV records. The second
+    /// node of a cluster votes only once a third has joined, or after `Node.promote`.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', hide_short_help = true)]
     pub join: Option<Vec<String>>,
     /// The addresses of all initial nodes of the cluster, including this one. Give each node

@@ -275,12 +275,13 @@ export const ErrorCode = {
   BUSY_TRANSACTION_TIME: "BUSY_TRANSACTION_TIME",
   /**
    * "database is locked": the write lock did not become free in time, and nothing was applied.
-   * The message names the node that holds it.
+   * The message names the node that holds it, or says that this node is too far behind.
    */
   SQLITE_BUSY: "SQLITE_BUSY",
   /**
    * A transaction lost the write lock: it exceeded its `total_timeout`, or its `idle_timeout`
-   * while others waited, or a part of it could not be replicated. Nothing was applied.
+   * while others waited, or its process was suspended while they waited, or a part of it could
+   * not be replicated. Nothing was applied.
    */
   BUSY_WRITE_LOCK_LOST: "BUSY_WRITE_LOCK_LOST",
   /**

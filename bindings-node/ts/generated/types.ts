@@ -32,7 +32,8 @@ export interface NodeOptions {
   /**
    * Addresses of members of the cluster to join. Joining again is harmless, and a node with
    * this option never bootstraps a new cluster. A service name such as
-   * `_quorumlite._tcp.example.com` stands for the nodes in its DNS SRV records.
+   * `_quorumlite._tcp.example.com` stands for the nodes in its DNS SRV records. The second node
+   * of a cluster votes only once a third has joined, or after `Node.promote`.
    */
   join?: readonly string[] | undefined;
   /**

@@ -222,11 +222,12 @@ class ErrorCode:
     its snapshot."""
     SQLITE_BUSY: Final = "SQLITE_BUSY"
     """"database is locked": the write lock did not become free in time, and nothing was
-    applied. The message names the node that holds it."""
+    applied. The message names the node that holds it, or says that this node is too far
+    behind."""
     BUSY_WRITE_LOCK_LOST: Final = "BUSY_WRITE_LOCK_LOST"
     """A transaction lost the write lock: it exceeded its ``total_timeout``, or its
-    ``idle_timeout`` while others waited, or a part of it could not be replicated. Nothing was
-    applied."""
+    ``idle_timeout`` while others waited, or its process was suspended while they waited, or a
+    part of it could not be replicated. Nothing was applied."""
     BUSY_TEMP_TOO_LARGE: Final = "BUSY_TEMP_TOO_LARGE"
     """A session's temporary tables would exceed 64 MiB, or their copies for open savepoints 256
     MiB; the statement has no effect."""

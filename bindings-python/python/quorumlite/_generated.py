@@ -43,7 +43,8 @@ class Options(TypedDict, total=False):
     join: Sequence[str] | None
     """Addresses of members of the cluster to join. Joining again is harmless, and a node with
     this option never bootstraps a new cluster. A service name such as
-    ``_quorumlite._tcp.example.com`` stands for the nodes in its DNS SRV records."""
+    ``_quorumlite._tcp.example.com`` stands for the nodes in its DNS SRV records. The second
+    node of a cluster votes only once a third has joined, or after ``Node.promote``."""
     peers: Sequence[str] | None
     """The addresses of all initial nodes of the cluster, including this one. Give each node the
     same list. They may start in any order. The first start needs all of them; later starts need
@@ -181,7 +182,9 @@ _ARGUMENTS = """
             is ``listen``.
         join: Addresses of members of the cluster to join. Joining again is harmless, and a node
             with this option never bootstraps a new cluster. A service name such as
-            ``_quorumlite._tcp.example.com`` stands for the nodes in its DNS SRV records.
+            ``_quorumlite._tcp.example.com`` stands for the nodes in its DNS SRV records. The
+            second node of a cluster votes only once a third has joined, or after
+            ``Node.promote``.
         peers: The addresses of all initial nodes of the cluster, including this one. Give each
             node the same list. They may start in any order. The first start needs all of them;
             later starts need only a majority.

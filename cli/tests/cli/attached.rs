@@ -123,7 +123,7 @@ fn an_operator_moves_the_leader_and_removes_a_member() {
     let [n1, n2] = ["n1", "n2"].map(|name| home.path().join(name));
     let [first, second] = [(); 2].map(|()| free_address());
     let _n1 = serve(&n1, &format!("--node-id n1 --listen {first}"));
-    let _n2 = serve(&n2, &format!("--node-id n2 --listen {second} --join {first}"));
+    let _n2 = serve(&n2, &format!("--node-id n2 --listen {second} --peers {first},{second}"));
     let (status, _, err) = outcome(&run(on("transfer", &n1, "nobody"), ""));
     assert!(status == Some(2) && err.contains("CONFIG_MEMBER"), "{err}");
     let begun = Instant::now();

@@ -7,6 +7,7 @@ mod commands;
 mod feeds;
 #[cfg(feature = "http")]
 mod http;
+mod membership;
 mod restore;
 mod serve;
 mod shell;

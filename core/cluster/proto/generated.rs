@@ -319,6 +319,9 @@ pub struct MemberNode {
     /// An encoded message with fields from newer versions, which older ones preserve.
     #[prost(bytes = "vec", tag = "10")]
     pub later: ::prost::alloc::vec::Vec<u8>,
+    /// Not in `later`, because a version that drops it only leaves the member a learner.
+    #[prost(bool, tag = "11")]
+    pub awaits_vote: bool,
 }
 /// The policy for automatic voter management.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -996,6 +999,9 @@ pub struct JoinRequest {
     /// The content hash of the node's `import_file`, unless that is empty.
     #[prost(string, optional, tag = "12")]
     pub import_hash: ::core::option::Option<::prost::alloc::string::String>,
+    /// The node was opened with `peers`, so it may become the second voter.
+    #[prost(bool, tag = "13")]
+    pub has_peers: bool,
 }
 /// A change of the membership or of the leadership that names one member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -125,7 +125,8 @@ impl Config {
 
     /// Addresses of members of the cluster to join. Joining again is harmless, and a node with this
     /// option never bootstraps a new cluster. A service name such as `_quorumlite._tcp.example.com`
-    /// stands for the nodes in its DNS SRV records.
+    /// stands for the nodes in its DNS SRV records. The second node of a cluster votes only once a
+    /// third has joined, or after `Node::promote`.
     ///
     /// Service names need the Cargo feature `dns-srv`, which is on by default.
     pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {

@@ -362,7 +362,7 @@ impl ClusterCore {
                         observer::start_polling(&core.observer);
                         slow_leader::start(&core.peers);
                         removal::start(&core.membership);
-                        voter_manager::start(&core.replica);
+                        voter_manager::start(&core.membership);
                         feature_versions::start(&core.upgrade);
                     }
                     observer::start(&core.observer);

@@ -70,7 +70,7 @@ impl Plan {
         let voters = machines - usize::from(has_learner);
         // Most runs are short, since most bugs appear early.
         let seconds = pick(random, &[1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 4, 10]);
-        let plan = Plan {
+        let mut plan = Plan {
             machines,
             initial_peers: pick(random, &[1, voters.min(3), voters]),
             has_learner,
@@ -103,7 +103,11 @@ impl Plan {
         // A requested membership change can take effect at any later time. On slow links, too few
         // transactions commit to compare rates.
         let is_steady = voters >= 3 && plan.member_fault.is_none() && plan.latency.as_millis() < 20;
-        let plan = Plan { sickness: plan.sickness.filter(|_| is_steady), ..plan };
+        plan.sickness = plan.sickness.filter(|_| is_steady);
+        if plan.removes_leader {
+            // A second member that only joins does not vote.
+            plan.initial_peers = 2;
+        }
         // The builds of an upgrade are too old for outboxes.
         if plan.is_upgraded { Plan { devices: 0, ..plan } } else { plan }
     }

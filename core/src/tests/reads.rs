@@ -138,6 +138,7 @@ async fn a_removed_leader_is_not_a_single_node_cluster() {
     let first = free_address();
     let leaves = member(dir.path(), "n1", &first, &[]).await;
     let stays = member(dir.path(), "n2", &free_address(), &[&first]).await;
+    stays.promote("n2", None).await.unwrap();
     let consensus = &leaves.core_for_test().consensus;
     let began = Instant::now();
     loop {

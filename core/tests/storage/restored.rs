@@ -119,6 +119,7 @@ async fn an_unfinished_join_does_not_bootstrap_a_second_cluster() {
     let [a, b, c] = [free_address(), free_address(), free_address()];
     let first = Node::open(member(dir.path(), "n1", &a, &[])).await.unwrap();
     let second = Node::open(member(dir.path(), "n2", &b, &[&a])).await.unwrap();
+    second.promote("n2", None).await.unwrap();
     second.close().await.unwrap();
     // One voter of two can report the cluster ID, but cannot admit a node.
     let time_limit = Duration::from_secs(3);

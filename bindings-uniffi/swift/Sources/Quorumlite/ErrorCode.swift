@@ -214,11 +214,12 @@ public enum ErrorCode {
     /// snapshot.
     public static let `busyTransactionTime` = "BUSY_TRANSACTION_TIME"
     /// "database is locked": the write lock did not become free in time, and nothing was
-    /// applied. The message names the node that holds it.
+    /// applied. The message names the node that holds it, or says that this node is too far
+    /// behind.
     public static let `sqliteBusy` = "SQLITE_BUSY"
     /// A transaction lost the write lock: it exceeded its `total_timeout`, or its
-    /// `idle_timeout` while others waited, or a part of it could not be replicated. Nothing was
-    /// applied.
+    /// `idle_timeout` while others waited, or its process was suspended while they waited, or a
+    /// part of it could not be replicated. Nothing was applied.
     public static let `busyWriteLockLost` = "BUSY_WRITE_LOCK_LOST"
     /// A session's temporary tables would exceed 64 MiB, or their copies for open savepoints
     /// 256 MiB; the statement has no effect.

@@ -30,6 +30,8 @@ pub(crate) struct JoinOptions {
     pub(crate) failure_domain: String,
     /// Addresses to ask, besides those of the members that this node knows.
     pub join: Vec<String>,
+    /// Whether the option `peers` is set.
+    pub has_peers: bool,
     /// The voter policy, if this node creates the cluster.
     pub voter_policy: Option<VoterPolicy>,
     /// The content hash of `import_file`, unless that is empty.

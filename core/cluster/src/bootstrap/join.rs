@@ -340,6 +340,7 @@ impl Bootstrap {
             directory: self.consensus.directory_id().to_vec(),
             failure_domain: wanted.failure_domain.clone(),
             replaces: None,
+            has_peers: wanted.has_peers,
             only_members: wanted.join.is_empty(),
             applied: applied.map(|end| proto::LogId { term: end.term, index: end.index }),
         }

@@ -122,6 +122,7 @@ impl Bootstrap {
                 Some(_) => Vec::new(),
                 None => [&config.join[..], &config.peers].concat(),
             },
+            has_peers: !config.peers.is_empty(),
             voter_policy: config.voters.map(VoterPolicy::new),
             import_hash: config.inspected.as_ref().map(|file| file.hash.clone()),
         }
@@ -150,7 +151,11 @@ impl Bootstrap {
         self.wait_ready(deadline).await
     }
 
-    /// Restarts the only member, which needs no votes. Its address may have changed.
+    fn is_only_voter(&self) -> bool {
+        self.consensus.membership.voter_ids() == [self.replica.node_id()]
+    }
+
+    /// Restarts the only voter, which needs no votes. Its address may have changed.
     async fn restart_single_node(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         self.refuse_other_clusters(wanted, deadline).await?;
         self.consensus.leadership.elect().await?;
@@ -174,10 +179,7 @@ impl Bootstrap {
     /// Runs [`Bootstrap::publish_address`] after the replay, if the node opened before that
     /// finished.
     pub(crate) fn publish_address_later(self: &Arc<Self>, config: &Config) {
-        let me = self.replica.node_id();
-        if !self.replica.is_behind()
-            || self.consensus.membership.members().iter().any(|m| m.node_id != me)
-        {
+        if !self.replica.is_behind() || !self.is_only_voter() {
             return;
         }
         let (this, wanted) = (Arc::downgrade(self), self.wanted(config));
@@ -212,6 +214,9 @@ impl Bootstrap {
         if !self.is_member_as(wanted) {
             self.refuse_if_running_elsewhere(wanted).await?;
             self.replica.identity.set_address(self.replica.address.clone());
+            if wanted.role == Role::Voter && self.is_only_voter() {
+                return self.restart_single_node(wanted, deadline).await;
+            }
             return match self.join(wanted, deadline).await {
                 Err(e) if e.code() == "FORBIDDEN_REMOVED" => Err(not_a_member()),
                 joined => joined,

@@ -23,6 +23,8 @@ pub struct MemberInfo {
     pub wanted: Role,
     /// It joined as a learner and is promoted once it has caught up.
     pub joining: bool,
+    /// It has joined, but would have been the second voter. It is promoted together with a third.
+    pub awaits_vote: bool,
     /// The failed voter that this member temporarily replaces.
     pub substitute_for: Option<String>,
     /// The member is being removed, not just demoted.
@@ -32,6 +34,13 @@ pub struct MemberInfo {
     pub voter_policy: Option<VoterPolicy>,
     /// Opaque fields from newer versions.
     pub later: Vec<u8>,
+}
+
+impl MemberInfo {
+    /// The metadata after a decision on the member's role, which ends any pending promotion.
+    pub(crate) fn settled(self) -> MemberInfo {
+        MemberInfo { joining: false, awaits_vote: false, substitute_for: None, ..self }
+    }
 }
 
 /// A member as the membership lists it.

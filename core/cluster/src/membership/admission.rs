@@ -48,7 +48,7 @@ impl MembershipService {
             return self.remove_predecessor(request, index).await;
         }
         let id = &request.node_id;
-        let (mut was_member, mut stored) = (false, false);
+        let (mut was_member, mut stored, mut has_waited) = (false, false, false);
         loop {
             let seen = self.consensus.membership.current_membership().await?;
             let present = seen.find(id);
@@ -73,11 +73,13 @@ impl MembershipService {
                 continue;
             };
             was_member = true;
-            let update =
-                |joining| MemberChange::Set(id.clone(), MemberInfo { joining, ..info.clone() });
+            let joined = |awaits_vote| {
+                let info = MemberInfo { joining: false, awaits_vote, ..info.clone() };
+                MemberChange::Set(id.clone(), info)
+            };
             let changes = match (info.wanted, member.role) {
                 // The cluster already has its target number of voters.
-                _ if info.joining && !has_voter_slot(&seen) => vec![update(false)],
+                _ if info.joining && !has_voter_slot(&seen) => vec![joined(false)],
                 (Role::Voter, Role::Learner) if info.joining => {
                     if !stored {
                         self.consensus.membership.wait_until_stored(&seen, id, index).await?;
@@ -91,7 +93,15 @@ impl MembershipService {
                         self.consensus.membership.change_members(&seen, vec![change]).await?;
                         continue;
                     }
-                    vec![update(false), MemberChange::Promote(id.clone())]
+                    match seen.voters() == 1 && !request.has_peers {
+                        true => vec![joined(true)],
+                        false => vec![joined(false), MemberChange::Promote(id.clone())],
+                    }
+                }
+                (Role::Voter, Role::Learner) if info.awaits_vote && !has_waited => {
+                    self.promote_waiting().await?;
+                    has_waited = true;
+                    continue;
                 }
                 (Role::Learner, Role::Voter) => {
                     self.check_quorum_without(id, &seen).await?;
@@ -100,12 +110,17 @@ impl MembershipService {
                 // Complete an earlier request's change first: after a join, the caller relies on
                 // the new quorum.
                 _ if seen.is_joint() => Vec::new(),
-                _ => return Ok(proto::MemberResponse { index, listed: None }),
+                _ => break,
             };
             if let Some(at) = self.consensus.membership.change_members(&seen, changes).await? {
-                return Ok(proto::MemberResponse { index: at, listed: None });
+                index = at;
             }
         }
+        if has_waited {
+            // The promotion may have been made by another request, or by the voter manager.
+            index = self.consensus.control.log_barrier().await?;
+        }
+        Ok(proto::MemberResponse { index, listed: None })
     }
 
     /// The voter listed at `address`, if it no longer responds there. A node loses a generated ID
@@ -255,9 +270,9 @@ fn updated(member: &MemberEntry, request: &proto::JoinRequest) -> Result<MemberI
         ));
     }
     let role = role(request);
-    let (wanted, joining) = match role == member.info.opened_as {
-        true => (member.info.wanted, member.info.joining),
-        false => (role, role == Role::Voter && member.role == Role::Learner),
+    let (wanted, joining, awaits_vote) = match role == member.info.opened_as {
+        true => (member.info.wanted, member.info.joining, member.info.awaits_vote),
+        false => (role, role == Role::Voter && member.role == Role::Learner, false),
     };
     Ok(MemberInfo {
         address: request.address.clone(),
@@ -266,6 +281,7 @@ fn updated(member: &MemberEntry, request: &proto::JoinRequest) -> Result<MemberI
         opened_as: role,
         wanted,
         joining,
+        awaits_vote,
         ..member.info.clone()
     })
 }

@@ -118,9 +118,10 @@ impl MembershipService {
             };
             let votes = member.role == Role::Voter;
             let update = |wanted| {
-                let info = member.info.clone();
-                let info = MemberInfo { wanted, joining: false, substitute_for: None, ..info };
-                MemberChange::Set(id.clone(), info)
+                MemberChange::Set(
+                    id.clone(),
+                    MemberInfo { wanted, ..member.info.clone().settled() },
+                )
             };
             let changes = match method {
                 Method::Promote if votes && member.info.wanted == Role::Voter => return Ok(index),

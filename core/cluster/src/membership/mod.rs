@@ -10,3 +10,4 @@ pub(super) mod service;
 pub(super) mod transfer;
 pub(super) mod voter_choice;
 pub(super) mod voter_manager;
+mod waiting;

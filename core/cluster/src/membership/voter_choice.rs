@@ -69,8 +69,9 @@ pub(super) fn choose(members: &[Candidate], policy: &VoterPolicy) -> Option<Choi
     let choices = [
         (voters.len() > wanted).then(|| demote_surplus(&voters)).flatten(),
         replace_failed(members, &voters, policy),
-        (voters.len() < wanted).then(|| promote_missing(members, policy)).flatten(),
-        reinstate(members, &voters, policy),
+        (voters.len() < wanted).then(|| promote_missing(members, &voters, policy)).flatten(),
+        // The only voter has nobody to hand over to.
+        (voters.len() > 1).then(|| reinstate(members, &voters, policy)).flatten(),
         spread(members, &voters, policy),
         remove_failed(members, policy),
     ];
@@ -119,8 +120,16 @@ fn demote_surplus(voters: &[&Candidate]) -> Option<Choice> {
     least.map(|m| Choice::Demote(m.node_id.clone()))
 }
 
-fn promote_missing(members: &[Candidate], policy: &VoterPolicy) -> Option<Choice> {
+fn promote_missing(
+    members: &[Candidate],
+    voters: &[&Candidate],
+    policy: &VoterPolicy,
+) -> Option<Choice> {
     let ready = members.iter().filter(|m| m.is_ready(policy));
+    // A second voter only adds a point of failure, unless a third can follow at once.
+    if voters.len() + ready.clone().count() < 3 {
+        return None;
+    }
     best(members, ready.map(|m| Choice::Promote(m.node_id.clone())))
 }
 

@@ -1,5 +1,6 @@
 //! Automatic voter management: the leader tracks which members respond and applies one [`Choice`]
-//! at a time, provided that the membership has not changed meanwhile.
+//! at a time, provided that the membership has not changed meanwhile. It also promotes
+//! [`waiting`] members, which needs no policy.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,9 +11,10 @@ use quorumlite_base::error::Result;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 
+use super::service::MembershipService;
 use super::voter_choice::{Candidate, Choice, choose};
+use super::waiting;
 use crate::consensus::{Consensus, CurrentMembership, LEADER_TIMEOUT, MemberChange, MemberInfo};
-use crate::replica::Replica;
 
 /// How often the leader evaluates the voters.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -92,10 +94,7 @@ fn candidates_for_votes(
 fn changes(seen: &CurrentMembership, choice: &Choice) -> Vec<MemberChange> {
     let set_substitute = |id: &String, replaces: Option<String>| {
         let info = seen.find(id).map(|m| m.info).unwrap_or_default();
-        MemberChange::Set(
-            id.clone(),
-            MemberInfo { joining: false, substitute_for: replaces, ..info },
-        )
+        MemberChange::Set(id.clone(), MemberInfo { substitute_for: replaces, ..info.settled() })
     };
     match choice {
         Choice::Promote(id) => vec![set_substitute(id, None), MemberChange::Promote(id.clone())],
@@ -110,30 +109,41 @@ fn changes(seen: &CurrentMembership, choice: &Choice) -> Vec<MemberChange> {
     }
 }
 
+/// Makes the changes that are due. Returns false if none can become due before the leader or the
+/// membership changes.
+async fn manage(service: &MembershipService, watch: &mut Liveness) -> Result<bool> {
+    let consensus = &service.consensus;
+    if !consensus.leadership.is_leader() {
+        return Ok(false);
+    }
+    let seen = consensus.membership.current_membership().await?;
+    service.promote_waiting().await?;
+    let Some(policy) = seen.voter_policy() else {
+        watch.0.clear();
+        return Ok(!waiting::candidates(&seen).is_empty());
+    };
+    keep_voters_once(consensus, &policy, watch).await.map(|()| true)
+}
+
 /// Manages the voters until the node stops.
-pub(crate) fn start(replica: &Arc<Replica>) {
-    let weak = Arc::downgrade(replica);
+pub(crate) fn start(service: &Arc<MembershipService>) {
+    let weak = Arc::downgrade(service);
     env::spawn(async move {
         let mut watch = Liveness::default();
-        while let Some(replica) = weak.upgrade().filter(|replica| replica.stopped().is_none()) {
+        while let Some(service) = weak.upgrade().filter(|it| it.replica.stopped().is_none()) {
             // Subscribe first, so that no change is missed.
-            let mut leader_watch = replica.consensus.leadership.watch_leader();
-            let Some(policy) = replica
-                .consensus
-                .membership
-                .voter_policy()
-                .filter(|_| replica.consensus.leadership.is_leader())
-            else {
-                watch.0.clear();
-                drop(replica);
-                leader_watch.changed(env::now() + IDLE_INTERVAL).await;
-                continue;
-            };
-            if let Err(e) = keep_voters_once(&replica.consensus, &policy, &mut watch).await {
+            let mut leader_watch = service.consensus.leadership.watch_leader();
+            let polls = manage(&service, &mut watch).await.unwrap_or_else(|e| {
                 tracing::debug!(error = %e, "the voters could not be adjusted");
+                true
+            });
+            drop(service);
+            if polls {
+                env::sleep(POLL_INTERVAL).await;
+            } else {
+                watch.0.clear();
+                leader_watch.changed(env::now() + IDLE_INTERVAL).await;
             }
-            drop(replica);
-            env::sleep(POLL_INTERVAL).await;
         }
     });
 }

@@ -30,6 +30,7 @@ impl MemberInfo {
             substitute_for: self.substitute_for.clone().unwrap_or_default(),
             leaving: self.leaving,
             joining: self.joining,
+            awaits_vote: self.awaits_vote,
             later: self.later.clone(),
         }
     }
@@ -55,6 +56,7 @@ impl MemberInfo {
             substitute_for: Some(node.substitute_for).filter(|id| !id.is_empty()),
             leaving: node.leaving,
             joining: node.joining,
+            awaits_vote: node.awaits_vote,
             voter_policy,
             later: node.later,
         })
@@ -148,6 +150,7 @@ mod tests {
             substitute_for: Some("n9".to_owned()),
             leaving: true,
             joining: true,
+            awaits_vote: true,
             voter_policy: Some(VoterPolicy::new(5).remove_after(Duration::from_secs(60))),
             later: b"unknown here".to_vec(),
         };

@@ -224,7 +224,8 @@ class DriverTest {
             SQLException failure;
             // A leader that has already noticed the loss of its quorum proposes nothing. Only then is a retry safe.
             do {
-                try (Connection follower = DriverManager.getConnection(String.format(member, "n2", "127.0.0.1:0&join=" + address))) {
+                // With peers, the second member votes at once.
+                try (Connection follower = DriverManager.getConnection(String.format(member, "n2", "127.0.0.1:0&peers=" + address))) {
                     leader.createStatement().execute("INSERT INTO t VALUES (1)");
                     assertEquals(0, count(follower));
                 }

@@ -1,0 +1,114 @@
+//! Members that join, die and are replaced, and what the others report about it.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::commands::{json, on};
+use super::serve::{Served, free_address};
+use super::{TEST_TIMEOUT, ask};
+
+/// Served nodes by name. All join through the first one, `n1`.
+struct Machines {
+    running: HashMap<&'static str, Served>,
+    addresses: HashMap<&'static str, String>,
+    home: TempDir,
+}
+
+impl Machines {
+    fn new(options: &str) -> Machines {
+        let home = tempfile::tempdir().expect("a directory");
+        let mut all = Machines { running: HashMap::new(), addresses: HashMap::new(), home };
+        all.start("n1", options);
+        ask(&all.dir("n1"), "CREATE TABLE t(a)");
+        all
+    }
+
+    fn dir(&self, name: &str) -> PathBuf {
+        self.home.path().join(name)
+    }
+
+    fn start(&mut self, name: &'static str, options: &str) {
+        let address = self.addresses.entry(name).or_insert_with(free_address).clone();
+        let join = match name {
+            "n1" => String::new(),
+            _ => format!(" --join {}", self.addresses["n1"]),
+        };
+        let options = format!("--node-id {name} --listen {address}{join} {options}");
+        let mut served = Served::start(&self.dir(name), options.trim_end());
+        served.wait_for("ready");
+        self.running.insert(name, served);
+    }
+
+    fn kill(&mut self, name: &str) {
+        drop(self.running.remove(name).expect("it runs"));
+    }
+
+    fn write(&self, name: &str) {
+        ask(&self.dir(name), "INSERT INTO t VALUES (1)");
+    }
+
+    /// Waits until the status of `name` satisfies `holds`.
+    fn until(&self, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
+        let begun = Instant::now();
+        loop {
+            let status = json(on("status --json", &self.dir(name), ""));
+            if holds(&status) {
+                return status;
+            }
+            assert!(begun.elapsed() < TEST_TIMEOUT, "{status}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Waits until `n1` lists exactly these voters and learners.
+    fn until_roles(&self, voters: &[&str], learners: &[&str]) {
+        self.until("n1", |status| {
+            let members = status["members"].as_array().expect("the members");
+            let with = |role: &'static str| {
+                members.iter().filter(move |m| m["role"] == role).map(|m| &m["node_id"])
+            };
+            with("voter").eq(voters) && with("learner").eq(learners)
+        });
+    }
+}
+
+#[test]
+fn the_second_and_third_machines_get_their_votes_together() {
+    for options in ["", "--voters 3"] {
+        let mut all = Machines::new(options);
+        all.start("n2", "");
+        all.until_roles(&["n1"], &["n2"]);
+        all.kill("n2");
+        all.write("n1");
+
+        // The only voter can restart, also at another address.
+        all.kill("n1");
+        all.addresses.remove("n1");
+        all.start("n1", options);
+        all.start("n3", "");
+        all.write("n3");
+        all.until_roles(&["n1"], &["n2", "n3"]);
+
+        all.start("n2", "");
+        all.until_roles(&["n1", "n2", "n3"], &[]);
+        all.kill("n1");
+        all.write("n2");
+    }
+}
+
+#[test]
+fn a_waiting_machine_that_returns_late_gets_its_vote() {
+    let mut all = Machines::new("");
+    all.start("n2", "");
+    all.kill("n2");
+    all.start("n3", "");
+    all.start("reader", "--role learner");
+    all.start("n4", "");
+    all.until_roles(&["n1", "n3", "n4"], &["n2", "reader"]);
+    all.start("n2", "");
+    all.until_roles(&["n1", "n2", "n3", "n4"], &["reader"]);
+}
