@@ -112,3 +112,23 @@ fn a_waiting_machine_that_returns_late_gets_its_vote() {
     all.start("n2", "");
     all.until_roles(&["n1", "n2", "n3", "n4"], &["reader"]);
 }
+
+#[test]
+fn a_new_name_at_the_address_of_a_lost_member_replaces_it() {
+    let mut all = Machines::new("--voters 3");
+    let replace = |all: &mut Machines, old, new, options| {
+        all.kill(old);
+        all.addresses.insert(new, all.addresses[old].clone());
+        all.start(new, options);
+    };
+    all.start("reader1", "--role learner");
+    replace(&mut all, "reader1", "reader2", "--role learner");
+    all.until_roles(&["n1"], &["reader2"]);
+    replace(&mut all, "reader2", "n2", "");
+    replace(&mut all, "n2", "n3", "");
+    all.until_roles(&["n1"], &["n3"]);
+    all.start("n4", "");
+    // The cluster already has as many voters as it keeps.
+    replace(&mut all, "n4", "n5", "");
+    all.until_roles(&["n1", "n3", "n5"], &[]);
+}

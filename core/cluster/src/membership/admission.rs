@@ -62,8 +62,15 @@ impl MembershipService {
                     self.new_member(request, &seen)?
                 }
             };
+            let is_new = present.is_none();
             let Some(member) = present.filter(|member| member.info == info) else {
                 self.refuse_if_elsewhere(request, &seen).await?;
+                // A member that only moves replaces nobody, because members may swap addresses.
+                if is_new && let Some(lost) = self.lost_member_at(&info.address, &seen).await {
+                    let change = MemberChange::Remove(lost);
+                    self.consensus.membership.change_members(&seen, vec![change]).await?;
+                    continue;
+                }
                 let change = MemberChange::Set(id.clone(), info);
                 if let Some(at) =
                     self.consensus.membership.change_members(&seen, vec![change]).await?
@@ -86,11 +93,6 @@ impl MembershipService {
                         stored = true;
                         // Leadership may have changed during the wait.
                         self.consensus.leadership.check_leader()?;
-                        continue;
-                    }
-                    if let Some(lost) = self.lost_voter_at(&info.address, &seen).await {
-                        let change = MemberChange::Remove(lost);
-                        self.consensus.membership.change_members(&seen, vec![change]).await?;
                         continue;
                     }
                     match seen.voters() == 1 && !request.has_peers {
@@ -123,12 +125,15 @@ impl MembershipService {
         Ok(proto::MemberResponse { index, listed: None })
     }
 
-    /// The voter listed at `address`, if it no longer responds there. A node loses a generated ID
-    /// with its directory, and the old ID would count towards the quorum forever.
-    async fn lost_voter_at(&self, address: &str, seen: &CurrentMembership) -> Option<String> {
-        let mut members = seen.members().into_iter();
-        let voter = members.find(|m| m.role == Role::Voter && m.info.address == address)?;
-        (!self.peers.is_reachable(&voter).await).then_some(voter.node_id)
+    /// A member listed at `address` that no longer responds. A node loses a generated ID with its
+    /// directory. The old ID would count towards the quorum or hold back upgrades forever.
+    async fn lost_member_at(&self, address: &str, seen: &CurrentMembership) -> Option<String> {
+        for member in seen.members() {
+            if member.info.address == address && !self.peers.is_reachable(&member).await {
+                return Some(member.node_id);
+            }
+        }
+        None
     }
 
     /// Removes the earlier member that the request names, and returns the current owner of the
