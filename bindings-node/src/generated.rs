@@ -318,6 +318,9 @@ pub struct Status {
     pub suspended: bool,
     pub connected: bool,
     pub staleness_us: Option<f64>,
+    pub failures_tolerated: Option<u32>,
+    pub failover_warning: Option<String>,
+    pub can_stop: bool,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -368,6 +371,9 @@ impl From<quorumlite::Status> for Status {
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us.map(|v| v as f64),
+            failures_tolerated: from.failures_tolerated,
+            failover_warning: from.failover_warning,
+            can_stop: from.can_stop,
         }
     }
 }

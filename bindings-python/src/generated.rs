@@ -234,6 +234,9 @@ pub(crate) struct Status {
     pub suspended: bool,
     pub connected: bool,
     pub staleness_us: Option<u64>,
+    pub failures_tolerated: Option<u32>,
+    pub failover_warning: Option<String>,
+    pub can_stop: bool,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -284,6 +287,9 @@ impl From<quorumlite::Status> for Status {
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us,
+            failures_tolerated: from.failures_tolerated,
+            failover_warning: from.failover_warning,
+            can_stop: from.can_stop,
         }
     }
 }
@@ -545,6 +551,9 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("suspended", self.suspended)?;
         dict.set_item("connected", self.connected)?;
         dict.set_item("staleness_us", self.staleness_us)?;
+        dict.set_item("failures_tolerated", self.failures_tolerated)?;
+        dict.set_item("failover_warning", self.failover_warning)?;
+        dict.set_item("can_stop", self.can_stop)?;
         Ok(dict)
     }
 }

@@ -85,11 +85,17 @@ Examples, serving HTTP and adding a third voter:
     ///
     /// The exit status is 0 if so, and 3 if not, for example without a leader. This never opens
     /// the directory itself, so it is safe as the health check of a container.
-    #[command(after_help = "Example:\n  quorumlite health data/n1")]
+    #[command(after_help = "\
+Examples:
+  quorumlite health data/n1
+  quorumlite health data/n1 --can-stop")]
     Health {
         /// The data directory.
         #[arg(env = "QUORUMLITE_DIR", hide_env_values = true)]
         dir: PathBuf,
+        /// Check instead that writes would continue if this node stopped now.
+        #[arg(long)]
+        can_stop: bool,
         /// How long to wait for the node's answer.
         #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
         timeout: Duration,

@@ -283,6 +283,9 @@ pub struct Status {
     pub suspended: bool,
     pub connected: bool,
     pub staleness_us: Option<u64>,
+    pub failures_tolerated: Option<u32>,
+    pub failover_warning: Option<String>,
+    pub can_stop: bool,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -333,6 +336,9 @@ impl From<quorumlite::Status> for Status {
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us,
+            failures_tolerated: from.failures_tolerated,
+            failover_warning: from.failover_warning,
+            can_stop: from.can_stop,
         }
     }
 }

@@ -4,31 +4,61 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite::{Config, Error, ErrorKind, Node};
+use quorumlite::{Config, Error, ErrorKind, Node, Status};
 use serde_json::json;
 
 use crate::failure::Failure;
 use crate::run::threads;
 
-/// Succeeds if a node runs in `dir` and can serve writes. This only attaches: opening the
-/// directory could lock out a node that is starting.
-pub fn health(dir: &Path, timeout: Duration, json: bool) -> Result<(), Failure> {
-    let ask = async {
-        match Node::open(Config::new(dir).client_only(true).timeout(timeout)).await {
-            Ok(node) => {
-                let status = node.status();
-                node.close().await.and(status).map(|status| status.not_serving)
-            }
-            Err(error) if matches!(error.code(), "CONFIG_PERMISSION" | "CONFIG_ATTACH") => {
-                Err(error)
-            }
-            Err(error) => Ok(Some(error.message().to_owned())),
+/// Succeeds if a node runs in `dir` and can serve writes, or with `can_stop`, if writes would
+/// continue without it.
+pub fn health(dir: &Path, can_stop: bool, timeout: Duration, json: bool) -> Result<(), Failure> {
+    let ask = async { tokio::time::timeout(timeout, status(dir, can_stop, timeout)).await };
+    let status = threads()?.block_on(ask).map_err(|_| unhealthy("the node does not respond"))??;
+    let Status { failures_tolerated, failover_warning, not_serving, .. } = &status;
+    match not_serving {
+        _ if can_stop && !status.can_stop => {
+            let reason = failover_warning.as_deref().unwrap_or("it is a standalone node");
+            let message = format!("writes cannot continue without this node, because {reason}");
+            return Err(Error::new(ErrorKind::Unavailable, "NO_FAILOVER", message).into());
         }
-    };
-    let answer = threads()?.block_on(async { tokio::time::timeout(timeout, ask).await });
-    if let Some(reason) = answer.unwrap_or_else(|_| Ok(Some("the node does not respond".into())))? {
-        return Err(Error::new(ErrorKind::Unavailable, "UNHEALTHY", reason).into());
+        Some(reason) if !can_stop => return Err(unhealthy(reason).into()),
+        _ => {}
     }
-    let text = if json { json!({ "healthy": true }).to_string() } else { "healthy".to_owned() };
-    Ok(writeln!(io::stdout(), "{text}")?)
+    let mut out = io::stdout();
+    if json {
+        let report = json!({
+            "healthy": not_serving.is_none(),
+            "can_stop": status.can_stop,
+            "failures_tolerated": failures_tolerated,
+            "failover_warning": failover_warning,
+        });
+        return Ok(writeln!(out, "{report}")?);
+    }
+    writeln!(out, "{}", if can_stop { "this node can stop" } else { "healthy" })?;
+    if let Some(failures) = failures_tolerated {
+        writeln!(out, "failures tolerated: {failures}")?;
+    }
+    if let Some(warning) = failover_warning {
+        writeln!(out, "warning: {warning}")?;
+    }
+    Ok(())
+}
+
+/// The node's status, after a new poll of the members if `polls`. This only attaches: opening the
+/// directory could lock out a node that is starting.
+async fn status(dir: &Path, polls: bool, timeout: Duration) -> Result<Status, Error> {
+    let node = match Node::open(Config::new(dir).client_only(true).timeout(timeout)).await {
+        Err(error) if !matches!(error.code(), "CONFIG_PERMISSION" | "CONFIG_ATTACH") => {
+            return Err(unhealthy(error.message()));
+        }
+        opened => opened?,
+    };
+    let polled = if polls { node.members().await.map(drop) } else { Ok(()) };
+    let status = polled.and_then(|()| node.status());
+    node.close().await.and(status)
+}
+
+fn unhealthy(reason: &str) -> Error {
+    Error::new(ErrorKind::Unavailable, "UNHEALTHY", reason)
 }

@@ -88,7 +88,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Console { port, node } => console::console(node, port, json),
         #[cfg(feature = "http")]
         Command::HashPassword => password::hash_password(json),
-        Command::Health { dir, timeout } => health::health(&dir, timeout, json),
+        Command::Health { dir, can_stop, timeout } => health::health(&dir, can_stop, timeout, json),
         Command::Backup(backup) => data::backup(backup, json),
         Command::Dump(dump) => data::dump(dump, json),
         Command::Load(load) => data::load(load, json),

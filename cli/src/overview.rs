@@ -54,6 +54,9 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     line("cluster", &status.cluster_id)?;
     line("leader", status.leader_id.as_deref().unwrap_or("none"))?;
     line("serves", status.not_serving.as_deref().map_or("yes", |_| "no"))?;
+    if let Some(failures) = status.failures_tolerated {
+        line("failures", &format!("{failures} tolerated"))?;
+    }
     if let Some(url) = &status.http_url {
         line("http", url)?;
     }
@@ -64,8 +67,13 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     }
     line("version", &format!("{}, SQLite {}", status.version, status.sqlite_version))?;
     let halted = status.halted.as_ref().map(|halted| &halted.reason);
-    let warnings =
-        [&status.not_serving, &status.divergence, &status.clock_warning, &status.backup_error];
+    let warnings = [
+        &status.not_serving,
+        &status.failover_warning,
+        &status.divergence,
+        &status.clock_warning,
+        &status.backup_error,
+    ];
     for warning in warnings.into_iter().flatten().chain(&status.damage).chain(halted) {
         line("warning", warning)?;
     }

@@ -153,6 +153,11 @@ export const ErrorCode = {
   SHUTTING_DOWN: "SHUTTING_DOWN",
   /** This node cannot connect to another node. */
   PEER_UNREACHABLE: "PEER_UNREACHABLE",
+  /**
+   * `quorumlite health --can-stop` found that no majority of the voters works without this
+   * node.
+   */
+  NO_FAILOVER: "NO_FAILOVER",
   /** `quorumlite health` found no running node, or one that cannot serve writes. */
   UNHEALTHY: "UNHEALTHY",
   /**

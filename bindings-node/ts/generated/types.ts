@@ -420,6 +420,21 @@ export interface Status {
    * been current since the node opened or the machine woke from sleep.
    */
   stalenessUs: number | null;
+  /**
+   * How many more voters can fail before writes stop, as of the last poll of the members. It is
+   * also 0 if they have stopped already, and `null` on a dial-out replica.
+   */
+  failuresTolerated: number | null;
+  /**
+   * Why the cluster tolerates no failure, and what to do. `null` if it tolerates one, and on a
+   * standalone node.
+   */
+  failoverWarning: string | null;
+  /**
+   * Whether a majority of the voters works without this node, as of the last poll of the
+   * members. `Node.members` polls them now.
+   */
+  canStop: boolean;
 }
 
 /** A member of the cluster. */

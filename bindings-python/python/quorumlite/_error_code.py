@@ -126,6 +126,9 @@ class ErrorCode:
     """The contacted node is closing."""
     PEER_UNREACHABLE: Final = "PEER_UNREACHABLE"
     """This node cannot connect to another node."""
+    NO_FAILOVER: Final = "NO_FAILOVER"
+    """``quorumlite health --can-stop`` found that no majority of the voters works without this
+    node."""
     UNHEALTHY: Final = "UNHEALTHY"
     """``quorumlite health`` found no running node, or one that cannot serve writes."""
     ATTACH_FAILED: Final = "ATTACH_FAILED"

@@ -584,6 +584,15 @@ class Status(Record, Ready):
     staleness_us: int | None
     """An upper bound on the age of this node's data, in microseconds. ``None`` if the data has
     not been current since the node opened or the machine woke from sleep."""
+    failures_tolerated: int | None
+    """How many more voters can fail before writes stop, as of the last poll of the members. It
+    is also 0 if they have stopped already, and ``None`` on a dial-out replica."""
+    failover_warning: str | None
+    """Why the cluster tolerates no failure, and what to do. ``None`` if it tolerates one, and
+    on a standalone node."""
+    can_stop: bool
+    """Whether a majority of the voters works without this node, as of the last poll of the
+    members. ``Node.members`` polls them now."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -633,6 +642,9 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["suspended"],
         fields["connected"],
         fields["staleness_us"],
+        fields["failures_tolerated"],
+        fields["failover_warning"],
+        fields["can_stop"],
     )
 
 

@@ -120,6 +120,9 @@ fn health_needs_a_running_node() {
     let mut served = Served::spawn(on("serve --json", &data, ""));
     served.wait_for("ready");
     assert_eq!(health(), Some(0));
+    let report = super::commands::json(on("health --json", &data, "--timeout 60"));
+    assert!(report["failures_tolerated"] == 0 && report["failover_warning"].is_null(), "{report}");
+    assert_eq!(run(on("health --can-stop", &data, "--timeout 60"), "").status.code(), Some(3));
     assert_eq!(served.end(Signal::SIGTERM), Some(0));
     assert_eq!(health(), Some(3));
 }

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::commands::{json, on};
 use super::serve::{Served, free_address};
-use super::{TEST_TIMEOUT, ask};
+use super::{TEST_TIMEOUT, ask, outcome, run};
 
 /// Served nodes by name. All join through the first one, `n1`.
 struct Machines {
@@ -82,6 +82,11 @@ fn the_second_and_third_machines_get_their_votes_together() {
         let mut all = Machines::new(options);
         all.start("n2", "");
         all.until_roles(&["n1"], &["n2"]);
+        let warning = all.until("n2", |_| true)["failover_warning"].to_string();
+        assert!(
+            warning.contains("no failover") && warning.contains("n2 will not vote"),
+            "{warning}"
+        );
         all.kill("n2");
         all.write("n1");
 
@@ -131,4 +136,37 @@ fn a_new_name_at_the_address_of_a_lost_member_replaces_it() {
     // The cluster already has as many voters as it keeps.
     replace(&mut all, "n4", "n5", "");
     all.until_roles(&["n1", "n3", "n5"], &[]);
+}
+
+#[test]
+fn a_dead_voter_is_reported_and_keeps_the_others_from_stopping() {
+    let mut all = Machines::new("");
+    for name in ["n2", "n3"] {
+        all.start(name, "");
+    }
+    all.start("reader", "--role learner");
+    let health = |all: &Machines, name, options| {
+        outcome(&run(on("health --timeout 60", &all.dir(name), options), ""))
+    };
+    let status = all.until("n1", |status| status["failures_tolerated"] == 1);
+    assert_eq!(status["failover_warning"], Value::Null);
+    assert_eq!(health(&all, "n1", "--can-stop").0, Some(0));
+
+    // This does not depend on the periodic poll.
+    all.kill("n3");
+    assert_eq!(health(&all, "n2", "--can-stop").0, Some(3));
+    // Three of four voters tolerate no failure either.
+    all.start("n4", "");
+    all.until_roles(&["n1", "n2", "n3", "n4"], &["reader"]);
+    for name in ["n1", "n2", "n4"] {
+        let (status, _, err) = health(&all, name, "--can-stop");
+        assert!(status == Some(3) && err.contains("NO_FAILOVER") && err.contains("n3"), "{err}");
+        let (status, out, _) = health(&all, name, "");
+        assert!(status == Some(0) && out.contains("failures tolerated: 0\nwarning"), "{out}");
+    }
+    assert_eq!(health(&all, "reader", "--can-stop").0, Some(0));
+
+    json(on("remove --json", &all.dir("n1"), "n3"));
+    all.until("n2", |status| status["failures_tolerated"] == 1);
+    assert_eq!(health(&all, "n2", "--can-stop").0, Some(0));
 }

@@ -119,6 +119,15 @@ pub struct Status {
     /// An upper bound on the age of this node's data, in microseconds. `None` if the data has not
     /// been current since the node opened or the machine woke from sleep.
     pub staleness_us: Option<u64>,
+    /// How many more voters can fail before writes stop, as of the last poll of the members. It is
+    /// also 0 if they have stopped already, and `None` on a dial-out replica.
+    pub failures_tolerated: Option<u32>,
+    /// Why the cluster tolerates no failure, and what to do. `None` if it tolerates one, and on a
+    /// standalone node.
+    pub failover_warning: Option<String>,
+    /// Whether a majority of the voters works without this node, as of the last poll of the
+    /// members. `Node::members` polls them now.
+    pub can_stop: bool,
 }
 
 /// The definition and progress of a change feed.

@@ -1139,6 +1139,9 @@ pub struct PingResponse {
     pub staleness_ms: u64,
     #[prost(uint32, optional, tag = "32")]
     pub suspended_client: ::core::option::Option<u32>,
+    /// It has stopped, or cannot store or apply entries now.
+    #[prost(bool, tag = "33")]
+    pub impaired: bool,
 }
 /// Requests the content hash at an applied index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

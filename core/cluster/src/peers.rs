@@ -44,6 +44,8 @@ pub(crate) struct PeerHealth {
     pub is_damaged: bool,
     pub vitals: Vitals,
     pub problem: Option<Problem>,
+    /// See [`Peers::is_impaired`].
+    pub impaired: bool,
 }
 
 /// Pings the other members and remembers their last responses.
@@ -124,6 +126,7 @@ impl Peers {
             writable_bytes: pong.writable_bytes,
             clock_offset_us,
             version,
+            impaired: pong.impaired || pong.damaged,
             is_damaged: pong.damaged,
             vitals,
             problem: vitals.problem(expected),
@@ -149,6 +152,15 @@ impl Peers {
         *self.suspended_client.lock() = Arc::downgrade(pid);
     }
 
+    /// Whether this node has stopped, or cannot store or apply entries now.
+    pub(crate) fn is_impaired(&self) -> bool {
+        let database = self.consensus.database();
+        self.replica.stopped().is_some()
+            || database.halted().is_some()
+            || database.health().get().is_full()
+            || database.health().check_sound().is_err()
+    }
+
     pub(crate) fn compare_clocks(&self) {
         let answers = self.health();
         let ahead = answers.values().flatten().filter_map(|answer| answer.clock_offset_us);
@@ -159,11 +171,16 @@ impl Peers {
         self.health.lock().clone()
     }
 
+    /// The member's response to the last poll, if there was one.
+    pub(crate) fn answer(&self, node_id: &str) -> Option<PeerHealth> {
+        self.health.lock().get(node_id)?.clone()
+    }
+
     pub(crate) fn http_url(&self, node_id: &str) -> Option<String> {
         self.http_urls.lock().get(node_id).cloned().flatten()
     }
 
-    /// Requests an early poll after a connection has closed.
+    /// Requests an early poll after a connection has closed or the members have changed.
     pub(crate) fn poll_soon(&self) {
         self.wake.notify_one();
     }
@@ -252,6 +269,7 @@ impl Peers {
             newest_feature_version: self.replica.identity.build().newest_feature_version,
             version: VERSION.to_owned(),
             writable_bytes: self.consensus.database().measure_disk().writable(),
+            impaired: self.is_impaired(),
             free_bytes: self.consensus.database().free_bytes().map_or(0, |free| free.max(1)),
             http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),
             ..self.own_vitals().to_ping()

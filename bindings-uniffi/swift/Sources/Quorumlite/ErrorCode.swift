@@ -121,6 +121,9 @@ public enum ErrorCode {
     public static let `shuttingDown` = "SHUTTING_DOWN"
     /// This node cannot connect to another node.
     public static let `peerUnreachable` = "PEER_UNREACHABLE"
+    /// `quorumlite health --can-stop` found that no majority of the voters works without this
+    /// node.
+    public static let `noFailover` = "NO_FAILOVER"
     /// `quorumlite health` found no running node, or one that cannot serve writes.
     public static let `unhealthy` = "UNHEALTHY"
     /// The command line tool cannot connect to the node or lost its connection: the process has

@@ -592,6 +592,15 @@ public struct Status: Sendable, Hashable {
     /// An upper bound on the age of this node's data, in microseconds. `nil` if the data has
     /// not been current since the node opened or the machine woke from sleep.
     public let stalenessUs: UInt64?
+    /// How many more voters can fail before writes stop, as of the last poll of the members. It
+    /// is also 0 if they have stopped already, and `nil` on a dial-out replica.
+    public let failuresTolerated: UInt32?
+    /// Why the cluster tolerates no failure, and what to do. `nil` if it tolerates one, and on
+    /// a standalone node.
+    public let failoverWarning: String?
+    /// Whether a majority of the voters works without this node, as of the last poll of the
+    /// members. `Node.members` polls them now.
+    public let canStop: Bool
 }
 
 extension Status {
@@ -641,6 +650,9 @@ extension Status {
         suspended = native.suspended
         connected = native.connected
         stalenessUs = native.stalenessUs
+        failuresTolerated = native.failuresTolerated
+        failoverWarning = native.failoverWarning
+        canStop = native.canStop
     }
 }
 

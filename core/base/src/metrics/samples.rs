@@ -64,6 +64,10 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         "1 if writes and all reads are served, else 0.",
         flag(status.not_serving.is_none()),
     );
+    if let Some(failures) = status.failures_tolerated {
+        let help = "Voters that can still fail before writes stop.";
+        add("quorumlite_failures_tolerated", help, gauge(failures.into()));
+    }
     if let Some(BackupHealth { base_age, lag }) = &totals.backups {
         let seconds = |age: &Duration| Value::Gauge(age.as_secs_f64());
         let healthy = flag(status.backup_error.is_none());

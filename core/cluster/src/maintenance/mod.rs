@@ -15,6 +15,7 @@ pub(super) mod shipper;
 pub(super) mod slow_leader;
 pub(super) mod space;
 pub(super) mod status;
+mod tolerance;
 mod verdict;
 pub(super) mod void;
 pub(super) mod watchdog;

@@ -191,6 +191,9 @@ impl Observer {
             }
             self.events.send(event);
         }
+        if before.members != now.members {
+            self.peers.poll_soon();
+        }
         *before = now;
     }
 

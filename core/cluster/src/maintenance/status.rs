@@ -20,9 +20,11 @@ use tracing::Instrument;
 use super::backups::BackupService;
 use super::observer::Observer;
 use super::replica_check::ReplicaCheck;
+use super::tolerance::Tolerance;
 use super::webhooks::Webhooks;
 use crate::consensus::Consensus;
 use crate::peers::Peers;
+use crate::problem::Problem;
 use crate::replica::Replica;
 use crate::routing::lease_arbiter::LeaseArbiter;
 
@@ -82,7 +84,12 @@ impl Reporter {
         let (running_reads, waiting_reads) = database.readers().load();
         let (backup_index, backup_error) = self.backups.status();
         let holder = self.arbiter.holder();
+        let tolerance = Tolerance::of(&members, |member| self.is_working(member));
+        let is_dial_out = self.replica.is_dial_out();
         Status {
+            failures_tolerated: (!is_dial_out).then(|| tolerance.failures()),
+            failover_warning: self.failover_warning(&tolerance),
+            can_stop: is_dial_out || tolerance.can_stop(self.replica.node_id()),
             node_id: self.replica.node_id().to_owned(),
             cluster_id: self.replica.identity.cluster_hex(),
             role: role.unwrap_or(Role::Learner),
@@ -132,6 +139,27 @@ impl Reporter {
             connected: self.replica.is_connected(),
             staleness_us: self.consensus.reads.staleness().map(|age| age.as_micros() as u64),
         }
+    }
+
+    /// Whether the cluster can rely on this voter when another one fails. A member that has not
+    /// been polled yet counts, because that poll is about to happen.
+    fn is_working(&self, member: &Member) -> bool {
+        let is_impaired = match member.node_id == self.replica.node_id() {
+            true => self.peers.is_impaired(),
+            false => self.peers.answer(&member.node_id).is_some_and(|answer| answer.impaired),
+        };
+        // A suspended client does not keep its node from voting.
+        let problem = self.peers.problems().remove(&member.node_id);
+        let is_slow = matches!(problem, Some(Problem::SlowDisk | Problem::Behind));
+        member.reachable != Some(false) && !is_impaired && !is_slow
+    }
+
+    fn failover_warning(&self, tolerance: &Tolerance<'_>) -> Option<String> {
+        // Standalone nodes and dial-out replicas have no address.
+        self.replica.address()?;
+        let waiting =
+            self.consensus.membership.members().into_iter().filter(|m| m.info.awaits_vote);
+        tolerance.warning(&waiting.map(|m| m.node_id).collect::<Vec<_>>())
     }
 
     /// The feeds as of the applied index.

@@ -97,6 +97,12 @@ pub(crate) struct Status {
     pub connected: bool,
     #[prost(uint64, optional, tag = "62139871")]
     pub staleness_us: Option<u64>,
+    #[prost(uint32, optional, tag = "64699699")]
+    pub failures_tolerated: Option<u32>,
+    #[prost(string, optional, tag = "65557421")]
+    pub failover_warning: Option<String>,
+    #[prost(bool, tag = "3354138")]
+    pub can_stop: bool,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -147,6 +153,9 @@ impl From<quorumlite_base::status::Status> for Status {
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us,
+            failures_tolerated: from.failures_tolerated,
+            failover_warning: from.failover_warning,
+            can_stop: from.can_stop,
         }
     }
 }
@@ -349,6 +358,9 @@ impl From<Status> for quorumlite_base::status::Status {
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us,
+            failures_tolerated: from.failures_tolerated,
+            failover_warning: from.failover_warning,
+            can_stop: from.can_stop,
         }
     }
 }

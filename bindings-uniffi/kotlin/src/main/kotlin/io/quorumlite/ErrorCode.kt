@@ -156,6 +156,11 @@ public object ErrorCode {
     public const val SHUTTING_DOWN: String = "SHUTTING_DOWN"
     /** This node cannot connect to another node. */
     public const val PEER_UNREACHABLE: String = "PEER_UNREACHABLE"
+    /**
+     * `quorumlite health --can-stop` found that no majority of the voters works without this
+     * node.
+     */
+    public const val NO_FAILOVER: String = "NO_FAILOVER"
     /** `quorumlite health` found no running node, or one that cannot serve writes. */
     public const val UNHEALTHY: String = "UNHEALTHY"
     /**

@@ -540,6 +540,21 @@ public data class Status(
      * not been current since the node opened or the machine woke from sleep.
      */
     val stalenessUs: Long?,
+    /**
+     * How many more voters can fail before writes stop, as of the last poll of the members. It
+     * is also 0 if they have stopped already, and `null` on a dial-out replica.
+     */
+    val failuresTolerated: Int?,
+    /**
+     * Why the cluster tolerates no failure, and what to do. `null` if it tolerates one, and on
+     * a standalone node.
+     */
+    val failoverWarning: String?,
+    /**
+     * Whether a majority of the voters works without this node, as of the last poll of the
+     * members. `Node.members` polls them now.
+     */
+    val canStop: Boolean,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -588,6 +603,9 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     suspended = suspended,
     connected = connected,
     stalenessUs = stalenessUs?.toLong(),
+    failuresTolerated = failuresTolerated?.toInt(),
+    failoverWarning = failoverWarning,
+    canStop = canStop,
 )
 
 /** A member of the cluster. */
