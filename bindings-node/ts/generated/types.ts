@@ -339,8 +339,8 @@ export interface Status {
    */
   lastRefusal: string | null;
   /**
-   * A warning if this node's clock is more than 10 minutes away from a member's clock or from
-   * the time of the last command. See `Node.resetClock`.
+   * A warning that names the member whose clock is more than 10 seconds away from the others,
+   * or that set the time of commands so far ahead. See `Node.resetClock`.
    */
   clockWarning: string | null;
   /**

@@ -59,8 +59,8 @@ pub struct Status {
     /// Why this node last rejected a connection, such as a wrong secret, another cluster or missing
     /// TLS.
     pub last_refusal: Option<String>,
-    /// A warning if this node's clock is more than 10 minutes away from a member's clock or from
-    /// the time of the last command. See `Node::reset_clock`.
+    /// A warning that names the member whose clock is more than 10 seconds away from the others, or
+    /// that set the time of commands so far ahead. See `Node::reset_clock`.
     pub clock_warning: Option<String>,
     /// The highest log index that the automatic backups can restore, as of when this node last led,
     /// or 0 if it never led. See `Config::backups`.

@@ -8,7 +8,7 @@
 use quorumlite_base::error::{Error, Result};
 
 /// The newest feature version that this build can apply.
-const NEWEST_FEATURE_VERSION: u32 = 10;
+const NEWEST_FEATURE_VERSION: u32 = 11;
 /// The oldest feature version that this build can apply. Raising it forces older members to upgrade
 /// through an intermediate release.
 const OLDEST_FEATURE_VERSION: u32 = 5;
@@ -24,6 +24,8 @@ pub const MAINTENANCE_FEATURE_VERSION: u32 = 8;
 pub const COMPATIBILITY_FEATURE_VERSION: u32 = 9;
 /// Adds device tokens and outboxes.
 pub const DEVICES_FEATURE_VERSION: u32 = 10;
+/// Leases expire by elapsed time.
+pub(crate) const RESILIENCE_FEATURE_VERSION: u32 = 11;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -22,7 +22,7 @@ const MIN_TTL: Duration = Duration::from_millis(100);
 const MAX_TTL: Duration = Duration::from_secs(24 * 3600);
 /// The cluster gets at least this long to respond, however short the timeout.
 const MIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// The minimum delay between a waiter's requests, in case log time lags the local clock.
+/// The minimum delay between a waiter's requests, in case the leader's clock is slower.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The options for acquiring a lock.

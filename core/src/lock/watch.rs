@@ -13,11 +13,10 @@ use crate::backend::{Backend, Route};
 use crate::local::{LocalNode, ReadOptions};
 use crate::protocol::subscription_call::Call;
 use crate::protocol::{Holder, NextLockHolder, reply, unexpected};
-use crate::transaction::command_time;
 
 /// The minimum time between two polls.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The maximum time between two polls: without writes, clocks can still jump and nodes stop.
+/// The maximum time between two polls: without writes, the node can still stop.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The holder of a lock.
@@ -39,7 +38,7 @@ pub(crate) async fn lock_holder(node: &Backend, name: &str) -> Result<Option<Loc
         }
     };
     let rows = node.query_with(Lease::query(name), ReadOptions::default()).await?;
-    Ok(holder_of(node, Lease::of(&rows))?.0)
+    Ok(holder_of(node, name, Lease::of(&rows))?.0)
 }
 
 /// See [`Node::next_lock_holder`](crate::Node::next_lock_holder).
@@ -58,7 +57,7 @@ pub(crate) async fn next_lock_holder(
     };
     let mut watcher = LeaseWatcher::new(node, name)?;
     loop {
-        let (holder, lasts) = holder_of(node, watcher.now().await?)?;
+        let (holder, lasts) = holder_of(node, name, watcher.now().await?)?;
         if holder.as_ref().map(|holder| holder.token) != known {
             return Ok(holder);
         }
@@ -77,9 +76,13 @@ fn decode(body: Option<reply::Body>) -> Result<Option<LockHolder>> {
 }
 
 /// The holder, and how long that answer is valid without further writes.
-fn holder_of(node: &LocalNode, lease: Option<Lease>) -> Result<(Option<LockHolder>, Duration)> {
-    let now_us = command_time(node.core()?);
-    Ok(match lease.map(|lease| (lease.left_us(now_us), lease)) {
+fn holder_of(
+    node: &LocalNode,
+    name: &str,
+    lease: Option<Lease>,
+) -> Result<(Option<LockHolder>, Duration)> {
+    let ages = node.core()?.consensus.database().lease_ages();
+    Ok(match lease.map(|lease| (ages.left_us(name, &lease), lease)) {
         Some((left_us @ 1.., Lease { node_id, token, .. })) => {
             let left = Duration::from_micros(left_us.cast_unsigned());
             (Some(LockHolder { node_id, token }), left.min(FOREVER))

@@ -16,7 +16,7 @@ use super::history::{History, MigrationReport};
 use super::text::Statements;
 use crate::bulk;
 use crate::local::ReadOptions;
-use crate::lock::{Lock, LockOptions};
+use crate::lock::{Lock, LockOptions, release_abandoned};
 use crate::node::Node;
 use crate::session::CONTENT_FOREIGN_KEYS;
 use crate::transaction::{Attempts, Transaction, TransactionMode, TransactionOptions};
@@ -300,6 +300,8 @@ impl Run {
 
     async fn take_lock(&mut self) -> Result<()> {
         self.lock = None;
+        // After a crash and a restart, the lease would otherwise start again.
+        release_abandoned(&self.node.backend, LOCK).await?;
         let options = LockOptions { ttl: None, timeout: Some(self.timeout) };
         self.lock = Some(self.node.lock(LOCK, options).await?);
         let rows = self.node.query_with(CONTENT_FOREIGN_KEYS.into(), self.read_options()).await?;

@@ -51,8 +51,8 @@ impl Node {
         boxed(async move { try_lock(&self.backend, &name, options).await })
     }
 
-    /// Returns the holder of the lock `name`, or `None` if it is free or has expired by this node's
-    /// clock. The answer is as fresh as this handle's reads and may already be outdated.
+    /// Returns the holder of the lock `name`, or `None` if it is free or this node has seen no
+    /// renewal for `ttl`. The answer is as fresh as this handle's reads and may already be outdated.
     ///
     /// # Errors
     /// `Config` (`CONFIG_LOCK`) for the name; as [`Node::query`].

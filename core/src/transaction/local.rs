@@ -256,7 +256,7 @@ impl Drop for Inner {
 }
 
 /// The value of `'now'`: the local clock, but never earlier than the last applied entry.
-pub(crate) fn command_time(core: &ClusterCore) -> i64 {
+pub(super) fn command_time(core: &ClusterCore) -> i64 {
     let consensus = &core.consensus;
     let recorded = consensus.database().applied().timestamp_us;
     consensus.clock().stamp_us(recorded).max(recorded)

@@ -31,8 +31,6 @@ pub(crate) mod wire;
 
 pub use attempts::Attempts;
 pub use handle::Transaction;
-pub(crate) use local::{
-    LocalTransaction, command_time, is_conflict, rolled_back, statement_cancelled,
-};
+pub(crate) use local::{LocalTransaction, is_conflict, rolled_back, statement_cancelled};
 pub use options::{TransactionMode, TransactionOptions};
 pub use record::TransactionResult;

@@ -1,4 +1,4 @@
-//! Recovery from a clock that was years ahead.
+//! Wrong clocks: the time of commands, the warnings, and leases.
 
 use quorumlite::{Config, Consistency, ErrorKind, Node};
 
@@ -61,10 +61,12 @@ async fn a_leader_whose_clock_is_ahead_uses_the_time_of_the_others() {
     let warning =
         eventually("a warning", || async { nodes[2].status().expect("a status").clock_warning })
             .await;
-    assert!(warning.contains("ahead of most members"), "{warning}");
+    assert!(warning.contains("of n3 is") && warning.contains("ahead of most members"), "{warning}");
     nodes[0].transfer_leadership("n3", None).await.expect("it leads");
     assert!((written(&nodes[2]).await - now(&nodes[0]).await).abs() < 60);
-    assert_eq!(nodes[0].status().expect("a status").clock_warning, None);
+    nodes[0].members().await.expect("a poll");
+    let warning = nodes[0].status().expect("a status").clock_warning.expect("a warning");
+    assert!(warning.contains("of n3 is"), "{warning}");
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
     for node in &nodes {
         node.close().await.expect("it closes");
@@ -82,6 +84,7 @@ async fn the_earlier_of_two_clocks_is_used_and_identifiers_stay_unique() {
     let future = written(&first).await;
     let second = member(dir.path(), "n2", &addresses[1], &[&addresses[0]]);
     let second = Node::open(second).await.expect("it joins");
+    second.promote("n2", None).await.expect("it votes");
 
     // Log time is frozen until the reset, but identifiers stay unique and ordered.
     first.execute("CREATE TABLE ids(id TEXT)", ()).await.expect("a table");
@@ -96,13 +99,145 @@ async fn the_earlier_of_two_clocks_is_used_and_identifiers_stay_unique() {
     second.transfer_leadership("n2", None).await.expect("it leads");
     second.reset_clock(None).await.expect("it goes back to the clock of the second");
     let warning = eventually("the clocks were compared", || async {
-        first.status().expect("a status").clock_warning.filter(|w| w.contains("other reachable"))
+        first.status().expect("a status").clock_warning.filter(|w| w.contains("whichever"))
     })
     .await;
-    assert!(warning.contains("ahead of that of the other reachable"), "{warning}");
+    assert!(warning.contains("of n1 is") && warning.contains("ahead of that of n2"), "{warning}");
     second.transfer_leadership("n1", None).await.expect("it leads");
     assert!((written(&first).await - now(&second).await).abs() < 60, "the earlier clock counts");
     equal_content(&[&first, &second]).await;
     first.close().await.expect("it closes");
     second.close().await.expect("it closes");
+}
+
+/// Members in processes of their own, whose clocks change when they restart.
+#[cfg(unix)]
+mod leases {
+    use std::time::{Duration, Instant};
+
+    use quorumlite::{FeedOptions, LockOptions};
+
+    use super::*;
+    use crate::support::process::{Processes, serve, setup};
+    use crate::support::{TEST_TIMEOUT, eventually_sync};
+
+    const AHEAD_US: i64 = 5 * 60 * 1_000_000;
+
+    #[test]
+    fn child_node() {
+        let Some(config) = setup() else { return };
+        let ahead = if config.dir().with_extension("ahead").exists() { AHEAD_US } else { 0 };
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let node = runtime.block_on(Node::open(config.pretended_clock_us(ahead))).unwrap();
+        let (mut locks, mut feeds) = (Vec::new(), Vec::new());
+        let options = |seconds: &str| LockOptions {
+            ttl: Some(Duration::from_secs(seconds.parse().unwrap())),
+            timeout: Some(TEST_TIMEOUT),
+        };
+        serve(|order| {
+            runtime.block_on(async {
+                match order {
+                    ["lead"] => {
+                        let me = node.status().unwrap().node_id;
+                        let lead = || async { node.transfer_leadership(&me, None).await.ok() };
+                        eventually("it leads", lead).await;
+                    }
+                    ["create"] => {
+                        node.execute("CREATE TABLE t(v)", ()).await.unwrap();
+                        node.create_feed("f", FeedOptions::default()).await.unwrap();
+                    }
+                    ["write"] => _ = written(&node).await,
+                    ["lock", ttl] => locks.push(node.lock("job", options(ttl)).await.unwrap()),
+                    ["is_free"] => {
+                        let holder = node.lock_holder("job").await.unwrap();
+                        let lock = node.try_lock("job", options("1")).await.unwrap();
+                        return format!("{} {}", holder.is_none(), lock.is_some());
+                    }
+                    ["consume"] => {
+                        feeds.push(node.feed("f").await.unwrap());
+                        feeds[0].next(Some(TEST_TIMEOUT)).await.unwrap().expect("a commit");
+                    }
+                    _ => return node.status().unwrap().clock_warning.unwrap_or_default(),
+                }
+                String::new()
+            })
+        });
+    }
+
+    fn ask(all: &mut Processes, i: usize, order: &str) -> String {
+        all.members[i].as_mut().expect("it runs").ask(order)
+    }
+
+    /// Restarts the first member as the leader, with a wrong or a correct clock.
+    fn set_clock(all: &mut Processes, is_ahead: bool) {
+        let marker = all.dir.path().join("n1.ahead");
+        if is_ahead { std::fs::write(marker, "") } else { std::fs::remove_file(marker) }.unwrap();
+        ask(all, 1, "lead");
+        all.kill(0);
+        all.open(0);
+        ask(all, 0, "lead");
+    }
+
+    fn cluster() -> Processes {
+        let mut all = Processes::start("clocks::leases::child_node", 3);
+        ask(&mut all, 0, "create");
+        all
+    }
+
+    fn write_with_a_clock_that_is_ahead(all: &mut Processes) {
+        set_clock(all, true);
+        ask(all, 0, "write");
+        set_clock(all, false);
+    }
+
+    #[test]
+    fn a_lease_expires_while_log_time_is_ahead_and_the_leader_at_fault_is_named() {
+        let mut all = cluster();
+        write_with_a_clock_that_is_ahead(&mut all);
+        ask(&mut all, 2, "lead");
+        ask(&mut all, 2, "lock 2");
+        all.kill(2);
+        ask(&mut all, 1, "lock 2");
+        eventually_sync("the warning names n1", || {
+            ask(&mut all, 1, "warning").contains("that of n1 was wrong").then_some(())
+        });
+    }
+
+    #[test]
+    fn a_lease_outlasts_a_clock_that_jumps_ahead_and_a_restart_of_the_leader() {
+        let mut all = cluster();
+        ask(&mut all, 2, "lock 120");
+        set_clock(&mut all, true);
+        for i in [0, 1] {
+            assert_eq!(ask(&mut all, i, "is_free"), "false false");
+        }
+    }
+
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn a_new_leader_neither_shortens_nor_restarts_a_lease() {
+            let mut all = cluster();
+            let requested = Instant::now();
+            ask(&mut all, 2, "lock 2");
+            all.kill(2);
+            let mut leader = 0;
+            eventually_sync("the lease expires", || {
+                leader = 1 - leader;
+                ask(&mut all, leader, "lead");
+                ask(&mut all, leader, "is_free").ends_with("true").then_some(())
+            });
+            assert!(requested.elapsed() >= Duration::from_secs(2));
+        }
+
+        #[test]
+        fn a_standby_replaces_a_killed_consumer_while_log_time_is_ahead() {
+            let mut all = cluster();
+            write_with_a_clock_that_is_ahead(&mut all);
+            ask(&mut all, 2, "consume");
+            all.kill(2);
+            ask(&mut all, 1, "consume");
+        }
+    }
 }

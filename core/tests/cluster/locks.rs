@@ -242,19 +242,25 @@ async fn locks_are_not_database_content_and_survive_a_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_taken_before_a_clock_reset_expires() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let ahead = Config::new(dir.path().join("n")).node_id("n").pretended_clock_us(1 << 48);
-    let node = Node::open(ahead).await.expect("it opens");
-    // Simulate a crashed holder.
-    let claim = params!["job", 7, 200_000, "gone"];
-    node.execute("PRAGMA quorumlite_lock_take", claim).await.expect("it is taken");
-    node.close().await.expect("it closes");
-    let node = standalone(&dir).await;
-    node.reset_clock(None).await.expect("it goes back");
-    assert!(is_taken(&node, "job").await);
-    take(&node, "job").await;
-    node.close().await.expect("it closes");
+async fn a_lock_taken_by_log_time_expires_after_a_clock_reset_or_an_upgrade() {
+    for newest in [10, 11] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let build = |newest| Config::new(dir.path()).pretended_feature_versions(5..=newest);
+        let node = Node::open(build(10).pretended_clock_us(1 << 48)).await.expect("it opens");
+        // Simulate a crashed holder.
+        for (name, ttl_us) in [("job", 200_000), ("long job", 600_000_000)] {
+            let claim = params![name, 7, ttl_us, "gone"];
+            node.execute("PRAGMA quorumlite_lock_take", claim).await.expect("it is taken");
+        }
+        node.close().await.expect("it closes");
+        let node = Node::open(build(newest)).await.expect("it opens");
+        if newest == 10 {
+            node.reset_clock(None).await.expect("it goes back");
+        }
+        take(&node, "job").await;
+        assert!(is_taken(&node, "long job").await);
+        node.close().await.expect("it closes");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

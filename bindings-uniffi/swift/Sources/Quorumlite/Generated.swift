@@ -531,8 +531,8 @@ public struct Status: Sendable, Hashable {
     /// Why this node last rejected a connection, such as a wrong secret, another cluster or
     /// missing TLS.
     public let lastRefusal: String?
-    /// A warning if this node's clock is more than 10 minutes away from a member's clock or
-    /// from the time of the last command. See `Node.resetClock`.
+    /// A warning that names the member whose clock is more than 10 seconds away from the
+    /// others, or that set the time of commands so far ahead. See `Node.resetClock`.
     public let clockWarning: String?
     /// The highest log index that the automatic backups can restore, as of when this node last
     /// led, or 0 if it never led. See `Config.backups`.

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use quorumlite_base::env;
 
-/// The tolerated skew between members, and between the last command and this clock.
+/// A leader whose clock is further ahead than this uses the time of the others.
 const TOLERANCE: Duration = Duration::from_secs(600);
 
 /// This node's wall clock.
@@ -75,37 +75,6 @@ impl Clock {
             tracing::warn!(excess, "changed the correction of this node's clock");
         }
     }
-
-    /// A warning if this clock is far from the others or from the last command's time.
-    pub(crate) fn warning(&self, recorded_us: i64) -> Option<String> {
-        let apart = self.apart_us.load(Ordering::Relaxed);
-        if apart != 0 {
-            return Some(format!(
-                "this node's clock is {} s {} that of the other reachable member: correct \
-                 whichever clock is wrong",
-                apart.unsigned_abs() / 1_000_000,
-                if apart > 0 { "ahead of" } else { "behind" }
-            ));
-        }
-        let excess = self.excess_us.load(Ordering::Relaxed);
-        if excess > 0 {
-            return Some(format!(
-                "this node's clock is {} s ahead of most members' clocks, so it uses their time \
-                 while it is the leader: correct this clock",
-                excess / 1_000_000
-            ));
-        }
-        let ahead = u64::try_from(recorded_us.saturating_sub(self.now_us())).unwrap_or(0);
-        let ahead = Duration::from_micros(ahead);
-        (ahead > TOLERANCE).then(|| {
-            format!(
-                "the time of the last command is {} s ahead of this node's clock: \
-                 CURRENT_TIMESTAMP does not advance until the clock catches up. If this clock is \
-                 correct, a leader's clock was wrong: call reset_clock()",
-                ahead.as_secs()
-            )
-        })
-    }
 }
 
 #[cfg(test)]
@@ -116,33 +85,27 @@ mod tests {
 
     #[test]
     fn a_fast_clock_is_corrected_by_the_majority() {
-        // The others' offsets, whether this clock is used unchanged, and the warning. The last
-        // command is two hours old.
-        for (others, kept, expected) in [
-            (vec![], true, None),
-            (vec![1_000_000], true, None),
-            (vec![HOUR_US], true, Some("3600 s behind that of the other reachable")),
-            (vec![-HOUR_US], false, Some("3600 s ahead of that of the other reachable")),
-            (vec![-3 * HOUR_US], true, Some("10800 s ahead of that of the other reachable")),
-            (vec![i64::MIN], true, Some("ahead of that of the other reachable")),
-            (vec![-HOUR_US, -HOUR_US], false, Some("3600 s ahead of most members")),
-            (vec![-HOUR_US, 0], true, None),
-            (vec![HOUR_US, HOUR_US], true, None),
-            (vec![-HOUR_US, -HOUR_US, 0], true, None),
+        // The others' offsets, and whether this clock is used unchanged. The last command is two
+        // hours old.
+        for (others, kept) in [
+            (vec![], true),
+            (vec![1_000_000], true),
+            (vec![HOUR_US], true),
+            (vec![-HOUR_US], false),
+            (vec![-3 * HOUR_US], true),
+            (vec![i64::MIN], true),
+            (vec![-HOUR_US, -HOUR_US], false),
+            (vec![-HOUR_US, 0], true),
+            (vec![HOUR_US, HOUR_US], true),
+            (vec![-HOUR_US, -HOUR_US, 0], true),
         ] {
             let clock = Clock::ahead_by(None);
             clock.compare(others.clone(), others.len() + 1);
             let recorded = clock.now_us() - 2 * HOUR_US;
-            assert_eq!(clock.now_us() - clock.stamp_us(recorded) < HOUR_US / 2, kept, "{others:?}");
-            let warning = clock.warning(clock.now_us());
-            match expected {
-                None => assert_eq!(warning, None, "{others:?}"),
-                Some(expected) => {
-                    assert!(warning.is_some_and(|w| w.contains(expected)), "{others:?}")
-                }
-            }
+            let is_kept = || clock.now_us() - clock.stamp_us(recorded) < HOUR_US / 2;
+            assert_eq!(is_kept(), kept, "{others:?}");
             clock.compare(vec![0, 0], 3);
-            assert_eq!(clock.warning(clock.now_us()), None, "{others:?}");
+            assert!(is_kept(), "{others:?}");
         }
         // The earlier clock does not win if a third member is down or nothing was written yet.
         let clock = Clock::ahead_by(None);

@@ -78,11 +78,6 @@ impl Consensus {
         }
     }
 
-    /// A warning about clock skew, if any.
-    pub fn clock_warning(&self) -> Option<String> {
-        self.clock.warning(self.database.applied().timestamp_us)
-    }
-
     /// The index of the last entry in this node's log.
     pub fn last_log_index(&self) -> u64 {
         self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0)

@@ -5,6 +5,7 @@ mod backup_check;
 mod backup_timeline;
 mod backup_writer;
 pub(super) mod backups;
+mod clock_warning;
 pub(super) mod engine_switch;
 pub(super) mod load;
 pub(super) mod observer;

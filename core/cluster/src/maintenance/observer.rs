@@ -29,6 +29,9 @@ const DEBOUNCE: Duration = Duration::from_millis(50);
 /// A fallback only: components call [`Observer::observe`] after changes that Raft does not report.
 const MAX_WAIT: Duration = Duration::from_secs(3600);
 
+/// The number of terms whose leaders are remembered.
+const MAX_TERMS: usize = 64;
+
 /// The state from which events are derived.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Observed {
@@ -157,6 +160,8 @@ pub struct Observer {
     events: Events,
     counters: Arc<Counters>,
     observed: Mutex<Observed>,
+    /// The leaders of recent terms.
+    leaders: Mutex<BTreeMap<u64, String>>,
     /// The differences between replicas that no majority settles, by the kind of value compared.
     pub(super) divergence: Mutex<BTreeMap<&'static str, String>>,
 }
@@ -175,6 +180,7 @@ impl Observer {
             events,
             counters,
             observed: Mutex::default(),
+            leaders: Mutex::default(),
             divergence: Mutex::default(),
         })
     }
@@ -191,10 +197,22 @@ impl Observer {
             }
             self.events.send(event);
         }
+        if let Some((id, term)) = &now.leader {
+            let mut leaders = self.leaders.lock();
+            leaders.insert(*term, id.clone());
+            if leaders.len() > MAX_TERMS {
+                leaders.pop_first();
+            }
+        }
         if before.members != now.members {
             self.peers.poll_soon();
         }
         *before = now;
+    }
+
+    /// The leader of `term`, if this node has seen it.
+    pub(super) fn leader_of(&self, term: u64) -> Option<String> {
+        self.leaders.lock().get(&term).cloned()
     }
 
     /// See `Status::divergence`.

@@ -18,6 +18,7 @@ use quorumlite_transport::Local;
 use tracing::Instrument;
 
 use super::backups::BackupService;
+use super::clock_warning;
 use super::observer::Observer;
 use super::replica_check::ReplicaCheck;
 use super::tolerance::Tolerance;
@@ -111,7 +112,7 @@ impl Reporter {
             checked_index: self.replica_check.checked_index.load(Ordering::Acquire),
             divergence: self.observer.divergence(),
             last_refusal: self.last_refusal(),
-            clock_warning: self.consensus.clock_warning(),
+            clock_warning: self.clock_warning(&members),
             backup_index,
             backup_error,
             version: VERSION,
@@ -160,6 +161,16 @@ impl Reporter {
         let waiting =
             self.consensus.membership.members().into_iter().filter(|m| m.info.awaits_vote);
         tolerance.warning(&waiting.map(|m| m.node_id).collect::<Vec<_>>())
+    }
+
+    fn clock_warning(&self, members: &[Member]) -> Option<String> {
+        let database = self.consensus.database();
+        let (recorded_us, now_us) =
+            (database.applied().timestamp_us, self.consensus.clock().now_us());
+        clock_warning::of_members(self.replica.node_id(), members).or_else(|| {
+            let leader = self.observer.leader_of(database.timestamp_term());
+            clock_warning::of_log(recorded_us, now_us, leader)
+        })
     }
 
     /// The feeds as of the applied index.

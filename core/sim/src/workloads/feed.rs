@@ -117,8 +117,8 @@ async fn newest_position(client: &Client) -> Option<u64> {
 
 /// Acknowledges nothing, so that the final comparison of the replicas includes records.
 pub async fn verify(client: &Client) -> Option<()> {
-    if world().plan.faults.contains(&Fault::ClockJump) {
-        // A dead consumer's lock does not expire while log time is ahead of the leader's clock.
+    if world().plan.is_upgraded && world().plan.faults.contains(&Fault::ClockJump) {
+        // In the builds of an upgrade, a dead consumer's lock expires by log time.
         let reset = client.node.reset_clock(None);
         _ = client.expecting(&[ErrorKind::Config]).call("reset the clock", reset).await;
     }

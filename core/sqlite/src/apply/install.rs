@@ -199,6 +199,7 @@ impl Writer {
         self.stale_statistics = analyze::read_statistics(&conn)?;
         shared.publish_feeds(states(&conn)?);
         shared.tokens.send_replace(tokens::load_all(&conn)?);
+        shared.lease_ages.observe_all(&conn)?;
         (self.conn, self.applied, self.dedup) = (Some(conn), applied, dedup);
         self.switches = Switches::default();
         self.capture.reconnected();

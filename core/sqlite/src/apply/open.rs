@@ -63,12 +63,14 @@ impl Database {
         shared.readers.require_files(shared.names.clone());
         shared.publish_feeds(states(&conn)?);
         shared.tokens.send_replace(tokens::load_all(&conn)?);
+        shared.lease_ages.observe_all(&conn)?;
         let mut writer = Writer {
             shared: shared.clone(),
             conn: Some(conn),
             dedup,
             capture,
             changed_tokens: Vec::new(),
+            changed_locks: BTreeSet::new(),
             applied,
             stale_statistics,
             new_statistics: false,

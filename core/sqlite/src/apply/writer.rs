@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::c_int;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use quorumlite_base::env::simulation::simulator;
@@ -12,6 +13,7 @@ use rusqlite::Connection;
 use crate::apply::command::{Outcome, Verdict};
 use crate::apply::entry::{Entry, EntryKind};
 use crate::apply::locked;
+use crate::exec::leases::Lease;
 use crate::exec::tokens;
 use crate::feature_versions;
 use crate::feature_versions::FeatureVersions;
@@ -45,6 +47,8 @@ pub struct Writer {
     pub(crate) capture: Capture,
     /// The names of the tokens that may have changed since the last commit.
     pub(crate) changed_tokens: Vec<String>,
+    /// The same for locks.
+    pub(crate) changed_locks: BTreeSet<String>,
     pub applied: Applied,
     /// Cached statistics or full-text options may differ from the file, so the next command reloads
     /// the schema.
@@ -437,7 +441,10 @@ impl Writer {
                     applied.membership = Some((Some(at), bytes.clone()));
                 }
                 EntryKind::Commands { timestamp_us, commands } => {
-                    applied.timestamp_us = applied.timestamp_us.max(*timestamp_us);
+                    if *timestamp_us > applied.timestamp_us {
+                        applied.timestamp_us = *timestamp_us;
+                        self.shared.timestamp_term.store(at.term, Ordering::Relaxed);
+                    }
                     entry_results.reserve(commands.len());
                     let statements = commands.iter().flat_map(|command| command.statements.iter());
                     self.shared.written.lock().note(at.index, statements);
@@ -527,6 +534,10 @@ impl Writer {
         while let Some(name) = self.changed_tokens.pop() {
             changed_tokens.push((tokens::load(conn, &name)?, name));
         }
+        let mut changed_locks = Vec::new();
+        while let Some(name) = self.changed_locks.pop_first() {
+            changed_locks.push((Lease::load(conn, &name)?, name));
+        }
         disk_full::take()?;
         // Check this first: an entry committed meanwhile may void this one.
         if !is_committed() {
@@ -562,6 +573,9 @@ impl Writer {
                 Some(token) => _ = all.insert(name, token),
                 None => _ = all.remove(&name),
             });
+        }
+        for (lease, name) in changed_locks {
+            self.shared.lease_ages.observe(name, lease);
         }
         self.shared.publish_applied(&self.applied);
         Ok(Attempt::Committed(results))

@@ -3,17 +3,28 @@
 //! Leases change through pseudo-pragmas in ordinary commands, so each change is applied once. Users
 //! cannot write these rows, backups omit them, and a load keeps them.
 //!
-//! A lock has one holder in the log: expiry uses log time, and the fencing token is the log index.
+//! A lock has one holder in the log, and the fencing token is the log index. Expiry depends on no
+//! wall clock. Each node notes on its monotonic clock when it first saw a renewal ([`LeaseAges`]),
+//! and the leader records that age in each request for the lock. A node sees a renewal only after
+//! its holder has requested it, so no leader can overestimate the age.
+//!
+//! Below feature version 11, expiry uses log time.
 
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_base::sync::Mutex;
 use quorumlite_base::value::Value;
 use rusqlite::{Connection, OptionalExtension};
 
 use crate::exec::cursor::StatementOutcome;
 use crate::exec::feed_pragmas::is_acknowledgement;
+use crate::feature_versions::RESILIENCE_FEATURE_VERSION;
 use crate::runtime::error::Failure;
-use crate::runtime::internal;
+use crate::runtime::{context, internal};
 use crate::sql::identifier;
 use crate::state::meta;
 
@@ -40,30 +51,33 @@ pub struct Claim {
 impl Claim {
     /// Acquires the lock if it is free, expired or held by this claim. Returns a [`ClaimResult`].
     pub fn take(&self) -> Statement {
-        self.statement(TAKE)
+        self.statement(TAKE, &[])
     }
 
     /// Renews the lease if this claim holds it. Returns a [`ClaimResult`].
     pub fn renew(&self) -> Statement {
-        self.statement(RENEW)
+        self.statement(RENEW, &[])
     }
 
     /// Releases the lock if this claim holds it.
     pub fn release(&self) -> Statement {
-        self.statement(RELEASE)
+        self.statement(RELEASE, &[])
     }
 
-    fn statement(&self, sql: &str) -> Statement {
+    fn statement(&self, sql: &str, appended: &[i64]) -> Statement {
         let Claim { name, holder, ttl_us, node_id } = self.clone();
-        Statement::new(sql, [name.into(), holder.into(), ttl_us.into(), Value::from(node_id)])
+        let mut values = vec![name.into(), holder.into(), ttl_us.into(), Value::from(node_id)];
+        values.extend(appended.iter().copied().map(Value::Integer));
+        Statement::new(sql, Params::Positional(values))
     }
 
-    fn of(params: &Params) -> Option<Claim> {
-        let Params::Positional(values) = params else { return None };
-        let [name, holder, ttl_us, node_id] = &values[..] else { return None };
+    /// Also returns the values that the leader has appended.
+    fn of(statement: &Statement) -> Option<(Claim, &[Value])> {
+        let Params::Positional(values) = &statement.params else { return None };
+        let [name, holder, ttl_us, node_id, appended @ ..] = &values[..] else { return None };
         let text = |v: &Value| v.as_str().filter(|s| s.len() <= LONGEST_NAME).map(String::from);
         let (holder, ttl_us) = (holder.as_i64()?, ttl_us.as_i64().filter(|us| *us > 0)?);
-        Some(Claim { name: text(name)?, holder, ttl_us, node_id: text(node_id)? })
+        Some((Claim { name: text(name)?, holder, ttl_us, node_id: text(node_id)? }, appended))
     }
 }
 
@@ -103,8 +117,8 @@ pub struct Lease {
     /// The fencing token: the log index of the acquisition.
     pub token: u64,
     holder: i64,
-    /// The time of the last renewal, by the replicated clock.
-    renewed_us: i64,
+    /// Identifies the last renewal: its log index, or its log time below feature version 11.
+    renewal: i64,
     pub ttl_us: i64,
     pub node_id: String,
 }
@@ -125,9 +139,10 @@ impl Lease {
         Claim { name: name.to_owned(), holder, ttl_us, node_id }
     }
 
-    /// The remaining time at `now_us`, or 0 if the lease has expired.
-    pub fn left_us(&self, now_us: i64) -> i64 {
-        self.renewed_us.saturating_add(self.ttl_us).saturating_sub(now_us).max(0)
+    /// The remaining time, or 0 if the lease has expired. The age of another renewal does not count.
+    fn left_us(&self, age: Option<Age>) -> i64 {
+        let age_us = age.filter(|age| age.renewal == self.renewal).map_or(0, |age| age.elapsed_us);
+        self.ttl_us.saturating_sub(age_us).max(0)
     }
 
     fn parse(text: &str) -> Option<Lease> {
@@ -135,7 +150,7 @@ impl Lease {
         Some(Lease {
             token: fields.next()?.parse().ok()?,
             holder: fields.next()?.parse().ok()?,
-            renewed_us: fields.next()?.parse().ok()?,
+            renewal: fields.next()?.parse().ok()?,
             ttl_us: fields.next()?.parse().ok()?,
             node_id: fields.next()?.to_owned(),
         })
@@ -149,9 +164,72 @@ impl Lease {
     }
 
     fn store(&self, conn: &Connection, name: &str) -> Result<()> {
-        let Lease { token, holder, renewed_us, ttl_us, node_id } = self;
-        meta::put(conn, &key(name), format!("{token} {holder} {renewed_us} {ttl_us} {node_id}"))
+        let Lease { token, holder, renewal, ttl_us, node_id } = self;
+        meta::put(conn, &key(name), format!("{token} {holder} {renewal} {ttl_us} {node_id}"))
     }
+}
+
+/// The time that has passed since a renewal, at least.
+#[derive(Clone, Copy)]
+struct Age {
+    renewal: i64,
+    elapsed_us: i64,
+}
+
+/// By lock name: the last renewal that this node has applied, and when it first saw it.
+#[derive(Default)]
+pub struct LeaseAges(Mutex<BTreeMap<String, (i64, Instant)>>);
+
+impl LeaseAges {
+    /// The remaining time of a lease of the lock `name` on this node's clock, in microseconds.
+    pub fn left_us(&self, name: &str, lease: &Lease) -> i64 {
+        lease.left_us(self.age(name))
+    }
+
+    /// If `statements` request a lock that has a holder, returns them with the age of its lease.
+    pub fn annotate(&self, statements: &[Statement], feature_version: u32) -> Option<Statement> {
+        let [statement] = statements else { return None };
+        if statement.sql != TAKE || feature_version < RESILIENCE_FEATURE_VERSION {
+            return None;
+        }
+        let (claim, _) = Claim::of(statement)?;
+        let Age { renewal, elapsed_us } = self.age(&claim.name)?;
+        Some(claim.statement(TAKE, &[renewal, elapsed_us]))
+    }
+
+    fn age(&self, name: &str) -> Option<Age> {
+        let (renewal, seen) = *self.0.lock().get(name)?;
+        Some(Age { renewal, elapsed_us: env::since(seen).as_micros() as i64 })
+    }
+
+    /// Records the committed state of the lock `name`.
+    pub(crate) fn observe(&self, name: String, lease: Option<Lease>) {
+        let mut all = self.0.lock();
+        match lease {
+            None => _ = all.remove(&name),
+            Some(lease) if all.get(&name).is_some_and(|seen| seen.0 == lease.renewal) => {}
+            Some(lease) => _ = all.insert(name, (lease.renewal, env::now())),
+        }
+    }
+
+    /// Records the state of all locks in a database that was just opened or replaced.
+    pub(crate) fn observe_all(&self, conn: &Connection) -> Result<()> {
+        let sql =
+            "SELECT substr(key, 6) FROM _quorumlite_meta WHERE key >= 'lock:' AND key < 'lock;'";
+        let mut names: Vec<String> =
+            internal::with(conn, sql, |s| s.query_map([], |row| row.get(0))?.collect())?;
+        names.extend(self.0.lock().keys().cloned());
+        for name in names {
+            let lease = Lease::load(conn, &name)?;
+            self.observe(name, lease);
+        }
+        Ok(())
+    }
+}
+
+/// The name of the lock that `statement` may change.
+pub(crate) fn claimed_name(statement: &Statement) -> Option<String> {
+    [TAKE, RENEW, RELEASE].contains(&&*statement.sql).then(|| Some(Claim::of(statement)?.0.name))?
 }
 
 fn key(name: &str) -> String {
@@ -210,12 +288,28 @@ pub(crate) fn run_claim(
     now_us: i64,
 ) -> Option<Result<StatementOutcome, Failure>> {
     let sql = [TAKE, RENEW, RELEASE].into_iter().find(|sql| *sql == statement.sql)?;
-    let Some(claim) = Claim::of(&statement.params) else {
+    let by_age = context::with(|c| c.feature_version.get()) >= RESILIENCE_FEATURE_VERSION;
+    let parsed = Claim::of(statement).and_then(|(claim, appended)| match *appended {
+        [] if !by_age => Some((claim, Expiry::ByLogTime { now_us })),
+        [] => Some((claim, Expiry::ByAge(None))),
+        [Value::Integer(renewal), Value::Integer(elapsed_us)] if by_age => {
+            Some((claim, Expiry::ByAge(Some(Age { renewal, elapsed_us }))))
+        }
+        _ => None,
+    });
+    let Some((claim, expiry)) = parsed else {
         let message = format!("{sql} is internal: call lock()");
         return Some(Err(Failure::Statement(Error::config("CONFIG_LOCK", message))));
     };
-    let answer = decide(conn, sql, claim, index, now_us).map_err(Failure::Node);
+    let answer = decide(conn, sql, claim, index, expiry).map_err(Failure::Node);
     Some(answer.map(|answer| StatementOutcome { rows: answer.rows(), ..Default::default() }))
+}
+
+/// How a request finds out whether the current lease has expired.
+#[derive(Clone, Copy)]
+enum Expiry {
+    ByAge(Option<Age>),
+    ByLogTime { now_us: i64 },
 }
 
 fn decide(
@@ -223,7 +317,7 @@ fn decide(
     sql: &str,
     claim: Claim,
     index: u64,
-    now_us: i64,
+    expiry: Expiry,
 ) -> Result<ClaimResult> {
     let Claim { name, holder, ttl_us, node_id } = claim;
     let token = match Lease::load(conn, &name)? {
@@ -234,18 +328,30 @@ fn decide(
         }
         Some(own) if own.holder == holder => own.token,
         _ if sql != TAKE => return Ok(ClaimResult::Refused { left_us: 0 }),
-        // The replicated clock was set back, possibly by years, so restart the lease.
-        Some(other) if other.renewed_us > now_us => {
-            let left_us = other.ttl_us;
-            Lease { renewed_us: now_us, ..other }.store(conn, &name)?;
-            return Ok(ClaimResult::Refused { left_us });
+        Some(other) => {
+            let left_us = match expiry {
+                Expiry::ByAge(age) => other.left_us(age),
+                // Log time was set back, possibly by years, so restart the lease.
+                Expiry::ByLogTime { now_us } if other.renewal > now_us => {
+                    Lease { renewal: now_us, ..other.clone() }.store(conn, &name)?;
+                    other.ttl_us
+                }
+                Expiry::ByLogTime { now_us } => {
+                    other.renewal.saturating_add(other.ttl_us).saturating_sub(now_us)
+                }
+            };
+            if left_us > 0 {
+                return Ok(ClaimResult::Refused { left_us });
+            }
+            index
         }
-        Some(other) if other.left_us(now_us) > 0 => {
-            return Ok(ClaimResult::Refused { left_us: other.left_us(now_us) });
-        }
-        _ => index,
+        None => index,
     };
-    Lease { token, holder, renewed_us: now_us, ttl_us, node_id }.store(conn, &name)?;
+    let renewal = match expiry {
+        Expiry::ByAge(_) => index.cast_signed(),
+        Expiry::ByLogTime { now_us } => now_us,
+    };
+    Lease { token, holder, renewal, ttl_us, node_id }.store(conn, &name)?;
     Ok(ClaimResult::Held { token })
 }
 

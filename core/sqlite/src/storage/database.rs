@@ -14,6 +14,7 @@ use quorumlite_base::status::Halted;
 use quorumlite_base::sync::Mutex;
 use tokio::sync::watch;
 
+use crate::exec::leases::LeaseAges;
 use crate::exec::preflight::Preflight;
 use crate::exec::tokens::StoredTokens;
 use crate::feeds::FeedState;
@@ -88,6 +89,9 @@ pub(crate) struct Shared {
     pub space: SharedSpace,
     pub written: Mutex<WriteHistory>,
     pub last_claim_index: AtomicU64,
+    pub lease_ages: LeaseAges,
+    /// See [`Database::timestamp_term`].
+    pub timestamp_term: AtomicU64,
     /// None once the node is closed.
     pub lock: Mutex<Option<Arc<FileLock>>>,
 }
@@ -165,6 +169,16 @@ impl Database {
     /// All device tokens. A change is published before the applied index that includes it.
     pub fn watch_tokens(&self) -> watch::Receiver<StoredTokens> {
         self.shared.tokens.subscribe()
+    }
+
+    /// For how long this node has known each lock's last renewal.
+    pub fn lease_ages(&self) -> &LeaseAges {
+        &self.shared.lease_ages
+    }
+
+    /// The term of the entry that last advanced log time; 0 if none has since the database opened.
+    pub fn timestamp_term(&self) -> u64 {
+        self.shared.timestamp_term.load(Ordering::Relaxed)
     }
 
     /// The applied [`Applied::data_version`].
@@ -405,6 +419,8 @@ impl Shared {
             preflight,
             space: SharedSpace::default(),
             last_claim_index: AtomicU64::new(0),
+            lease_ages: LeaseAges::default(),
+            timestamp_term: AtomicU64::new(0),
             written: Mutex::new(WriteHistory::after(applied.index())),
             lock: Mutex::new(Some(lock.clone())),
         }

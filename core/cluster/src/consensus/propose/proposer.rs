@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -320,11 +321,16 @@ impl ProposerTask {
         let mut commands = Vec::with_capacity(batch.len());
         let mut replies = Vec::with_capacity(batch.len());
         let mut queue_permits = Vec::with_capacity(batch.len());
+        let ages = self.database.lease_ages();
+        let version = self.database.feature_version().load(Ordering::Acquire);
         for proposal in batch {
             queue_permits.push(proposal.queue_permit);
             replies.push((proposal.reply, proposal.commands.len()));
             for mut proposed in proposal.commands {
                 proposed.command.seed = self.seed.next();
+                if let Some(request) = ages.annotate(&proposed.command.statements, version) {
+                    proposed.command.statements = [request].into();
+                }
                 commands.push(proposed);
             }
         }
