@@ -72,6 +72,7 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
         &status.failover_warning,
         &status.divergence,
         &status.clock_warning,
+        &status.space_warning,
         &status.backup_error,
     ];
     for warning in warnings.into_iter().flatten().chain(&status.damage).chain(halted) {

@@ -68,7 +68,10 @@ export const ErrorCode = {
    * another device's token, or comes from a very old backup.
    */
   OUTBOX_MAYBE_APPLIED: "OUTBOX_MAYBE_APPLIED",
-  /** A write in the outbox reached the log before the previous one had an outcome. */
+  /**
+   * A write in the outbox reached the log before the previous one had an outcome, or was voided
+   * and has none yet.
+   */
   OUTBOX_ORDER: "OUTBOX_ORDER",
   /** A lock was lost before its release; a write that it guarded was not applied. */
   LOCK_LOST: "LOCK_LOST",

@@ -405,7 +405,10 @@ export interface Status {
    * its clients.
    */
   ownerPid: number;
-  /** A warning if the disk or the size quota is nearly or completely used, and what to do. */
+  /**
+   * A warning if the disk or the size quota is nearly or completely used, and what to do. It
+   * names any other member to which that applies.
+   */
   spaceWarning: string | null;
   /** Why this replica is quarantined, and what its repair waits for. `null` if it is sound. */
   damage: string | null;

@@ -58,7 +58,8 @@ class ErrorCode:
     """The cluster no longer knows whether it applied this write in the outbox: it was added
     under another device's token, or comes from a very old backup."""
     OUTBOX_ORDER: Final = "OUTBOX_ORDER"
-    """A write in the outbox reached the log before the previous one had an outcome."""
+    """A write in the outbox reached the log before the previous one had an outcome, or was
+    voided and has none yet."""
     LOCK_LOST: Final = "LOCK_LOST"
     """A lock was lost before its release; a write that it guarded was not applied."""
     LOAD_SUPERSEDED: Final = "LOAD_SUPERSEDED"

@@ -569,7 +569,8 @@ class Status(Record, Ready):
     """The ID of the process that runs the node. Other processes that have the directory open
     are its clients."""
     space_warning: str | None
-    """A warning if the disk or the size quota is nearly or completely used, and what to do."""
+    """A warning if the disk or the size quota is nearly or completely used, and what to do. It
+    names any other member to which that applies."""
     damage: str | None
     """Why this replica is quarantined, and what its repair waits for. ``None`` if it is
     sound."""

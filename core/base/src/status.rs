@@ -106,7 +106,8 @@ pub struct Status {
     /// The ID of the process that runs the node. Other processes that have the directory open are
     /// its clients.
     pub owner_pid: u32,
-    /// A warning if the disk or the size quota is nearly or completely used, and what to do.
+    /// A warning if the disk or the size quota is nearly or completely used, and what to do. It
+    /// names any other member to which that applies.
     pub space_warning: Option<String>,
     /// Why this replica is quarantined, and what its repair waits for. `None` if it is sound.
     pub damage: Option<String>,

@@ -215,6 +215,9 @@ pub struct VoidEntry {
     /// The index to void; 0 only releases holds.
     #[prost(uint64, tag = "1")]
     pub index: u64,
+    /// The entry did not fit on the leader's disk. This has an effect from feature version 11.
+    #[prost(bool, tag = "2")]
+    pub lacked_space: bool,
 }
 /// The body of an entry that sets the time of commands back.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1142,6 +1145,9 @@ pub struct PingResponse {
     /// It has stopped, or cannot store or apply entries now.
     #[prost(bool, tag = "33")]
     pub impaired: bool,
+    /// Its warning about disk space; empty if it has none.
+    #[prost(string, tag = "34")]
+    pub space_warning: ::prost::alloc::string::String,
 }
 /// Requests the content hash at an applied index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

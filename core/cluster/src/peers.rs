@@ -46,6 +46,8 @@ pub(crate) struct PeerHealth {
     pub problem: Option<Problem>,
     /// See [`Peers::is_impaired`].
     pub impaired: bool,
+    /// Its warning about disk space, if any.
+    pub space_warning: Option<String>,
 }
 
 /// Pings the other members and remembers their last responses.
@@ -130,6 +132,7 @@ impl Peers {
             is_damaged: pong.damaged,
             vitals,
             problem: vitals.problem(expected),
+            space_warning: Some(pong.space_warning).filter(|warning| !warning.is_empty()),
         })
     }
 
@@ -270,6 +273,7 @@ impl Peers {
             version: VERSION.to_owned(),
             writable_bytes: self.consensus.database().measure_disk().writable(),
             impaired: self.is_impaired(),
+            space_warning: self.consensus.database().space_warning().unwrap_or_default(),
             free_bytes: self.consensus.database().free_bytes().map_or(0, |free| free.max(1)),
             http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),
             ..self.own_vitals().to_ping()

@@ -24,7 +24,7 @@ pub const MAINTENANCE_FEATURE_VERSION: u32 = 8;
 pub const COMPATIBILITY_FEATURE_VERSION: u32 = 9;
 /// Adds device tokens and outboxes.
 pub const DEVICES_FEATURE_VERSION: u32 = 10;
-/// Leases expire by elapsed time.
+/// Leases expire by elapsed time, and outbox writes that are voided for lack of space stay pending.
 pub(crate) const RESILIENCE_FEATURE_VERSION: u32 = 11;
 
 /// The feature versions that a build can apply.

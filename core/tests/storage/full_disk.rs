@@ -142,6 +142,11 @@ async fn a_follower_without_space_for_its_log_reports_that_and_blocks_no_writer(
     nodes[0].execute("INSERT INTO t(x) VALUES (?)", params![blob]).await.unwrap();
     let reason = || nodes[2].status().unwrap().not_serving.filter(|it| it.contains("disk is full"));
     eventually("the follower reports its disk", || async { reason() }).await;
+    nodes[1].members().await.unwrap();
+    let status = nodes[1].status().unwrap();
+    assert!(status.space_warning.unwrap().starts_with("on n2, the disk is full"));
+    assert!(status.failover_warning.unwrap().contains("n2"));
+    assert!(nodes[1].metrics_text().unwrap().contains("failures_tolerated{node=\"n1\"} 0"));
 
     // At this level, the transaction asks for the write lock without catching up first.
     let options = SessionOptions { consistency: Some(Consistency::None), ..Default::default() };
@@ -182,7 +187,73 @@ async fn update_that_fits_nowhere(megabytes: &[u32]) {
 }
 
 mod slow {
+    use std::time::Duration;
+
     use super::*;
+    use crate::support::process::{Processes, serve, setup};
+    use crate::support::{TEST_TIMEOUT, eventually_sync};
+
+    #[test]
+    fn outbox_writes_that_generate_large_rows_wait_for_space() {
+        const TEST: &str = "full_disk::slow::outbox_writes_that_generate_large_rows_wait_for_space";
+        if let Some(config) = setup() {
+            let runtime = tokio::runtime::Runtime::new().unwrap();
+            let node = runtime.block_on(Node::open(config)).unwrap();
+            return serve(|order| runtime.block_on(use_outbox(&node, order)));
+        }
+        let mut all = Processes::prepare(TEST, 3);
+        let mount = |name| SmallDisk::mount(all.dir.path().join(name), 16);
+        let Some(disks) = ["n1", "n2", "n3"].map(mount).into_iter().collect::<Option<Vec<_>>>()
+        else {
+            return;
+        };
+        (0..3).for_each(|i| all.open(i));
+        let ask = |all: &mut Processes, order| all.members[2].as_mut().unwrap().ask(order);
+        ask(&mut all, "add");
+        // The writes before the first large one fit.
+        eventually_sync("a large write waits", || {
+            let counts = ask(&mut all, "count");
+            assert!(counts.ends_with(" 0 rejected"), "{counts}");
+            (counts.starts_with("191 pending") && ask(&mut all, "flush").contains("SQLITE_FULL"))
+                .then_some(())
+        });
+        all.kill(2);
+        disks.iter().for_each(|disk| disk.set("size=200m", 0).unwrap());
+        all.open(2);
+        assert_eq!(ask(&mut all, "finish"), "200 rows in order");
+        assert_eq!(ask(&mut all, "count"), "0 pending, 0 rejected");
+    }
+
+    async fn use_outbox(node: &Node, order: &[&str]) -> String {
+        let outbox = node.outbox();
+        match order {
+            ["add"] => {
+                node.execute(CREATE, ()).await.unwrap();
+                // The write lock holds the outbox back, so that the writes are sent as one group.
+                let session = node.session(SessionOptions::default()).unwrap();
+                session.execute("BEGIN IMMEDIATE", ()).await.unwrap();
+                for i in 1..=200 {
+                    let bytes = if i % 100 == 10 { 15_000_000 } else { 10 };
+                    let sql = "INSERT INTO t(x) VALUES (? || zeroblob(?))";
+                    outbox.add(sql, params![format!("{i} "), bytes]).await.unwrap();
+                }
+                session.execute("ROLLBACK", ()).await.unwrap();
+                String::new()
+            }
+            ["count"] => {
+                let pending = outbox.pending().await.unwrap().len();
+                format!("{pending} pending, {} rejected", outbox.rejected().await.unwrap().len())
+            }
+            ["flush"] => {
+                outbox.flush(Some(Duration::from_millis(100))).await.unwrap_err().to_string()
+            }
+            _ => {
+                outbox.flush(Some(TEST_TIMEOUT)).await.unwrap();
+                let sql = "SELECT count(*) FROM t WHERE CAST(x AS INTEGER) = id";
+                format!("{} rows in order", integer(&node.query(sql, ()).await.unwrap()))
+            }
+        }
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn updating_32_mb_on_disks_of_60_mb_fails_alone() {

@@ -52,7 +52,8 @@ public enum ErrorCode {
     /// The cluster no longer knows whether it applied this write in the outbox: it was added
     /// under another device's token, or comes from a very old backup.
     public static let `outboxMaybeApplied` = "OUTBOX_MAYBE_APPLIED"
-    /// A write in the outbox reached the log before the previous one had an outcome.
+    /// A write in the outbox reached the log before the previous one had an outcome, or was
+    /// voided and has none yet.
     public static let `outboxOrder` = "OUTBOX_ORDER"
     /// A lock was lost before its release; a write that it guarded was not applied.
     public static let `lockLost` = "LOCK_LOST"

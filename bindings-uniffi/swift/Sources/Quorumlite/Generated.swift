@@ -579,7 +579,8 @@ public struct Status: Sendable, Hashable {
     /// The ID of the process that runs the node. Other processes that have the directory open
     /// are its clients.
     public let ownerPid: UInt32
-    /// A warning if the disk or the size quota is nearly or completely used, and what to do.
+    /// A warning if the disk or the size quota is nearly or completely used, and what to do. It
+    /// names any other member to which that applies.
     public let spaceWarning: String?
     /// Why this replica is quarantined, and what its repair waits for. `nil` if it is sound.
     public let damage: String?

@@ -131,7 +131,7 @@ impl Reporter {
             http_url: self.peers.http_url(self.replica.node_id()),
             owner_pid: std::process::id(),
             // Disk space.
-            space_warning: database.space_warning(),
+            space_warning: self.space_warning(),
             // Quarantine.
             damage: self.replica_check.damage(),
             // The file format.
@@ -171,6 +171,15 @@ impl Reporter {
             let leader = self.observer.leader_of(database.timestamp_term());
             clock_warning::of_log(recorded_us, now_us, leader)
         })
+    }
+
+    /// This node's own warning, and those of the other members with their names.
+    fn space_warning(&self) -> Option<String> {
+        let others = self.peers.health().into_iter();
+        let others = others.filter_map(|(id, it)| Some(format!("on {id}, {}", it?.space_warning?)));
+        let all: Vec<_> =
+            self.consensus.database().space_warning().into_iter().chain(others).collect();
+        (!all.is_empty()).then(|| all.join("; "))
     }
 
     /// The feeds as of the applied index.

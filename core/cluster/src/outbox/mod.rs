@@ -7,7 +7,7 @@ mod store;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use quorumlite_base::env::{self, blocking};
@@ -43,6 +43,8 @@ pub struct Outbox {
     settled: watch::Sender<u64>,
     /// Why the last attempt to send failed.
     last_error: Mutex<Option<Error>>,
+    /// The most writes in the next group.
+    group_limit: AtomicUsize,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -63,6 +65,7 @@ impl Outbox {
             wake: Notify::new(),
             settled: watch::Sender::new(0),
             last_error: Mutex::default(),
+            group_limit: AtomicUsize::new(usize::MAX),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         })

@@ -4,6 +4,7 @@
 //! again, because an earlier attempt may have applied it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use prost::Message;
@@ -57,6 +58,13 @@ impl Outbox {
     async fn step(self: &Arc<Self>, backoff: Duration) -> Duration {
         let sent = self.send_next().await;
         *self.last_error.lock() = sent.as_ref().err().cloned();
+        // A group is voided as a whole, although its writes may fit one by one.
+        let limit = match &sent {
+            Ok(_) => self.group_limit.load(Ordering::Relaxed).saturating_mul(2),
+            Err(error) if matches!(error.code(), "SQLITE_FULL" | "OUTBOX_ORDER") => 1,
+            Err(_) => self.group_limit.load(Ordering::Relaxed),
+        };
+        self.group_limit.store(limit, Ordering::Relaxed);
         match sent {
             Ok(true) => {}
             Ok(false) => self.wake.notified().await,
@@ -71,7 +79,8 @@ impl Outbox {
 
     /// Settles at least one write, or returns false if none is pending.
     async fn send_next(self: &Arc<Self>) -> Result<bool> {
-        let mut group = self.with_store(|store| store.next_group()).await?;
+        let limit = self.group_limit.load(Ordering::Relaxed);
+        let mut group = self.with_store(move |store| store.next_group(limit)).await?;
         let Some(first) = group.first() else { return Ok(false) };
         if first.error.is_none() {
             let index = self.decide(&mut group).await?;

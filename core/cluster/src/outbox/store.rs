@@ -108,11 +108,11 @@ impl Store {
         ids.iter().map(|id| self.read(*id, rejected)).collect()
     }
 
-    /// The oldest pending writes, all of one epoch. A damaged one is alone.
-    pub(super) fn next_group(&self) -> Result<Vec<OutboxRecord>> {
+    /// At most `limit` of the oldest pending writes, all of one epoch. A damaged one is alone.
+    pub(super) fn next_group(&self, limit: usize) -> Result<Vec<OutboxRecord>> {
         let epoch = |record: &OutboxRecord| record.position.map(|at| at.epoch_nonce);
         let (mut group, mut bytes) = (Vec::new(), 0);
-        for id in &self.pending {
+        for id in self.pending.iter().take(limit) {
             let record = self.read(*id, false)?;
             bytes += record.encoded_len();
             let fits = bytes <= GROUP_BYTES && record.error.is_none();

@@ -13,12 +13,12 @@ use crate::apply::locked;
 use crate::apply::locked::Locked;
 use crate::apply::repair::Repairs;
 use crate::apply::step::{Step, StepKind};
-use crate::apply::writer::{Writer, connection};
+use crate::apply::writer::{Writer, connection, voided};
 use crate::exec::directives::{Directive, directive};
 use crate::exec::feed_pragmas::{FeedPragma, is_acknowledgement};
 use crate::exec::plain_dml::is_plain_dml;
 use crate::exec::{compile, leases, tokens};
-use crate::feature_versions::FEEDS_FEATURE_VERSION;
+use crate::feature_versions::{FEEDS_FEATURE_VERSION, RESILIENCE_FEATURE_VERSION};
 use crate::feeds::store::Origin;
 use crate::policy::analyze;
 use crate::policy::modules::creates_virtual_table;
@@ -79,6 +79,12 @@ impl Writer {
             )?
         {
             return Ok(Outcome::Done(answer));
+        }
+        if let Some(outbox) = &command.outbox
+            && applied.voided.last() == Some(&index)
+            && applied.feature_version() >= RESILIENCE_FEATURE_VERSION
+        {
+            return Ok(Outcome::Done(Err(outbox.store_voided(conn, index, voided())?)));
         }
         if command.key.is_some() && keys::prepare(conn)? {
             // Creating the key tables changed the schema.

@@ -28,7 +28,11 @@ pub enum EntryKind {
     },
     /// Voids the commands of the earlier entry with this index, which no node has applied. 0
     /// records the decision to void nothing.
-    Void(u64),
+    Void {
+        index: u64,
+        /// The reason is a full disk, so the same commands may succeed later.
+        lacked_space: bool,
+    },
     /// Sets the clock for later commands, even backwards.
     ResetClock(i64),
     /// Raises the feature version for later entries; see `FeatureVersions`.
@@ -53,7 +57,7 @@ impl Entry {
             EntryKind::Commands { commands, .. } => commands,
             EntryKind::Blank
             | EntryKind::Membership(_)
-            | EntryKind::Void(_)
+            | EntryKind::Void { .. }
             | EntryKind::ResetClock(_)
             | EntryKind::FeatureVersion(_)
             | EntryKind::Engine { .. }

@@ -27,7 +27,7 @@ use crate::state::meta::{Applied, Owner};
 use crate::state::record::{CommandResult, result_dropped, size_of_rows};
 use crate::state::settings::Switches;
 use crate::state::storage_pragmas::auto_vacuum;
-use crate::state::{meta, settings};
+use crate::state::{meta, outboxes, settings};
 use crate::storage::database::Shared;
 use crate::storage::integrity::IntegrityCache;
 use crate::vfs::disk_full;
@@ -514,11 +514,12 @@ impl Writer {
                     entry_results.push(result.map_err(|e| e.with_index(at.index)));
                 }
                 // The leader decided to void nothing.
-                EntryKind::Void(0) => {}
-                EntryKind::Void(index) => {
+                EntryKind::Void { index: 0, .. } => {}
+                EntryKind::Void { index, lacked_space } => {
                     if !applied.voided.contains(index) {
                         return Err(applied_before(*index, at.index));
                     }
+                    outboxes::decide_voided(connection(&self.conn)?, *index, *lacked_space)?;
                 }
             }
             applied.position = Some(at);

@@ -70,7 +70,7 @@ impl Database {
 
     /// The text of `Status::space_warning`. Does no I/O.
     pub fn space_warning(&self) -> Option<String> {
-        let paused = "the disk is full, so this node has paused: free space on that disk";
+        let paused = "the disk is full, so the node has paused: free space on that disk";
         let paused = self.health().get().is_full().then_some(paused);
         paused.or_else(|| self.usage().warning()).map(str::to_owned)
     }

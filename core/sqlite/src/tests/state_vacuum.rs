@@ -55,7 +55,7 @@ fn vacuum_keeps_the_state_runs_once_and_can_be_voided() {
     let index = r.db.applied_index() + 1;
     r.db.watchdog().observe(at(index + 1), Some(index));
     assert_eq!(code(&next(&mut r, vacuum(2))), "COMMAND_VOIDED");
-    next(&mut r, EntryKind::Void(index)).unwrap();
+    next(&mut r, EntryKind::Void { index, lacked_space: false }).unwrap();
     assert_eq!(r.db.data_version(), after.applied.data_version);
     // Other nodes can only send commands.
     assert_eq!(code(&r.execute(&["\u{feff}/* x */ vacuum INTO 'x'"])), "SQLITE_ERROR");

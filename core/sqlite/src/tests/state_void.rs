@@ -22,7 +22,7 @@ fn log() -> Vec<Entry> {
             ],
         ),
         entry(3, vec![command(1, 2, 0, &["INSERT INTO t VALUES (3)"])]),
-        Entry { position: at(4), kind: EntryKind::Void(2) },
+        Entry { position: at(4), kind: EntryKind::Void { index: 2, lacked_space: false } },
     ]
 }
 
@@ -48,7 +48,8 @@ fn voiding_is_independent_of_batching_and_restarts() {
     together.check_memory();
     // Voiding the same entry twice is harmless.
     one_by_one.writer.void(2);
-    one_by_one.apply(Entry { position: at(5), kind: EntryKind::Void(2) });
+    one_by_one
+        .apply(Entry { position: at(5), kind: EntryKind::Void { index: 2, lacked_space: false } });
 }
 
 #[test]

@@ -198,7 +198,7 @@ mod tests {
         );
         assert_eq!(find(&[of(1), of(1)], 4, fast), "none");
         assert_eq!(find(&[blank(1, 5)], 4, fast), "none");
-        assert_eq!(find(&[entry(codec::void_to_entry(3))], 4, fast), "none");
+        assert_eq!(find(&[entry(codec::void_to_entry(3, false))], 4, fast), "none");
     }
 
     #[test]

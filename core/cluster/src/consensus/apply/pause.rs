@@ -88,13 +88,17 @@ impl Pause {
     /// Gives callers the reason for a void. The stored result is the same on all nodes.
     pub(super) fn explain(&self, results: &mut [CommandResult]) {
         for error in results.iter_mut().filter_map(|result| result.as_mut().err()) {
-            if error.code() == "COMMAND_VOIDED"
+            if let code @ ("COMMAND_VOIDED" | "OUTBOX_ORDER") = error.code()
                 && let Some(index) = error.index().filter(|i| self.did_not_fit.contains(i))
             {
                 let reason = "no node had room for this write, or for another in its log entry, so \
                               it was not applied. Change fewer rows at once, delete data, or free \
                               space on the disks";
-                *error = no_space(reason).with_index(index);
+                // Without an index, a write from an outbox stays pending.
+                *error = match code {
+                    "OUTBOX_ORDER" => no_space(reason),
+                    _ => no_space(reason).with_index(index),
+                };
             }
         }
     }

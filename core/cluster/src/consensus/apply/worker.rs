@@ -375,7 +375,9 @@ pub(crate) fn decode(entry: types::Entry) -> Result<(quorumlite_sqlite::Entry, b
             EntryKind::Membership(codec::encode(&codec::membership_to_proto(&m)))
         }
         Payload::Normal(data) => match codec::decode_entry(data)? {
-            Decoded::Void(index) => EntryKind::Void(index),
+            Decoded::Void(void) => {
+                EntryKind::Void { index: void.index, lacked_space: void.lacked_space }
+            }
             Decoded::Clock(time) => EntryKind::ResetClock(time),
             Decoded::FeatureVersion(feature_version) => EntryKind::FeatureVersion(feature_version),
             Decoded::Engine(feature_version, engine) => {

@@ -123,8 +123,8 @@ fn to_entry<M: Message>(kind: u8, message: &M) -> EntryData {
 }
 
 /// Encodes the entry that voids the one at `index`.
-pub(crate) fn void_to_entry(index: u64) -> EntryData {
-    to_entry(ENTRY_VOID, &proto::VoidEntry { index })
+pub(crate) fn void_to_entry(index: u64, lacked_space: bool) -> EntryData {
+    to_entry(ENTRY_VOID, &proto::VoidEntry { index, lacked_space })
 }
 
 /// The index that this entry voids, if any.
@@ -227,7 +227,7 @@ pub(crate) fn time_of(body: &Bytes) -> Option<i64> {
 pub enum Decoded {
     Commands(Batch),
     /// See [`proto::VoidEntry`].
-    Void(u64),
+    Void(proto::VoidEntry),
     /// See [`proto::ClockEntry`].
     Clock(i64),
     /// See [`proto::FeatureVersionEntry`].
@@ -242,9 +242,7 @@ pub enum Decoded {
 pub(crate) fn decode_entry(data: EntryData) -> Result<Decoded> {
     let body = || data.0.slice(1..);
     Ok(match data.0.first() {
-        Some(&ENTRY_VOID) => {
-            Decoded::Void(decode::<proto::VoidEntry>(body(), "an entry that voids another")?.index)
-        }
+        Some(&ENTRY_VOID) => Decoded::Void(decode(body(), "an entry that voids another")?),
         Some(&ENTRY_CLOCK) => {
             let entry: proto::ClockEntry = decode(body(), "an entry that sets the clock")?;
             Decoded::Clock(entry.timestamp_us)

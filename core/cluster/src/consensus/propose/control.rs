@@ -16,7 +16,7 @@ use crate::consensus::codec::ProposedBatch;
 use crate::consensus::handle::RaftHandle;
 use crate::consensus::integrity::startup_check;
 use crate::consensus::timing::HEARTBEAT;
-use crate::consensus::types::{NodeId, Payload, TypeConfig};
+use crate::consensus::types::{EntryData, NodeId, Payload, TypeConfig};
 
 /// The timeout for applying a decision.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,10 +50,14 @@ impl ControlEntries {
     /// Voids the commands at `index`, which no node may have applied. Index 0 only releases holds.
     /// Leader only.
     pub(crate) async fn void_command(&self, index: u64) -> Result<u64> {
-        match self.raft.client_write(codec::void_to_entry(index)).await {
+        match self.raft.client_write(self.void_entry(index)).await {
             Ok(response) => Ok(response.log_id.index),
             Err(e) => Err(self.raft.write_error(e)),
         }
+    }
+
+    fn void_entry(&self, index: u64) -> EntryData {
+        codec::void_to_entry(index, self.database.health().get().full_at == Some(index))
     }
 
     /// The request that keeps members from committing entry `index` until this leader decides.
@@ -95,7 +99,7 @@ impl ControlEntries {
         {
             let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
             let leader = crate::consensus::types::log_id(hold.term, 0).leader_id;
-            let entry = self.raft.write(codec::void_to_entry(index)).with_leader(leader);
+            let entry = self.raft.write(self.void_entry(index)).with_leader(leader);
             if entry.responder(responder).await.is_err() {
                 return None;
             }

@@ -71,7 +71,10 @@ public object ErrorCode {
      * under another device's token, or comes from a very old backup.
      */
     public const val OUTBOX_MAYBE_APPLIED: String = "OUTBOX_MAYBE_APPLIED"
-    /** A write in the outbox reached the log before the previous one had an outcome. */
+    /**
+     * A write in the outbox reached the log before the previous one had an outcome, or was
+     * voided and has none yet.
+     */
     public const val OUTBOX_ORDER: String = "OUTBOX_ORDER"
     /** A lock was lost before its release; a write that it guarded was not applied. */
     public const val LOCK_LOST: String = "LOCK_LOST"

@@ -523,7 +523,10 @@ public data class Status(
      * are its clients.
      */
     val ownerPid: Int,
-    /** A warning if the disk or the size quota is nearly or completely used, and what to do. */
+    /**
+     * A warning if the disk or the size quota is nearly or completely used, and what to do. It
+     * names any other member to which that applies.
+     */
     val spaceWarning: String?,
     /** Why this replica is quarantined, and what its repair waits for. `null` if it is sound. */
     val damage: String?,
