@@ -76,46 +76,33 @@ impl Machines {
     }
 }
 
-#[test]
-fn the_second_and_third_machines_get_their_votes_together() {
-    for options in ["", "--voters 3"] {
-        let mut all = Machines::new(options);
-        all.start("n2", "");
-        all.until_roles(&["n1"], &["n2"]);
-        let warning = all.until("n2", |_| true)["failover_warning"].to_string();
-        assert!(
-            warning.contains("no failover") && warning.contains("n2 will not vote"),
-            "{warning}"
-        );
-        all.kill("n2");
-        all.write("n1");
+fn grow_from_one_machine_to_three(options: &str) {
+    let mut all = Machines::new(options);
+    all.start("n2", "");
+    all.until_roles(&["n1"], &["n2"]);
+    let warning = all.until("n2", |_| true)["failover_warning"].to_string();
+    assert!(warning.contains("no failover") && warning.contains("n2 will not vote"), "{warning}");
+    all.kill("n2");
+    all.write("n1");
 
-        // The only voter can restart, also at another address.
-        all.kill("n1");
-        all.addresses.remove("n1");
-        all.start("n1", options);
-        all.start("n3", "");
-        all.write("n3");
-        all.until_roles(&["n1"], &["n2", "n3"]);
+    // The only voter can restart, also at another address.
+    all.kill("n1");
+    all.addresses.remove("n1");
+    all.start("n1", options);
+    all.start("n3", "");
+    all.write("n3");
+    all.until_roles(&["n1"], &["n2", "n3"]);
 
-        all.start("n2", "");
-        all.until_roles(&["n1", "n2", "n3"], &[]);
-        all.kill("n1");
-        all.write("n2");
-    }
+    all.start("n2", "");
+    all.until_roles(&["n1", "n2", "n3"], &[]);
+    all.until("n1", |status| status["can_stop"] == true);
+    all.kill("n1");
+    all.write("n2");
 }
 
 #[test]
-fn a_waiting_machine_that_returns_late_gets_its_vote() {
-    let mut all = Machines::new("");
-    all.start("n2", "");
-    all.kill("n2");
-    all.start("n3", "");
-    all.start("reader", "--role learner");
-    all.start("n4", "");
-    all.until_roles(&["n1", "n3", "n4"], &["n2", "reader"]);
-    all.start("n2", "");
-    all.until_roles(&["n1", "n2", "n3", "n4"], &["reader"]);
+fn the_second_and_third_machines_get_their_votes_together() {
+    grow_from_one_machine_to_three("");
 }
 
 #[test]
@@ -169,4 +156,26 @@ fn a_dead_voter_is_reported_and_keeps_the_others_from_stopping() {
     json(on("remove --json", &all.dir("n1"), "n3"));
     all.until("n2", |status| status["failures_tolerated"] == 1);
     assert_eq!(health(&all, "n2", "--can-stop").0, Some(0));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_voter_policy_promotes_no_second_voter_alone() {
+        grow_from_one_machine_to_three("--voters 3");
+    }
+
+    #[test]
+    fn a_waiting_machine_that_returns_late_gets_its_vote() {
+        let mut all = Machines::new("");
+        all.start("n2", "");
+        all.kill("n2");
+        all.start("n3", "");
+        all.start("reader", "--role learner");
+        all.start("n4", "");
+        all.until_roles(&["n1", "n3", "n4"], &["n2", "reader"]);
+        all.start("n2", "");
+        all.until_roles(&["n1", "n2", "n3", "n4"], &["reader"]);
+    }
 }

@@ -69,7 +69,10 @@ fn three_served_nodes_form_a_cluster_and_stop_on_a_signal() {
     ask(&dirs[0], "CREATE TABLE t(a)");
     let mut n1 = Served::start(&dirs[0], &format!("--listen {first}"));
     n1.wait_for("ready");
-    let mut n2 = Served::start(&dirs[1], &format!("--node-id n2 --listen {second} --peers {first},{second}"));
+    let mut n2 = Served::start(
+        &dirs[1],
+        &format!("--node-id n2 --listen {second} --peers {first},{second}"),
+    );
     assert_eq!(n2.wait_for("ready")["node_id"], "n2");
     let mut n3 = Served::start(
         &dirs[2],

@@ -150,6 +150,16 @@ impl RaftMembership {
         self.members().into_iter().filter(|m| m.role == Role::Voter).map(|m| m.node_id).collect()
     }
 
+    /// The sets of voters whose majorities writes may need. There are several until a change of the
+    /// voters is committed.
+    pub(crate) fn voter_sets(&self) -> Vec<Vec<String>> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let both = [&metrics.membership_config, &metrics.committed_membership_config];
+        let sets = both.into_iter().flat_map(|stored| stored.membership().get_joint_config());
+        sets.map(|set| set.iter().map(|id| id.as_str().to_owned()).collect()).collect()
+    }
+
     /// All members.
     pub fn members(&self) -> Vec<MemberEntry> {
         let metrics = self.raft.metrics();

@@ -85,7 +85,9 @@ impl Reporter {
         let (running_reads, waiting_reads) = database.readers().load();
         let (backup_index, backup_error) = self.backups.status();
         let holder = self.arbiter.holder();
-        let tolerance = Tolerance::of(&members, |member| self.is_working(member));
+        let tolerance = Tolerance::of(self.consensus.membership.voter_sets(), |id| {
+            members.iter().any(|member| member.node_id == id && self.is_working(member))
+        });
         let is_dial_out = self.replica.is_dial_out();
         Status {
             failures_tolerated: (!is_dial_out).then(|| tolerance.failures()),
@@ -149,13 +151,12 @@ impl Reporter {
             true => self.peers.is_impaired(),
             false => self.peers.answer(&member.node_id).is_some_and(|answer| answer.impaired),
         };
-        // A suspended client does not keep its node from voting.
         let problem = self.peers.problems().remove(&member.node_id);
-        let is_slow = matches!(problem, Some(Problem::SlowDisk | Problem::Behind));
+        let is_slow = problem.is_some_and(Problem::slows_replication);
         member.reachable != Some(false) && !is_impaired && !is_slow
     }
 
-    fn failover_warning(&self, tolerance: &Tolerance<'_>) -> Option<String> {
+    fn failover_warning(&self, tolerance: &Tolerance) -> Option<String> {
         // Standalone nodes and dial-out replicas have no address.
         self.replica.address()?;
         let waiting =

@@ -1,59 +1,60 @@
 //! [`Tolerance`]: how many more voters can fail before writes stop.
 
-use quorumlite_base::role::Role;
-use quorumlite_base::status::Member;
+/// The sets of voters whose majorities writes need, as one node sees them.
+pub(super) struct Tolerance(Vec<Voters>);
 
-/// The voters of a cluster, as one node sees them.
-pub(super) struct Tolerance<'a> {
-    working: Vec<&'a str>,
-    failed: Vec<&'a str>,
+struct Voters {
+    working: Vec<String>,
+    failed: Vec<String>,
 }
 
-impl<'a> Tolerance<'a> {
-    pub(super) fn of(members: &'a [Member], is_working: impl Fn(&Member) -> bool) -> Self {
-        let mut tolerance = Tolerance { working: Vec::new(), failed: Vec::new() };
-        for voter in members.iter().filter(|m| m.role == Role::Voter) {
-            match is_working(voter) {
-                true => tolerance.working.push(&voter.node_id),
-                false => tolerance.failed.push(&voter.node_id),
-            }
-        }
-        tolerance
-    }
-
-    fn voters(&self) -> usize {
+impl Voters {
+    fn len(&self) -> usize {
         self.working.len() + self.failed.len()
     }
 
     fn majority(&self) -> usize {
-        self.voters() / 2 + 1
+        self.len() / 2 + 1
+    }
+
+    fn spare(&self) -> usize {
+        self.working.len().saturating_sub(self.majority())
+    }
+}
+
+impl Tolerance {
+    pub(super) fn of(voter_sets: Vec<Vec<String>>, is_working: impl Fn(&str) -> bool) -> Self {
+        let split = |set: Vec<String>| {
+            let (working, failed) = set.into_iter().partition(|id| is_working(id));
+            Voters { working, failed }
+        };
+        Tolerance(voter_sets.into_iter().map(split).collect())
     }
 
     /// See `Status::failures_tolerated`.
     pub(super) fn failures(&self) -> u32 {
-        self.working.len().saturating_sub(self.majority()) as u32
+        self.0.iter().map(Voters::spare).min().unwrap_or(0) as u32
     }
 
-    /// Whether a majority works without `node_id`.
+    /// Whether writes can continue without `node_id`.
     pub(super) fn can_stop(&self, node_id: &str) -> bool {
-        self.working.iter().filter(|id| **id != node_id).count() >= self.majority()
+        let others = |voters: &Voters| voters.working.iter().filter(|id| *id != node_id).count();
+        self.0.iter().all(|voters| others(voters) >= voters.majority())
     }
 
     /// See `Status::failover_warning`. `waiting` names the members that wait for their vote.
     pub(super) fn warning(&self, waiting: &[String]) -> Option<String> {
-        if self.failures() > 0 {
-            return None;
-        }
-        let reason = match (&self.working[..], &self.failed[..], waiting) {
+        let voters = self.0.iter().find(|voters| voters.spare() == 0)?;
+        let reason = match (&voters.working[..], &voters.failed[..], waiting) {
             (_, [_, ..], _) => format!(
-                "of {} voters, these are unreachable or cannot apply writes: {}. Start or repair \
-                 them, or replace and remove those that are lost",
-                self.voters(),
-                self.failed.join(", ")
+                "of {} voters, these are unreachable, slow or unable to apply writes: {}. Start or \
+                 repair them, or replace and remove those that are lost",
+                voters.len(),
+                voters.failed.join(", ")
             ),
             ([only], _, [_, ..]) => format!(
-                "{only} is the only voter, and {} will not vote until two such nodes are running \
-                 and have caught up. Run three nodes",
+                "{only} is the only voter, and {} will not vote until two further nodes are \
+                 running and have caught up. Run three nodes",
                 waiting.join(", ")
             ),
             ([only], ..) => format!("{only} is the only voter. Add two more"),
@@ -68,26 +69,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_working_voters_beyond_a_majority_can_fail() {
-        // Working and failed voters, the failures tolerated, and whether a failed one can stop.
-        for (working, failed, expected, can_stop) in [
-            (2, 0, 0, true),
-            (3, 0, 1, true),
-            (2, 1, 0, true),
-            (1, 2, 0, false),
-            (4, 0, 1, true),
-            (3, 1, 0, true),
-            (2, 2, 0, false),
-            (5, 0, 2, true),
+    fn only_working_voters_beyond_each_majority_can_fail() {
+        // The voters, of which the capital ones have failed; the failures tolerated; and those of
+        // `a`, `b`, `X` and the learner `z` that can stop.
+        for (sets, failures, can_stop) in [
+            ("ab", 0, "Xz"),
+            ("abc", 1, "abXz"),
+            ("abX", 0, "Xz"),
+            ("aXY", 0, ""),
+            ("abcd", 1, "abXz"),
+            ("abcX", 0, "Xz"),
+            ("abXY", 0, ""),
+            ("abcde", 2, "abXz"),
+            ("abc a", 0, "bXz"),
         ] {
-            let role = |i| if i < working + failed { Role::Voter } else { Role::Learner };
-            let members: Vec<_> =
-                (0..7).map(|i| Member::new(i.to_string(), String::new(), role(i))).collect();
-            let tolerance = Tolerance::of(&members, |m| m.node_id < working.to_string());
-            assert_eq!(tolerance.failures(), expected, "{working} and {failed}");
-            assert_eq!(tolerance.warning(&[]).is_some(), expected == 0);
-            assert_eq!(tolerance.can_stop("0"), expected > 0);
-            assert_eq!(tolerance.can_stop(&working.to_string()), can_stop);
+            let voters = sets.split(' ').map(|set| set.chars().map(String::from).collect());
+            let tolerance = Tolerance::of(voters.collect(), |id| id == id.to_lowercase());
+            assert_eq!(tolerance.failures(), failures, "{sets}");
+            assert_eq!(tolerance.warning(&[]).is_some(), failures == 0, "{sets}");
+            let stoppable = ["a", "b", "X", "z"].into_iter().filter(|id| tolerance.can_stop(id));
+            assert_eq!(stoppable.collect::<String>(), can_stop, "{sets}");
         }
     }
 }
