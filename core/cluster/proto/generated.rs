@@ -1083,8 +1083,7 @@ pub struct PingRequest {
     pub node_id: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "2")]
     pub directory: ::prost::alloc::vec::Vec<u8>,
-    /// The sender is a slow leader. The recipient writes to its disk, so that a later ping shows
-    /// whether that is slow too.
+    /// The recipient writes to its disk, so that a later ping shows whether that responds.
     #[prost(bool, tag = "10")]
     pub probes_disk: bool,
 }
@@ -1135,7 +1134,9 @@ pub struct PingResponse {
     /// About how many bytes one write may add there, counting free pages; absent if unknown.
     #[prost(uint64, optional, tag = "14")]
     pub writable_bytes: ::core::option::Option<u64>,
-    /// These three are described in `problem.rs`.
+    /// These four are described in `problem.rs`.
+    #[prost(bool, tag = "29")]
+    pub is_probing_disk: bool,
     #[prost(uint64, tag = "30")]
     pub disk_stall_ms: u64,
     #[prost(uint64, tag = "31")]

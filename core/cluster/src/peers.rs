@@ -24,6 +24,10 @@ use crate::replica::Replica;
 
 /// A member that does not answer a ping for so long is called unreachable.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a test write to a disk is awaited. One that takes longer has made the disk count as slow.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The first and the longest pause between two polls for its result.
+const PROBE_POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(250)];
 /// How often a restarting member asks whether it was removed.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -41,7 +45,6 @@ pub(crate) struct PeerHealth {
     pub clock_offset_us: Option<i64>,
     /// The version of the library that it runs, if reported.
     pub version: Option<String>,
-    pub is_damaged: bool,
     pub vitals: Vitals,
     pub problem: Option<Problem>,
     /// See [`Peers::is_impaired`].
@@ -112,6 +115,32 @@ impl Peers {
         self.polled.notify_one();
     }
 
+    /// As [`Peers::poll_all`], after a test write to each member's disk. An idle member would not
+    /// otherwise notice that its disk hangs.
+    pub(crate) async fn poll_with_probes(&self) {
+        let membership = &self.consensus.membership;
+        if self.replica.is_dial_out() || membership.others().next().is_none() {
+            return self.poll_all().await;
+        }
+        self.consensus.probe_disk();
+        let probe = |member: MemberEntry| async move {
+            let address = membership.address_of(&member);
+            self.send_ping(&address, &member.node_id, PING_TIMEOUT, true).await
+        };
+        futures_util::future::join_all(membership.others().map(probe)).await;
+        let (deadline, [mut pause, longest]) = (env::now() + PROBE_TIMEOUT, PROBE_POLL_INTERVALS);
+        loop {
+            self.poll_all().await;
+            let others = self.health().into_values().flatten().map(|answer| answer.vitals);
+            let is_known = !others.chain([self.own_vitals()]).any(|it| it.awaits_probe());
+            if is_known || env::now() >= deadline {
+                return;
+            }
+            env::sleep(pause).await;
+            pause = longest.min(pause * 2);
+        }
+    }
+
     /// `expected` is an index that the member should have applied by now.
     async fn poll_member(&self, member: &MemberEntry, expected: u64) -> Option<PeerHealth> {
         let (before, begun) = (self.consensus.clock().now_us(), env::now());
@@ -129,7 +158,6 @@ impl Peers {
             clock_offset_us,
             version,
             impaired: pong.impaired || pong.damaged,
-            is_damaged: pong.damaged,
             vitals,
             problem: vitals.problem(expected),
             space_warning: Some(pong.space_warning).filter(|warning| !warning.is_empty()),
@@ -210,10 +238,21 @@ impl Peers {
         node_id: &str,
         timeout: Duration,
     ) -> Result<proto::PingResponse> {
+        let is_delayed = self.consensus.leadership.is_leader() && self.own_vitals().is_delayed();
+        self.send_ping(address, node_id, timeout, is_delayed).await
+    }
+
+    async fn send_ping(
+        &self,
+        address: &str,
+        node_id: &str,
+        timeout: Duration,
+        probes_disk: bool,
+    ) -> Result<proto::PingResponse> {
         let body = codec::encode(&proto::PingRequest {
             node_id: self.replica.node_id().to_owned(),
             directory: self.consensus.directory_id().to_vec(),
-            probes_disk: self.consensus.leadership.is_leader() && self.own_vitals().is_delayed(),
+            probes_disk,
         });
         let method = Method::Ping as u32;
         let call =

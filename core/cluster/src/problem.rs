@@ -23,6 +23,8 @@ pub(crate) struct Vitals {
     pub applied_index: u64,
     /// See `Stall::recent`.
     disk_stall: Duration,
+    /// A test write to its disk is unfinished.
+    is_probing_disk: bool,
     /// See `Status::staleness_us`; `Duration::MAX` if its data has never been current.
     staleness: Duration,
     /// The process ID of a client that lost the write lock and has not responded since.
@@ -42,6 +44,7 @@ impl Vitals {
         Vitals {
             applied_index: consensus.database().applied_index(),
             disk_stall: consensus.disk_stall().recent,
+            is_probing_disk: consensus.is_probing_disk(),
             staleness: consensus.reads.staleness().unwrap_or(Duration::MAX),
             suspended_client,
         }
@@ -52,6 +55,7 @@ impl Vitals {
         Vitals {
             applied_index: pong.applied_index,
             disk_stall: Duration::from_millis(pong.disk_stall_ms),
+            is_probing_disk: pong.is_probing_disk,
             staleness: Duration::from_millis(pong.staleness_ms),
             suspended_client: pong.suspended_client,
         }
@@ -63,6 +67,7 @@ impl Vitals {
         proto::PingResponse {
             applied_index: self.applied_index,
             disk_stall_ms: milliseconds(self.disk_stall),
+            is_probing_disk: self.is_probing_disk,
             staleness_ms: milliseconds(self.staleness),
             suspended_client: self.suspended_client,
             ..Default::default()
@@ -75,6 +80,11 @@ impl Vitals {
 
     pub(crate) fn has_fast_disk(&self) -> bool {
         self.disk_stall < FAST_DISK
+    }
+
+    /// Whether a test write has yet to show if the disk is slow.
+    pub(crate) fn awaits_probe(&self) -> bool {
+        self.is_probing_disk && !self.has_slow_disk()
     }
 
     /// Whether a leader with these values should compare itself with the other voters.

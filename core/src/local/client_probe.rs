@@ -1,7 +1,8 @@
 //! [`ClientProbe`]: tells the owner of a node whether a client process still runs.
 //!
 //! A suspended process keeps its socket open, and to the owner it looks like an idle one. A running
-//! client answers a ping on its runtime's threads, whatever its application is doing.
+//! client answers a ping on its runtime's worker threads, while the application does something else.
+//! A Rust client with a single-threaded runtime is not pinged.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

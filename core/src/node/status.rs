@@ -49,7 +49,8 @@ impl Node {
         }
     }
 
-    /// Lists the members, contacting each for its reachability and applied index.
+    /// Lists the members, contacting each for its reachability and applied index. Each also makes a
+    /// test write, so a disk that hangs delays the result by up to 3 s and shows as a `problem`.
     ///
     /// # Errors
     /// `Closed`.

@@ -51,7 +51,8 @@ impl Dialer {
         deadline: Instant,
     ) -> Result<Option<Link>> {
         let hello = Hello {
-            answers_pings: true,
+            // The application may block the only thread of its runtime without being suspended.
+            answers_pings: !env::Spawner::current().is_single_threaded(),
             keeps_open: self.keeps_open,
             timeout_us: to_micros(self.timeout),
             consistency: self.consistency.as_str().to_owned(),

@@ -60,8 +60,11 @@ impl Inner {
                 // It may never write. Only a commit would reveal that the lease had been lost.
                 boxed(self.catch_up()).await?;
             }
-            // Keys are not in the speculative state.
-            let may_inherit = !progress.has_writes && self.key.is_none();
+            // Keys are not in the speculative state, and only applied writes are in the history
+            // against which costly reads are checked.
+            let may_inherit = !progress.has_writes
+                && self.key.is_none()
+                && self.costly_reads(&progress.recorded).is_none();
             self.watch_client();
             let locked = self.cancel.unless(core.writes.lock(self.limits(), may_inherit)).await;
             let (lock, inherited) = locked.map_err(|error| {
@@ -196,9 +199,8 @@ impl Inner {
         let before = recorded.iter().rev().skip_while(|r| !is_costly(r));
         let writes = before.filter(|r| !r.is_query).map(|r| &r.statement).collect();
         let read_set = ReadSet::of(reads, writes, self.callbacks.lock().clone(), read);
-        // Only applied writes are in the history.
-        let is_applied = lock.wait_applied(self.limits()).await? == Some(lock.base());
         let database = self.node.core()?.consensus.database().clone();
+        let is_applied = database.data_version() == lock.base();
         let (deadline, cancel) = (self.limits().deadline, self.cancel.clone());
         let is_unchanged = move || database.validate(read_set, deadline, &cancel);
         Ok(if is_applied && self.work(false, is_unchanged).await? { is_costly } else { |_| false })

@@ -106,7 +106,7 @@ impl Inner {
         let is_writer = self.clock.lock().is_client_writer;
         if is_writer
             && self.is_lock_wanted()
-            && core.consensus.membership.members().len() > 1
+            && (core.replica.is_dial_out() || core.consensus.membership.members().len() > 1)
             && let Some(pid) = probe.is_suspended()
         {
             tracing::warn!(pid = *pid, "a suspended client process has lost the write lock");

@@ -44,6 +44,10 @@ fn child_node() {
                     |m: quorumlite::Member| Some(format!("{}: {}", m.node_id, m.problem?));
                 return status.members.into_iter().filter_map(problem).collect();
             }
+            "can_stop" => {
+                runtime.block_on(node.members()).unwrap();
+                return node.status().unwrap().can_stop.to_string();
+            }
             "fail" => return runtime.block_on(fails(&session, &sql)).code().to_owned(),
             "run" => runtime.block_on(run(&session, &sql)),
             "fill" => runtime.block_on(insert_mebibytes(&session, 1)),
@@ -255,6 +259,14 @@ mod slow {
         drop(frozen);
         cluster.check_recovery();
         assert_eq!([0, 1, 2].map(|i| cluster.ask(i, "term")), [&*term; 3]);
+    }
+
+    #[test]
+    fn a_voter_cannot_stop_while_the_disk_of_an_idle_one_hangs() {
+        let Some(mut cluster) = Cluster::start(&[1]) else { return };
+        eventually_sync("it can stop", || (cluster.ask(2, "can_stop") == "true").then_some(()));
+        let _frozen = cluster.disks[0].freeze(HANGING);
+        assert_eq!([2, 1].map(|i| cluster.ask(i, "can_stop")), ["false", "true"]);
     }
 
     #[test]

@@ -35,6 +35,11 @@ impl Spawner {
         work()
     }
 
+    /// Whether that runtime has no worker threads.
+    pub fn is_single_threaded(&self) -> bool {
+        self.0.runtime_flavor() == RuntimeFlavor::CurrentThread
+    }
+
     /// Whether blocking the caller may stop all tasks of that runtime.
     pub fn may_need_this_thread(&self) -> bool {
         match self.0.runtime_flavor() {

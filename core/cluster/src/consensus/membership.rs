@@ -293,18 +293,17 @@ impl RaftMembership {
     pub async fn begin_change(&self, change: MemberChange) -> tokio::sync::OwnedMutexGuard<()> {
         let changing = self.change_lock.clone().lock_owned().await;
         let seen = self.current_membership().await.expect("Raft runs").membership;
-        let mut nodes: BTreeMap<_, _> =
-            seen.nodes().map(|(id, it)| (id.clone(), it.clone())).collect();
-        let (before, mut after): (BTreeSet<_>, BTreeSet<_>) =
-            (seen.voter_ids().collect(), seen.voter_ids().collect());
+        let before: BTreeSet<_> = seen.voter_ids().collect();
+        let mut after = before.clone();
         for step in change.into_raft(&seen) {
             match step {
-                ChangeMembers::SetNodes(set) => nodes.extend(set),
                 ChangeMembers::RemoveVoters(ids) => after.retain(|id| !ids.contains(id)),
-                other => panic!("no test needs {other:?}"),
+                step => _ = self.raft.change_membership(step, true).await.expect("this node leads"),
             }
         }
-        // Raft itself would change a single voter in one step.
+        let seen = self.current_membership().await.expect("Raft runs").membership;
+        let nodes: BTreeMap<_, _> = seen.nodes().map(|(id, it)| (id.clone(), it.clone())).collect();
+        // Raft itself uses a joint configuration only if several voters change together.
         let joint = Membership::new(vec![before, after], nodes).expect("a valid membership");
         let blank = super::types::Payload::Blank;
         self.raft.append_membership(joint, blank, []).await.expect("this node leads");

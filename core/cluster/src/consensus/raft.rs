@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftLogStorage;
@@ -69,6 +70,7 @@ pub struct Consensus {
     pub apply: ApplyHandle,
     pub service: Arc<RaftService>,
     pub(crate) export: LogExport,
+    pub(super) is_probing: Arc<AtomicBool>,
     compaction: Compaction,
     transfers: Transfers,
     apply_thread: Mutex<Option<ApplyThread>>,
@@ -261,6 +263,7 @@ impl Consensus {
             proposer,
             apply,
             service,
+            is_probing: Arc::default(),
             compaction,
             transfers,
             apply_thread: Mutex::new(Some(apply_thread)),

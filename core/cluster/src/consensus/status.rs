@@ -1,5 +1,6 @@
 //! The status and metrics of a Raft node.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::ServerState;
@@ -69,13 +70,20 @@ impl Consensus {
         self.log.stall().current > Some(Duration::from_secs(3))
     }
 
-    /// Makes an idle log write and sync a frame that changes nothing, so that
+    /// Makes the log write and sync a frame that changes nothing, so that
     /// [`Consensus::disk_stall`] shows whether the disk responds.
     pub(crate) fn probe_disk(&self) {
-        if self.log.stall().current.is_none() {
+        let probing = self.is_probing.clone();
+        if !probing.swap(true, Ordering::Relaxed) {
+            let done = Box::new(move |_| probing.store(false, Ordering::Relaxed));
             // A failure is recorded in the log, and stops the node.
-            _ = self.log.save_owner(self.directory_id(), Box::new(drop));
+            _ = self.log.save_owner(self.directory_id(), done);
         }
+    }
+
+    /// Whether the write of [`Consensus::probe_disk`] is unfinished.
+    pub(crate) fn is_probing_disk(&self) -> bool {
+        self.is_probing.load(Ordering::Relaxed)
     }
 
     /// The index of the last entry in this node's log.

@@ -87,7 +87,7 @@ async fn fast_majority(peers: &Peers) -> Option<(String, u64)> {
     let (voters, mut health) = (peers.replica.consensus.membership.voter_ids(), peers.health());
     let is_fast = |vitals: &Vitals| vitals.has_fast_disk() && vitals.applied_index >= own;
     let fast = |id: &String| {
-        let answer = health.remove(id)?.filter(|it| !it.is_damaged && is_fast(&it.vitals))?;
+        let answer = health.remove(id)?.filter(|it| !it.impaired && is_fast(&it.vitals))?;
         Some((answer.vitals.applied_index, id.clone()))
     };
     let mut fast: Vec<_> = voters.iter().filter_map(fast).collect();

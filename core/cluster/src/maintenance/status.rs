@@ -312,9 +312,9 @@ impl Reporter {
         Some(format!("{peer}: {reason}"))
     }
 
-    /// Pings all members and returns their state.
+    /// Pings all members, tests their disks and returns their state.
     pub async fn ping_members(&self) -> Vec<Member> {
-        self.peers.poll_all().await;
+        self.peers.poll_with_probes().await;
         self.observer.observe();
         self.known_members()
     }

@@ -198,19 +198,29 @@ impl WriteGuard {
 
     /// Starts a new lineage on the current data. Returns false if that is not applied in time.
     async fn catch_up(&mut self, limits: WaitLimits) -> Result<bool> {
-        let Some(root) = self.wait_applied(limits).await? else { return Ok(false) };
+        let Some(root) = self.wait_for_earlier_writes(limits, true).await? else {
+            return Ok(false);
+        };
         // The top bit sets these apart from the versions of other writes.
         let first = 1 << 63 | random_u64()? >> 2;
         self.lineage = Lineage { shared_since: None, root, versions: first..=first };
         Ok(true)
     }
 
-    /// Waits until this node has applied every earlier write, and returns the data version.
-    /// Returns `None` if that would keep other nodes waiting for too long.
+    /// Waits until this node has applied every earlier write.
     ///
     /// # Errors
     /// As [`Writes::lock`]; `Timeout` if this node does not catch up.
-    pub async fn wait_applied(&self, limits: WaitLimits) -> Result<Option<u64>> {
+    pub async fn wait_applied(&self, limits: WaitLimits) -> Result<()> {
+        self.wait_for_earlier_writes(limits, false).await.map(drop)
+    }
+
+    /// Returns the data version, or `None` if it `may_give_up` and other nodes have waited too long.
+    async fn wait_for_earlier_writes(
+        &self,
+        limits: WaitLimits,
+        may_give_up: bool,
+    ) -> Result<Option<u64>> {
         let Writes { replica, consensus, arbiter, .. } = &*self.writes;
         let mut pipeline = self.lease.state.pipeline.subscribe();
         let timeout = limits.deadline - env::now();
@@ -234,12 +244,13 @@ impl WriteGuard {
         let too_late = async {
             _ = self.lease.state.status.subscribe().wait_for(|status| status.is_recalled).await;
             recalled = Some(env::now());
-            env::sleep(LockDelays::limit(self.queued)).await;
+            let gives_up = may_give_up && !InjectedBug::CatchUpWithLock.is_active();
+            env::sleep(if gives_up { LockDelays::limit(self.queued) } else { env::FOREVER }).await;
         };
         let is_applied = tokio::select! {
             biased;
             applied = applied => applied.map(|()| true)?,
-            () = too_late, if !InjectedBug::CatchUpWithLock.is_active() => false,
+            () = too_late => false,
         };
         if let Some(recalled) = recalled {
             let delays = &mut arbiter.queue.state.lock().delays;
