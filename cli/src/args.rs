@@ -122,7 +122,7 @@ pub struct BackupArgs {
 
 #[derive(Debug, Args)]
 pub struct LoadArgs {
-    /// The data directory, created if missing.
+    /// The data directory. Without --replace, it is created if it is missing.
     pub dir: PathBuf,
     /// The SQLite file or SQL script, optionally gzipped; `-` for standard input.
     pub file: PathBuf,

@@ -155,6 +155,10 @@ async fn make_dump(node: &Node, tables: Vec<String>) -> Result<(File, u64), Fail
 
 /// Runs `quorumlite load`.
 pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
+    // A node that joins replaces the data of its cluster, even from a new directory.
+    if args.replace && args.node.flags.join.is_none() {
+        require_database(&args.dir)?;
+    }
     // Open the file first, because opening the node creates a directory.
     let (is_database, content) = open_content(&args.file)?;
     if is_database || args.replace {

@@ -67,6 +67,35 @@ fn export_and_import_round_trip() {
     assert_eq!(ask(&fourth, "SELECT count(*) FROM t"), "2\n");
 }
 
+#[test]
+fn commands_for_an_existing_database_create_none() {
+    let home = tempfile::tempdir().expect("a directory");
+    let [data, missing, empty] = ["data", "missing", "empty"].map(|name| home.path().join(name));
+    let file = home.path().join("copy.db").display().to_string();
+    std::fs::create_dir(&empty).expect("a directory");
+    ask(&data, "CREATE TABLE t(a)");
+    json(on("backup --json", &data, &file));
+    let commands = [
+        ("load --replace", &*file),
+        ("load --replace", "-"),
+        ("load --replace --listen 127.0.0.1:0", &file),
+        ("backup", "-"),
+        ("remove", "n2"),
+        ("transfer", "n2"),
+        ("recover", "--yes"),
+    ];
+    let plain = "dump status members feeds tokens changes bench console check".split(' ');
+    for (command, rest) in commands.into_iter().chain(plain.map(|command| (command, ""))) {
+        for dir in [&missing, &empty] {
+            let (status, _, err) = outcome(&run(on(command, dir, rest), "CREATE TABLE t(a);"));
+            assert_eq!(status, Some(2), "{command}: {err}");
+            assert!(err.contains(&dir.display().to_string()), "{command}: {err}");
+        }
+        assert!(!missing.exists(), "{command}");
+        assert_eq!(std::fs::read_dir(&empty).expect("a directory").count(), 0, "{command}");
+    }
+}
+
 /// This works even if the reader has stalled, and the temporary copy is removed.
 #[test]
 fn a_dump_ends_by_ctrl_c() {
