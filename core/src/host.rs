@@ -7,6 +7,7 @@ pub use quorumlite_base::{
     env::threads::start as spawn_thread,
     host::{
         absolute,
+        private::{Existing, create_file},
         system::{canonicalize, open_before_removal, sync_dir},
     },
     logging::{LogRecord, start_logging},

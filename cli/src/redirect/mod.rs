@@ -12,8 +12,8 @@ pub(crate) mod run;
 #[cfg(unix)]
 mod signals;
 
-use std::fs::{self, File};
-use std::io;
+use std::fs::File;
+use std::io::{self, Write};
 use std::path::Path;
 
 pub use crate::paths::resolve;
@@ -21,6 +21,7 @@ pub use hooks::install;
 pub use monitor::finish;
 pub use options::is_member;
 use quorumlite::driver::SharedNode;
+use quorumlite::host::{Existing, create_file};
 use quorumlite::{Consistency, Error, ReadOptions, Result};
 
 use crate::failure::print_error;
@@ -47,7 +48,8 @@ pub async fn open(file: &Path, position: usize, is_connecting: bool) -> Result<S
     }
     create_placeholder(file)?;
     // On a full disk this only causes a needless warning.
-    _ = fs::write(paths::marker(file), std::process::id().to_string());
+    _ = create_file(&paths::marker(file), Existing::Truncate)
+        .and_then(|mut marker| write!(marker, "{}", std::process::id()));
     let kind = match (is_member(position), shared.node().is_owner()) {
         (true, _) => "cluster member",
         (false, true) => "standalone, not replicated",

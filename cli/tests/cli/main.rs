@@ -9,6 +9,7 @@ mod feeds;
 mod http;
 mod membership;
 mod restore;
+mod root;
 mod serve;
 mod shell;
 mod terminal;

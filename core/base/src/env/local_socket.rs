@@ -14,7 +14,7 @@ use tokio::net::{UnixDatagram, UnixListener, UnixStream};
 pub use super::local_stream::{BlockingStream, Stream};
 use crate::host::folder::Folder;
 use crate::host::fork::{CloseOnFork, ForkGuard};
-use crate::host::private;
+use crate::host::{owner, private};
 
 /// The longest socket path that all platforms accept.
 const MAX_PATH_BYTES: usize = 100;
@@ -39,7 +39,8 @@ impl Listener {
         // Linux applies this mode to the file. Other systems get it below, before `listen`.
         let _ = rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR);
         socket.bind(&SockAddr::unix(&short.path)?)?;
-        let listening = fs::set_permissions(&short.path, Permissions::from_mode(0o600))
+        let listening = restrict(&short.path)
+            .and_then(|()| owner::give_socket(folder.handle(), name))
             .and_then(|()| socket.listen(128))
             .and_then(|()| UnixListener::from_std(socket.into()))
             .and_then(|socket| {
@@ -67,6 +68,15 @@ impl Drop for Listener {
             let _ = self.folder.remove(self.name);
         }
     }
+}
+
+/// Makes a socket's file owner-only, unless it is already, because this follows a symbolic link.
+fn restrict(path: &Path) -> io::Result<()> {
+    let found = fs::symlink_metadata(path)?;
+    if !found.file_type().is_socket() || found.mode() & 0o777 == 0o600 {
+        return Ok(());
+    }
+    fs::set_permissions(path, Permissions::from_mode(0o600))
 }
 
 /// Removes `name` from `dir` if it is a socket. Other file types are left alone.

@@ -4,9 +4,9 @@
 use std::io;
 use std::path::Path;
 
-use super::descriptors::open_above;
 use super::disk::Space;
-use super::{files, private};
+use super::files;
+use super::private::{self, Existing};
 
 const FILE: &str = "quorumlite.ballast";
 
@@ -17,7 +17,7 @@ pub fn len(dir: &Path) -> u64 {
 
 /// Allocates the ballast without writing it. Leaves no file after an error.
 pub fn create(dir: &Path, bytes: u64) -> io::Result<()> {
-    let created = open_above(|| private::create_file().truncate(true).open(dir.join(FILE)))
+    let created = private::create_file(&dir.join(FILE), Existing::Truncate)
         .and_then(|file| fs4::FileExt::allocate(&file, bytes));
     created.inspect_err(|_| _ = release(dir))
 }

@@ -10,7 +10,7 @@ use super::descriptors::open_above;
 use super::memory_file::MemoryFile;
 use super::memory_folder::MemoryFolder;
 use super::system;
-use crate::host::private;
+use crate::host::private::{self, Existing};
 
 /// An open file for sequential reading or writing.
 pub enum File {
@@ -41,7 +41,7 @@ impl File {
     pub fn create(path: &Path) -> io::Result<File> {
         match MemoryFolder::containing(path) {
             Some(folder) => Ok(File::Memory(folder.create(path), AtomicU64::new(0))),
-            None => open_above(|| private::create_file().truncate(true).open(path)).map(File::Disk),
+            None => private::create_file(path, Existing::Truncate).map(File::Disk),
         }
     }
 
@@ -105,7 +105,7 @@ pub fn create_new(path: &Path) -> io::Result<bool> {
         folder.make(path);
         return Ok(is_new);
     }
-    match open_above(|| private::create_file().create_new(true).open(path)) {
+    match private::create_file(path, Existing::Refuse) {
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         made => made.map(|_| true),
     }

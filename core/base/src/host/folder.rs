@@ -17,7 +17,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 #[cfg(unix)]
-use rustix::fs::{AtFlags, Mode, OFlags};
+use rustix::fs::{AtFlags, OFlags};
 #[cfg(windows)]
 use windows::open_dir;
 
@@ -25,6 +25,8 @@ use windows::open_dir;
 use super::descriptors::open_above;
 pub use super::file_id::FileId;
 use super::fork::{CloseOnFork, ForkGuard};
+#[cfg(unix)]
+use super::owner;
 use super::system;
 #[cfg(unix)]
 use super::system::open_dir;
@@ -126,10 +128,8 @@ impl Folder {
     }
 
     fn open_with(&self, name: &str, flags: OFlags) -> io::Result<CloseOnFork<File>> {
-        let mode = Mode::RUSR | Mode::WUSR;
         let _no_fork = ForkGuard::new();
-        let open = || rustix::fs::openat(self.handle(), name, flags | OFlags::CLOEXEC, mode);
-        CloseOnFork::new(open_above(|| Ok(File::from(open()?)))?)
+        CloseOnFork::new(open_above(|| owner::open_file(self.handle(), name.as_ref(), flags))?)
     }
 
     /// Renames a file. Durable after [`Folder::sync`].

@@ -18,6 +18,8 @@ pub mod fork;
 pub mod locale;
 pub mod memory_file;
 pub mod memory_folder;
+#[cfg(unix)]
+pub(crate) mod owner;
 pub mod per_process;
 pub mod private;
 #[cfg_attr(windows, path = "windows/system.rs")]

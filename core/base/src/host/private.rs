@@ -1,16 +1,53 @@
 //! Creates files and directories with owner-only permissions. Existing ones keep theirs. On Windows
 //! only [`create_dir`] sets an ACL; everything else inherits from its parent directory.
+//!
+//! What root creates with [`create_file`] and [`create_dir_all`] gets the owner of its parent.
 
-use std::fs::{DirBuilder, OpenOptions};
+use std::fs::{DirBuilder, File};
 use std::io;
 use std::path::Path;
 
-/// Creates `path` and any missing parents. Succeeds if it exists.
-pub fn create_dir_all(path: &Path) -> io::Result<()> {
-    builder().recursive(true).create(path)
+#[cfg(unix)]
+use rustix::fs::OFlags;
+
+use super::descriptors::open_above;
+#[cfg(unix)]
+use super::owner;
+
+/// What [`create_file`] does if the file exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Existing {
+    Keep,
+    Truncate,
+    /// Fails with `AlreadyExists`.
+    Refuse,
 }
 
-/// Creates the directory `path`.
+/// Creates a folder of a data directory, and any missing parents. Succeeds if it exists.
+pub fn create_dir_all(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    path.parent().filter(|parent| *parent != Path::new("")).map_or(Ok(()), create_dir_all)?;
+    match create_subfolder(path) {
+        // Another thread or process may have created it first.
+        Err(_) if path.is_dir() => Ok(()),
+        created => created,
+    }
+}
+
+fn create_subfolder(path: &Path) -> io::Result<()> {
+    // The owner of the temporary folder must not get the copies of a database that are made there.
+    #[cfg(unix)]
+    if let Some((parent, name)) = owner::foreign_parent(path)
+        && path.parent() != Some(&std::env::temp_dir())
+    {
+        return owner::create_dir(&parent, name);
+    }
+    builder().create(path)
+}
+
+/// Creates the directory `path` for this process's user.
 pub fn create_dir(path: &Path) -> io::Result<()> {
     #[cfg(windows)]
     return crate::host::user::create_dir(path);
@@ -26,11 +63,19 @@ fn builder() -> DirBuilder {
     builder
 }
 
-/// Options that open a file for writing and create it if it is missing.
-pub fn create_file() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.write(true).create(true);
+/// Opens a file to read and write, and creates it if it is missing.
+pub fn create_file(path: &Path, existing: Existing) -> io::Result<File> {
+    let (truncates, is_new) = (existing == Existing::Truncate, existing == Existing::Refuse);
+    #[cfg(unix)]
+    if let Some((parent, name)) = owner::foreign_parent(path) {
+        let mut flags = OFlags::RDWR | OFlags::CREATE;
+        flags.set(OFlags::TRUNC, truncates);
+        flags.set(OFlags::EXCL, is_new);
+        return open_above(|| owner::open_file(&parent, name, flags));
+    }
+    let mut options = File::options();
+    options.read(true).write(true).create(true).truncate(truncates).create_new(is_new);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options
+    open_above(|| options.open(path))
 }

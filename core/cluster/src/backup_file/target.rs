@@ -209,8 +209,8 @@ fn lock(folder: &Path, path: &Path) -> Result<CloseOnFork<File>> {
     if fs::symlink_metadata(folder).is_ok_and(|found| found.is_symlink()) {
         return Err(invalid_path(path, format!("{} is a link: remove it", folder.display())));
     }
-    let mut options = private::create_file();
-    options.share_mode(0).custom_flags(FILE_FLAG_DELETE_ON_CLOSE);
+    let mut options = File::options();
+    options.write(true).create(true).share_mode(0).custom_flags(FILE_FLAG_DELETE_ON_CLOSE);
     let lock =
         match options.open(folder.with_extension("quorumlite-lock")).and_then(CloseOnFork::new) {
             Err(e) if system::is_one_of(&e, &[ERROR_SHARING_VIOLATION]) => {

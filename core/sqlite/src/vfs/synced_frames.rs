@@ -8,10 +8,9 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorumlite_base::host::descriptors::open_above;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork::CloseOnFork;
-use quorumlite_base::host::private;
+use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::system::FileExt;
 
 /// The salt, the number of frames, and the CRC32C of both.
@@ -53,7 +52,7 @@ pub(crate) struct SyncedFile {
 impl SyncedFile {
     pub(crate) fn open(path: &Path) -> io::Result<SyncedFile> {
         let is_clear = !path.try_exists()?;
-        let file = CloseOnFork::new(open_above(|| private::create_file().open(path))?)?;
+        let file = CloseOnFork::new(private::create_file(path, Existing::Keep)?)?;
         if is_clear {
             // This only allocates the block.
             _ = file.write_all_at(&[0; LENGTH], 0);

@@ -20,10 +20,9 @@ use std::sync::atomic::Ordering;
 
 use quorumlite_base::env::threads::ProcessorTime;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_base::host::descriptors::open_above;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::memory_folder::MemoryFolder;
-use quorumlite_base::host::private;
+use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::status::Halted;
 
 use crate::vfs::paths::disk_error;
@@ -85,7 +84,7 @@ impl CrashMarker {
             return CrashMarker::new(ApplyMonitor::new(None), Record::default(), String::new());
         }
         let path = dir.join(FILE);
-        let file = open_above(|| private::create_file().read(true).truncate(false).open(&path));
+        let file = private::create_file(&path, Existing::Keep);
         let mut bytes = Vec::new();
         let file = file.and_then(|mut file| {
             Read::by_ref(&mut file).take(LENGTH as u64).read_to_end(&mut bytes)?;

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::descriptors::above_standard;
 use quorumlite_base::host::files;
+use quorumlite_base::host::private::{self, Existing};
 use quorumlite_sqlite::Image;
 
 use super::io::{CHUNK_BYTES, blocking, storage_failed};
@@ -47,8 +47,7 @@ impl SnapshotData {
 fn copy_image(image: &Image, path: &Path) -> Result<()> {
     use std::io::Write;
     let io = |e: std::io::Error| storage_failed(path, e);
-    let file = quorumlite_base::host::private::create_file().truncate(true).open(path);
-    let mut file = file.and_then(above_standard).map_err(io)?;
+    let mut file = private::create_file(path, Existing::Truncate).map_err(io)?;
     let mut offset = 0;
     while offset < image.len() {
         let chunk = image.read(offset, CHUNK_BYTES)?;

@@ -16,9 +16,9 @@ use bytes::Bytes;
 use quorumlite_base::env;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::descriptors::above_standard;
 use quorumlite_base::host::disk::require_free_bytes;
-use quorumlite_base::host::{files, private};
+use quorumlite_base::host::files;
+use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::status::SnapshotProgress;
 use quorumlite_sqlite::Database;
 use tokio::sync::{Mutex, oneshot};
@@ -349,8 +349,7 @@ fn open_partial(
     database: &Database,
 ) -> Result<(File, LocalPages)> {
     let io = |e| storage_failed(path, e);
-    let file = private::create_file().read(true).truncate(false).open(path);
-    let mut file = file.and_then(above_standard).map_err(io)?;
+    let mut file = private::create_file(path, Existing::Keep).map_err(io)?;
     let found = file.metadata().map_err(io)?;
     // Do not discard a partial transfer because of an estimate.
     if found.len() == 0 {
