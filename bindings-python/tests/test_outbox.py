@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import shutil
+import sqlite3
 import subprocess
 import sys
 from pathlib import Path
@@ -117,7 +119,7 @@ def test_a_backup_older_than_the_cluster_remembers_is_reported(fleet: Fleet) -> 
     for start in range(64):
         with fleet.device() as device:
             send(device, start)
-    assert outbox_rows(fleet.server) == 64
+    assert outbox_rows(fleet) == 64
     with fleet.device("restored") as device:
         send(device, "new")
         assert rejections(device) == [(old, "OUTBOX_MAYBE_APPLIED")]
@@ -133,8 +135,15 @@ def test_a_backlog_spans_epochs_and_groups(fleet: Fleet) -> None:
         assert values(device) == backlog
 
 
-def outbox_rows(node: quorumlite.Node) -> int:
-    return node.query("SELECT count(*) FROM _quorumlite_meta WHERE key GLOB 'outbox:*'")[0][0]
+def outbox_rows(fleet: Fleet) -> int:
+    """Reads the internal table from a copy. Another process makes it, to keep the node's locks."""
+    copy = fleet.dir / "state-copy"
+    shutil.rmtree(copy, ignore_errors=True)
+    code = "import shutil, sys; shutil.copytree(*sys.argv[1:])"
+    subprocess.run([sys.executable, "-c", code, fleet.dir / "server/state", copy], check=True)
+    with contextlib.closing(sqlite3.connect(copy / "quorumlite.replica")) as replica:
+        sql = "SELECT count(*) FROM _quorumlite_meta WHERE key GLOB 'outbox:*'"
+        return int(replica.execute(sql).fetchone()[0])
 
 
 def test_renewing_a_token_keeps_the_outbox_and_revoking_removes_it(fleet: Fleet) -> None:
@@ -148,14 +157,14 @@ def test_renewing_a_token_keeps_the_outbox_and_revoking_removes_it(fleet: Fleet)
     with fleet.device("other", token=issue("other")) as device:
         device.outbox.flush()
         assert rejections(device) == [(first, "OUTBOX_MAYBE_APPLIED")]
-    assert outbox_rows(fleet.server) == 0
+    assert outbox_rows(fleet) == 0
     for name in ("device", "renewed"):
         with fleet.device(name, token=issue("phone")) as device:
             device.outbox.flush()
             assert (values(device), rejections(device)) == (["first"], [])
-    assert outbox_rows(fleet.server) == 1
+    assert outbox_rows(fleet) == 1
     fleet.server.revoke_token("phone")
-    assert outbox_rows(fleet.server) == 0
+    assert outbox_rows(fleet) == 0
     with fleet.device("reissued", token=issue("phone")) as device:
         send(device, "second")
         assert rejections(device) == [(first, "OUTBOX_MAYBE_APPLIED")]

@@ -642,8 +642,8 @@ export const ErrorCode = {
   /** The statement puts an index, trigger or foreign key on a virtual table's shadow table. */
   FORBIDDEN_SHADOW_TABLE: "FORBIDDEN_SHADOW_TABLE",
   /**
-   * The statement writes to an internal table of Quorumlite or SQLite, or creates a virtual
-   * table whose shadow tables would have reserved names.
+   * The statement reads an internal table of Quorumlite, writes to one of Quorumlite or SQLite,
+   * or creates a virtual table whose shadow tables would have reserved names.
    */
   FORBIDDEN_INTERNAL_TABLE: "FORBIDDEN_INTERNAL_TABLE",
   /** The contacted node runs an older version, which does not know the request. */

@@ -507,8 +507,8 @@ class ErrorCode:
     FORBIDDEN_SHADOW_TABLE: Final = "FORBIDDEN_SHADOW_TABLE"
     """The statement puts an index, trigger or foreign key on a virtual table's shadow table."""
     FORBIDDEN_INTERNAL_TABLE: Final = "FORBIDDEN_INTERNAL_TABLE"
-    """The statement writes to an internal table of Quorumlite or SQLite, or creates a virtual
-    table whose shadow tables would have reserved names."""
+    """The statement reads an internal table of Quorumlite, writes to one of Quorumlite or
+    SQLite, or creates a virtual table whose shadow tables would have reserved names."""
     UNKNOWN_METHOD: Final = "UNKNOWN_METHOD"
     """The contacted node runs an older version, which does not know the request."""
     FORBIDDEN_TOKEN: Final = "FORBIDDEN_TOKEN"

@@ -17,7 +17,7 @@ fn address(url: &str) -> &str {
 }
 
 /// Sends the head of a request. Each of the `headers` ends with CRLF.
-fn send(url: &str, request: &str, headers: &str) -> TcpStream {
+pub fn send(url: &str, request: &str, headers: &str) -> TcpStream {
     let host = address(url);
     let mut stream = TcpStream::connect(host).expect("it listens");
     stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("a timeout");
@@ -39,7 +39,7 @@ fn wait_until_closed(url: &str) {
     }
 }
 
-fn http_url(served: &mut Served) -> String {
+pub fn http_url(served: &mut Served) -> String {
     served.wait_for("ready")["http_url"].as_str().expect("a URL").to_owned()
 }
 

@@ -7,6 +7,8 @@ mod commands;
 mod feeds;
 #[cfg(feature = "http")]
 mod http;
+#[cfg(feature = "http")]
+mod http_users;
 mod membership;
 mod restore;
 mod root;

@@ -16,6 +16,7 @@ use serde_json::json;
 
 use crate::error::ApiError;
 use crate::flags::Flags;
+use crate::security::auth::Caller;
 use crate::security::permission::{ALL, Permissions};
 use crate::state::AppState;
 
@@ -49,13 +50,6 @@ static ETAG: LazyLock<String> = LazyLock::new(|| {
     FILES.hash(&mut hasher);
     format!("W/\"{:x}\"", hasher.finish())
 });
-
-/// The sender of a request. The server adds this extension on routes that require `ui`.
-#[derive(Clone)]
-pub struct Caller {
-    pub user: Option<String>,
-    pub permissions: Permissions,
-}
 
 /// `GET /` and `GET /console`.
 pub async fn redirect() -> Response {

@@ -4,6 +4,7 @@ use quorumlite::{
     BackupOptions, Config, Consistency, LoadOptions, MigrateOptions, Migration, MigrationReport,
     MigrationStep, Node, Result, params,
 };
+use quorumlite_sqlite::leases::Lease;
 
 use crate::support::sessions::{assert_waits, spawn_waiter};
 use crate::support::{Cluster, TEST_TIMEOUT, equal_content, integer, query};
@@ -71,11 +72,10 @@ async fn a_migrator_that_lost_the_lock_applies_nothing_twice() {
     };
     call(&slow).await;
     // Simulate lock expiry.
-    let lease = "SELECT value FROM _quorumlite_meta WHERE key = 'lock:quorumlite_migrations'";
-    let lease = node.query(lease, ()).await.expect("the lease").into_values().remove(0).remove(0);
-    let holder = lease.as_str().and_then(|text| text.split(' ').nth(1)?.parse::<i64>().ok());
-    let claim = params!["quorumlite_migrations", holder, 1, ""];
-    node.execute("PRAGMA quorumlite_lock_release", claim).await.expect("it is free");
+    let name = "quorumlite_migrations";
+    let rows = node.query_with(Lease::query(name), Default::default()).await.expect("the lease");
+    let claim = Lease::of(&rows).expect("it is held").into_claim(name);
+    node.execute_batch([claim.release()]).await.expect("it is free");
     // The other migrator takes the lock, then waits for the write lock until the slow one fails.
     let mut second = std::pin::pin!(async {
         call(&other).await;

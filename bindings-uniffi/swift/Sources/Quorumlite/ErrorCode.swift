@@ -492,8 +492,8 @@ public enum ErrorCode {
     public static let `forbiddenFunction` = "FORBIDDEN_FUNCTION"
     /// The statement puts an index, trigger or foreign key on a virtual table's shadow table.
     public static let `forbiddenShadowTable` = "FORBIDDEN_SHADOW_TABLE"
-    /// The statement writes to an internal table of Quorumlite or SQLite, or creates a virtual
-    /// table whose shadow tables would have reserved names.
+    /// The statement reads an internal table of Quorumlite, writes to one of Quorumlite or
+    /// SQLite, or creates a virtual table whose shadow tables would have reserved names.
     public static let `forbiddenInternalTable` = "FORBIDDEN_INTERNAL_TABLE"
     /// The contacted node runs an older version, which does not know the request.
     public static let `unknownMethod` = "UNKNOWN_METHOD"

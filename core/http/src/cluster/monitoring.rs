@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
@@ -12,6 +13,7 @@ use super::generated;
 use crate::error::ApiError;
 use crate::flags::Flags;
 use crate::json::{respond, unix_ms};
+use crate::security::auth::Caller;
 use crate::state::AppState;
 
 /// `GET /readyz`.
@@ -52,10 +54,16 @@ pub async fn metrics(State(state): State<AppState>) -> Result<Response, ApiError
 }
 
 /// `GET /api/status`.
-pub async fn overview(State(state): State<AppState>, flags: Flags) -> Result<Response, ApiError> {
+pub async fn overview(
+    State(state): State<AppState>,
+    Extension(caller): Extension<Caller>,
+    flags: Flags,
+) -> Result<Response, ApiError> {
+    let mut status = state.node.status()?;
+    caller.redact(&mut status.feeds);
     let overview = json!({
         "time_ms": unix_ms(SystemTime::now()),
-        "status": generated::Status::from(state.node.status()?),
+        "status": generated::Status::from(status),
         "metrics": counters(&state.node.metrics_text()?),
         "events": state.events.to_json(),
     });

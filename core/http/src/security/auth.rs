@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use axum::http::header::AUTHORIZATION;
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use quorumlite::Result;
 use quorumlite::http::HttpOptions;
+use quorumlite::{FeedInfo, Result};
 use subtle::ConstantTimeEq;
 
 use super::password::HashLock;
@@ -32,6 +32,29 @@ pub struct Grant {
     /// The user whose password was verified.
     pub user: Option<Arc<User>>,
     required: Permissions,
+}
+
+/// The sender of a request. The server adds this extension on routes that require `ui` or `status`.
+#[derive(Clone)]
+pub struct Caller {
+    pub user: Option<String>,
+    pub permissions: Permissions,
+}
+
+impl Caller {
+    /// Reduces the URLs of webhooks to their origins, unless this caller may manage webhooks. The
+    /// rest of such a URL is often a secret.
+    pub fn redact(&self, feeds: &mut [FeedInfo]) {
+        if self.permissions == ALL {
+            return;
+        }
+        for url in feeds.iter_mut().filter_map(|feed| feed.webhook_url.as_mut()) {
+            let uri = url.parse::<Uri>().ok();
+            let origin =
+                uri.and_then(|uri| Some(format!("{}://{}", uri.scheme()?, uri.authority()?)));
+            *url = origin.unwrap_or_default() + "/…";
+        }
+    }
 }
 
 impl Auth {

@@ -12,13 +12,12 @@ use tokio_util::sync::CancellationToken;
 use super::activity::{Activity, Admitted};
 use super::body::{self, Budget, MAX_BODY_BYTES, SMALL_BODY_BYTES};
 use super::router::{Route, Router, is_console};
-use crate::console::Caller;
 use crate::error::ApiError;
 use crate::flags::Flags;
 use crate::json::respond;
-use crate::security::auth::Auth;
+use crate::security::auth::{Auth, Caller};
 use crate::security::browser::BrowserPolicy;
-use crate::security::permission::{LOAD, QUERY, UI};
+use crate::security::permission::{LOAD, QUERY, STATUS, UI};
 use crate::state::AppState;
 
 const VERSION: HeaderName = HeaderName::from_static("x-rqlite-version");
@@ -89,7 +88,7 @@ impl Pipeline {
         if reservation.is_some() {
             DefaultBodyLimit::disable().apply(&mut request);
         }
-        if route.required == UI {
+        if [UI, STATUS].contains(&route.required) {
             let user = grant.user.as_ref().map(|user| user.name.clone());
             let permissions = self.auth.permissions(&grant);
             request.extensions_mut().insert(Caller { user, permissions });

@@ -3,6 +3,7 @@
 //! A webhook makes the leader send data to any URL. Feeds with one therefore have their own routes,
 //! which need the permission `all`.
 
+use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
@@ -14,6 +15,7 @@ use crate::cluster::{catch_up, generated};
 use crate::error::ApiError;
 use crate::flags::{Flags, PathParameter};
 use crate::json::{parse, respond};
+use crate::security::auth::Caller;
 use crate::state::AppState;
 
 #[derive(Deserialize)]
@@ -40,8 +42,14 @@ struct AckBody {
 }
 
 /// `GET /api/feeds`.
-pub async fn list_feeds(State(state): State<AppState>, flags: Flags) -> Result<Response, ApiError> {
-    let feeds = state.node.feeds().await?.into_iter().map(generated::FeedInfo::from);
+pub async fn list_feeds(
+    State(state): State<AppState>,
+    Extension(caller): Extension<Caller>,
+    flags: Flags,
+) -> Result<Response, ApiError> {
+    let mut feeds = state.node.feeds().await?;
+    caller.redact(&mut feeds);
+    let feeds = feeds.into_iter().map(generated::FeedInfo::from);
     Ok(respond(&flags, &json!({ "feeds": feeds.collect::<Vec<_>>() })))
 }
 

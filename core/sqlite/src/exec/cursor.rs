@@ -25,7 +25,7 @@ use crate::policy::{
 use crate::runtime::budget::Budget;
 use crate::runtime::context::{CACHE, Scoped};
 use crate::runtime::error::Failure;
-use crate::runtime::internal::reload_schema;
+use crate::runtime::internal::{LEASE_QUERY, ONLY_LEASES, reload_schema};
 use crate::runtime::limits::CACHED_SQL;
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::stack::with_deep_stack;
@@ -122,7 +122,9 @@ pub(crate) fn step_each<'conn>(
         });
     let sql =
         if is_checked { sql } else { check(sql, keyword, role).map_err(Failure::Statement)? };
+    let reads_lease = role == Role::Reader && sql == LEASE_QUERY;
     let rewritten = match role {
+        Role::Reader if reads_lease => Cow::Borrowed(ONLY_LEASES),
         Role::Reader => catalog::rewrite(sql),
         Role::Writer if context::with(|c| c.in_transaction.get()) => {
             catalog::rewrite_in_transaction(sql)
@@ -154,6 +156,9 @@ pub(crate) fn step_each<'conn>(
         stored_like::check(conn)?;
     }
     let user = UserStatement::begin(keyword);
+    if reads_lease {
+        user.pause();
+    }
     let fail = |error: rusqlite::Error| explain(&user, error);
 
     // Sampling must have the same setting when ANALYZE is compiled as when it runs.
@@ -217,7 +222,9 @@ pub(crate) fn step_each<'conn>(
         Budget::reset_steps(&prepared);
     }
     let _failures = hidden_failures::watch();
-    user.step();
+    if !reads_lease {
+        user.step();
+    }
 
     let like = context::scoped(|c| &c.case_sensitive_like, case_sensitive_like);
     let mut cursor = prepared.raw_query();

@@ -32,7 +32,7 @@ const TAKE: &str = "PRAGMA quorumlite_lock_take";
 const RENEW: &str = "PRAGMA quorumlite_lock_renew";
 const RELEASE: &str = "PRAGMA quorumlite_lock_release";
 const GUARD: &str = "PRAGMA quorumlite_lock_held = ";
-const FIND: &str = "SELECT value FROM _quorumlite_meta WHERE key = ?1";
+const FIND: &str = internal::LEASE_QUERY;
 
 /// The longest name of a lock, in bytes.
 pub const LONGEST_NAME: usize = 255;

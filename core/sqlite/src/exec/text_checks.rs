@@ -77,8 +77,10 @@ fn check_text(sql: &str, keyword: &str, role: Role) -> Result<(), Error> {
             ));
         }
     }
-    if role == Role::Writer {
-        joins::check(sql)?;
+    match role {
+        Role::Writer => joins::check(sql)?,
+        Role::Reader if may_join_internal_table(sql) => return Err(refusals::internal_table()),
+        Role::Reader => {}
     }
     if role == Role::Writer && keyword.eq_ignore_ascii_case("ALTER") {
         alter::check_text(sql)?;
@@ -91,4 +93,18 @@ fn check_text(sql: &str, keyword: &str, role: Role) -> Result<(), Error> {
         return Err(refusals::internal_table());
     }
     Ok(())
+}
+
+/// Whether a query might read an internal table through the columns of a USING or NATURAL join,
+/// which the authorizer does not see. It ignores SQL's syntax, so no quoting can hide the name.
+fn may_join_internal_table(sql: &str) -> bool {
+    let is_name = |at: usize| {
+        let rest = sql.as_bytes()[at..].split_at_checked(internal::INTERNAL_PREFIX.len());
+        rest.is_some_and(|(prefix, name)| {
+            prefix.eq_ignore_ascii_case(internal::INTERNAL_PREFIX.as_bytes())
+                && name.first().is_some_and(u8::is_ascii_alphabetic)
+        })
+    };
+    memchr::memchr_iter(b'_', sql.as_bytes()).any(is_name)
+        && ["using", "natural"].iter().any(|word| sql.to_ascii_lowercase().contains(word))
 }

@@ -414,10 +414,10 @@ pub(crate) const TREES: &[&str] = &["json_tree", "jsonb_tree"];
 pub(crate) const SCHEMA_TABLES: &[&str] = &["sqlite_schema", "sqlite_master"];
 
 fn read(role: Role, request: &Request<'_>, table: &str, column: &str) -> Result<(), Denial> {
+    user_table(table)?;
     if role == Role::Reader {
         return Ok(());
     }
-    user_table(table)?;
     if table == "vec_each" && !context::has_added_modules() {
         return Err(Denial::no_such("table", table));
     }

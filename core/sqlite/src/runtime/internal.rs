@@ -91,6 +91,13 @@ pub(crate) const INTERNAL_MARK: &str = "/* quorumlite */";
 /// The prefix of names that belong to the state machine itself.
 pub(crate) const INTERNAL_PREFIX: &str = "_quorumlite_";
 
+/// The query for a lock's lease, which the node sends like a user's query.
+pub(crate) const LEASE_QUERY: &str = "SELECT value FROM _quorumlite_meta WHERE key = ?1";
+
+/// What runs in place of [`LEASE_QUERY`], without the authorizer. No parameter reaches other rows.
+pub(crate) const ONLY_LEASES: &str =
+    "/* quorumlite */ SELECT value FROM _quorumlite_meta WHERE key = ?1 AND key GLOB 'lock:*'";
+
 /// Picks up other connections' schema changes. SELECT does that itself; PRAGMA and EXPLAIN do not.
 pub(crate) fn reload_schema(conn: &Connection) -> quorumlite_base::error::Result<()> {
     with(conn, "SELECT 1 FROM sqlite_schema LIMIT 1", |statement| statement.exists([])).map(drop)

@@ -90,7 +90,7 @@ fn queries_only_read() {
         "PRAGMA user_version",
         "PRAGMA compile_options",
         "EXPLAIN SELECT * FROM t",
-        "SELECT * FROM _quorumlite_meta",
+        "SELECT name FROM sqlite_schema JOIN pragma_table_list USING(name) WHERE name GLOB '_quorumlite_*'",
         "VALUES (1)",
     ] {
         readers.query(&sql.into(), soon()).unwrap_or_else(|error| panic!("{sql}: {error}"));

@@ -654,8 +654,8 @@ public object ErrorCode {
     /** The statement puts an index, trigger or foreign key on a virtual table's shadow table. */
     public const val FORBIDDEN_SHADOW_TABLE: String = "FORBIDDEN_SHADOW_TABLE"
     /**
-     * The statement writes to an internal table of Quorumlite or SQLite, or creates a virtual
-     * table whose shadow tables would have reserved names.
+     * The statement reads an internal table of Quorumlite, writes to one of Quorumlite or
+     * SQLite, or creates a virtual table whose shadow tables would have reserved names.
      */
     public const val FORBIDDEN_INTERNAL_TABLE: String = "FORBIDDEN_INTERNAL_TABLE"
     /** The contacted node runs an older version, which does not know the request. */
