@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 
 use crate::args::{BackupArgs, LoadArgs, NodeArgs};
 use crate::connect::NodeConnection;
-use crate::failure::{Failure, print_error};
+use crate::failure::{Failure, print_error, print_warning};
 use crate::output::Output;
 use crate::run::require_database;
 
@@ -231,10 +231,7 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
 pub fn print_load_warnings(warnings: quorumlite::Result<Vec<String>>, json: bool) {
     let failed = |e| vec![format!("cannot compare the loaded schema with the settings: {e}")];
     for warning in warnings.unwrap_or_else(failed) {
-        match json {
-            true => print_error(json!({ "warning": warning })),
-            false => print_error(format_args!("Warning: {warning}")),
-        }
+        print_warning(&warning, json);
     }
 }
 

@@ -132,3 +132,11 @@ impl From<io::Error> for Failure {
         Failure::Output(error)
     }
 }
+
+/// Prints a warning on standard error.
+pub fn print_warning(warning: &str, json: bool) {
+    match json {
+        true => print_error(json!({ "warning": warning })),
+        false => print_error(format_args!("Warning: {warning}")),
+    }
+}

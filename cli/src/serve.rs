@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::args::NodeArgs;
 use crate::data::print_load_warnings;
-use crate::failure::Failure;
+use crate::failure::{Failure, print_warning};
 use crate::output::Output;
 use crate::run::threads;
 use crate::system;
@@ -22,11 +22,14 @@ const LINES: usize = 1000;
 /// How long to wait at exit for buffered lines to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs the node and prints its events until a shutdown signal arrives.
+/// Runs the node and prints its events and warnings until a shutdown signal arrives.
 pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
     args.node.timeout.get_or_insert(DEFAULT_TIMEOUT);
     args.node.role.get_or_insert(Role::Voter);
     let config = args.node.config(&args.dir)?.exclusive(true);
+    quorumlite::host::start_logging("warning", move |records| {
+        records.iter().for_each(|record| print_warning(&record.message, json));
+    })?;
     let lines = Lines::new()?;
     let served: Result<(), Failure> = threads()?.block_on(async {
         let shutdown_signal = system::shutdown_signal()?;

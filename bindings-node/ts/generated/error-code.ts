@@ -698,6 +698,11 @@ export const ErrorCode = {
   HTTP_TOO_SLOW: "HTTP_TOO_SLOW",
   /** The body of an HTTP request exceeds its limit. */
   HTTP_TOO_LARGE: "HTTP_TOO_LARGE",
+  /**
+   * Too many wrong passwords for this HTTP user came from the client's address. The request did
+   * not run.
+   */
+  HTTP_TOO_MANY_GUESSES: "HTTP_TOO_MANY_GUESSES",
   /** The HTTP server has reached a limit, and did not run the request. */
   HTTP_OVERLOADED: "HTTP_OVERLOADED",
   /** The process was forked after `open`. */

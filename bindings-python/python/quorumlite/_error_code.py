@@ -553,6 +553,9 @@ class ErrorCode:
     """The body of an HTTP request arrived too slowly."""
     HTTP_TOO_LARGE: Final = "HTTP_TOO_LARGE"
     """The body of an HTTP request exceeds its limit."""
+    HTTP_TOO_MANY_GUESSES: Final = "HTTP_TOO_MANY_GUESSES"
+    """Too many wrong passwords for this HTTP user came from the client's address. The request
+    did not run."""
     HTTP_OVERLOADED: Final = "HTTP_OVERLOADED"
     """The HTTP server has reached a limit, and did not run the request."""
     FORKED: Final = "FORKED"

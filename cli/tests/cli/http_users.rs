@@ -3,10 +3,12 @@
 use std::io::{Read, Write};
 use std::path::Path;
 use std::process::Command;
+use std::time::Instant;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::json;
 
+use super::Lines;
 use super::commands::on;
 use super::http::{http_url, send};
 use super::serve::Served;
@@ -86,4 +88,41 @@ fn only_a_user_with_all_permissions_sees_the_url_of_a_webhook() {
         assert!(!ask(MOST, &format!("GET {path}"), "").contains(SECRET), "{path}");
     }
     assert!(!ask(MOST, "PUT /api/feeds/hook", "{}").contains(SECRET));
+}
+
+#[test]
+fn wrong_passwords_are_limited_logged_and_counted_without_a_lockout() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (log, writer) = std::io::pipe().expect("a pipe");
+    let (log, mut command) = (Lines::of(log), server(home.path(), &["query", "status"]));
+    command.stderr(writer);
+    let mut served = Served::spawn(command);
+    let url = http_url(&mut served);
+    let query = |credentials: &str| request(&url, credentials, "GET /db/query?q=SELECT+1", "");
+    let begun = Instant::now();
+    // Guesses until four attempts were limited. Returns the number of guesses.
+    let guess = |user: fn(usize) -> String| {
+        let is_delayed = |n: &usize| query(&format!("{}:{n}", user(*n))).contains(" 429 ");
+        (1..300).filter(is_delayed).nth(3).expect("a limit")
+    };
+    let (known, unknown) = std::thread::scope(|scope| {
+        let known = [(); 4].map(|()| scope.spawn(|| guess(|_| "query".into())));
+        while !known.iter().all(|guesser| guesser.is_finished()) {
+            assert!(query("query:right").starts_with("HTTP/1.1 200"));
+        }
+        let known: usize = known.into_iter().map(|guesser| guesser.join().unwrap()).sum();
+        assert!(known as f64 <= 15.0 + 10.0 * begun.elapsed().as_secs_f64(), "{known} guesses");
+        (known, guess(|n| format!("user{n}")))
+    });
+    let metrics = request(&url, "status:right", "GET /metrics", "");
+    let value = |name: &str| {
+        let line = metrics.lines().find(|line| line.starts_with(name))?;
+        line.rsplit(' ').next()?.parse::<usize>().ok()
+    };
+    assert_eq!(value("quorumlite_http_wrong_passwords_total"), Some(known + unknown));
+    assert_eq!(value("quorumlite_http_limited_passwords_total"), Some(20));
+    for expected in ["sent a wrong password", "too many wrong HTTP passwords"] {
+        let line = log.next();
+        assert!([expected, "127.0.0.1", "query"].iter().all(|part| line.contains(part)), "{line}");
+    }
 }

@@ -66,7 +66,7 @@ impl IntoResponse for ApiError {
         if let Ok(code) = HeaderValue::from_str(&self.code) {
             response.headers_mut().insert(CODE, code);
         }
-        if self.status == StatusCode::SERVICE_UNAVAILABLE {
+        if matches!(self.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
         response

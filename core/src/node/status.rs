@@ -110,4 +110,14 @@ impl Node {
             Route::Remote(node) => node.metrics_text(),
         }
     }
+
+    /// Adds a password that the HTTP server did not accept to the metrics.
+    #[doc(hidden)]
+    pub fn count_wrong_password(&self, is_limited: bool) {
+        if let Route::Local(node) = self.backend.route()
+            && let Ok(core) = node.core()
+        {
+            core.counters.wrong_password(is_limited);
+        }
+    }
 }

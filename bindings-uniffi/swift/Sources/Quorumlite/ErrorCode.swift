@@ -539,6 +539,9 @@ public enum ErrorCode {
     public static let `httpTooSlow` = "HTTP_TOO_SLOW"
     /// The body of an HTTP request exceeds its limit.
     public static let `httpTooLarge` = "HTTP_TOO_LARGE"
+    /// Too many wrong passwords for this HTTP user came from the client's address. The request
+    /// did not run.
+    public static let `httpTooManyGuesses` = "HTTP_TOO_MANY_GUESSES"
     /// The HTTP server has reached a limit, and did not run the request.
     public static let `httpOverloaded` = "HTTP_OVERLOADED"
     /// The process was forked after `open`.

@@ -16,6 +16,8 @@ pub struct Counters {
     pub(super) reads: AtomicU64,
     pub(super) read_errors: AtomicU64,
     pub(super) elections: AtomicU64,
+    pub(super) wrong_passwords: AtomicU64,
+    pub(super) limited_passwords: AtomicU64,
     /// The last term in which a leader was seen.
     last_term: AtomicU64,
 }
@@ -37,6 +39,14 @@ impl Counters {
     /// Counts a finished read or a newly opened stream.
     pub fn read<T>(&self, result: &Result<T>) {
         add(if result.is_ok() { &self.reads } else { &self.read_errors });
+    }
+
+    /// Counts a password that the HTTP server did not accept.
+    pub fn wrong_password(&self, is_limited: bool) {
+        add(&self.wrong_passwords);
+        if is_limited {
+            add(&self.limited_passwords);
+        }
     }
 
     /// Records that `term` has a leader.

@@ -148,6 +148,16 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         counter(&calls.elections),
     );
     add(
+        "quorumlite_http_wrong_passwords_total",
+        "HTTP requests whose user name and password were not accepted.",
+        counter(&calls.wrong_passwords),
+    );
+    add(
+        "quorumlite_http_limited_passwords_total",
+        "Those of them that came from a client over the limit for wrong passwords.",
+        counter(&calls.limited_passwords),
+    );
+    add(
         "quorumlite_sent_bytes_total",
         "Bytes sent to other nodes, excluding TLS overhead.",
         Value::Counter(totals.sent_bytes),

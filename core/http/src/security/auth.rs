@@ -1,5 +1,6 @@
 //! Authentication and authorization of requests.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::http::header::AUTHORIZATION;
@@ -9,7 +10,7 @@ use quorumlite::http::HttpOptions;
 use quorumlite::{FeedInfo, Result};
 use subtle::ConstantTimeEq;
 
-use super::password::HashLock;
+use super::guesses::{Guesses, Verdict};
 use super::permission::{ALL, Permissions, UI};
 use super::reload::Reloadable;
 use super::users::{User, Users};
@@ -22,7 +23,7 @@ pub enum Auth {
     /// The bearer token gives every permission. Without it, only the console's files are served.
     Token(String),
     /// Basic authentication.
-    Users(Reloadable<Users>, HashLock),
+    Users(Reloadable<Users>, Guesses),
 }
 
 /// The result of authorizing one request.
@@ -66,37 +67,49 @@ impl Auth {
         let users = Reloadable::<Users>::load(vec![("http_users", path.clone())], |json, old| {
             Users::parse(&json[0], old).map_err(|message| format!("http_users: {message}"))
         })?;
-        Ok(Auth::Users(users, HashLock::default()))
+        Ok(Auth::Users(users, Guesses::default()))
     }
 
-    /// As in rqlite, every refusal is an empty 401, and wrong credentials count as none.
+    /// As in rqlite, a refusal is an empty 401, and wrong credentials count as none. They are also
+    /// reported to `on_wrong`, with whether the client is over the limit for them.
     pub async fn authorize(
         &self,
+        client: IpAddr,
         headers: &HeaderMap,
         required: Permissions,
+        on_wrong: impl FnOnce(bool),
     ) -> Result<Grant, ApiError> {
-        let (trusted, user) = match self {
-            Auth::Open => (true, None),
+        let mut grant = Grant { trusted: false, user: None, required };
+        let mut is_limited = false;
+        match self {
+            Auth::Open => grant.trusted = true,
             Auth::Token(token) => {
                 let sent = credentials(headers, "Bearer");
-                (sent.is_some_and(|sent| sent.as_bytes().ct_eq(token.as_bytes()).into()), None)
+                grant.trusted =
+                    sent.is_some_and(|sent| sent.as_bytes().ct_eq(token.as_bytes()).into());
             }
-            Auth::Users(users, lock) => {
+            Auth::Users(users, guesses) => {
                 let claim = claimed_user(&users.get(), headers);
-                match claim {
-                    Some((user, attempt)) => {
-                        let matches = user.password.verify(&attempt, lock).await?;
-                        (matches, matches.then_some(user))
+                if let Some((user, attempt)) = claim {
+                    match guesses.check(client, user.as_deref(), &attempt).await? {
+                        Verdict::Right => (grant.trusted, grant.user) = (true, user),
+                        verdict => {
+                            is_limited = verdict == Verdict::Limited;
+                            on_wrong(is_limited);
+                        }
                     }
-                    None => (false, None),
                 }
             }
-        };
-        let grant = Grant { trusted, user, required };
-        if !self.allows(&grant) {
-            return Err(ApiError::new(StatusCode::UNAUTHORIZED, "HTTP_UNAUTHORIZED", ""));
         }
-        Ok(grant)
+        match self.allows(&grant) {
+            true => Ok(grant),
+            false if is_limited => Err(ApiError::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "HTTP_TOO_MANY_GUESSES",
+                "too many wrong passwords came from this address: check the password, and retry",
+            )),
+            false => Err(ApiError::new(StatusCode::UNAUTHORIZED, "HTTP_UNAUTHORIZED", "")),
+        }
     }
 
     /// Whether `grant` is valid under the current users file.
@@ -127,11 +140,12 @@ fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
     name.eq_ignore_ascii_case(scheme).then_some(value.trim_start())
 }
 
-/// The user that the request names, and the unverified password.
-fn claimed_user(users: &Users, headers: &HeaderMap) -> Option<(Arc<User>, Vec<u8>)> {
+/// The user that the request names, if it exists, and the unverified password.
+fn claimed_user(users: &Users, headers: &HeaderMap) -> Option<(Option<Arc<User>>, Vec<u8>)> {
     let mut decoded = BASE64_STANDARD.decode(credentials(headers, "Basic")?).ok()?;
     let colon = decoded.iter().position(|byte| *byte == b':')?;
-    let user = users.by_name.get(std::str::from_utf8(&decoded[..colon]).ok()?)?.clone();
+    let name = std::str::from_utf8(&decoded[..colon]).ok();
+    let user = name.and_then(|name| users.by_name.get(name)).cloned();
     decoded.drain(..=colon);
     Some((user, decoded))
 }
@@ -147,8 +161,9 @@ mod tests {
         for sent in ["Bearer abc", "Bearer ab", "Bearer abcd", "Bearer ", "Basic abc", ""] {
             let mut headers = HeaderMap::new();
             headers.insert(AUTHORIZATION, HeaderValue::from_static(sent));
-            assert!(auth.authorize(&headers, UI).await.is_ok());
-            assert_eq!(auth.authorize(&headers, READY).await.is_ok(), sent == "Bearer abc");
+            let authorize = |required| auth.authorize([0; 4].into(), &headers, required, drop);
+            assert!(authorize(UI).await.is_ok());
+            assert_eq!(authorize(READY).await.is_ok(), sent == "Bearer abc");
         }
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod auth;
 pub mod browser;
+pub mod guesses;
 pub mod password;
 pub mod permission;
 pub mod reload;

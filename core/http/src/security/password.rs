@@ -61,6 +61,11 @@ impl Password {
         Some(Password { stored: stored.to_owned(), known, queue: Mutex::new(()) })
     }
 
+    /// Whether checking an attempt still takes bcrypt.
+    pub fn needs_hash(&self) -> bool {
+        self.known.get().is_none()
+    }
+
     /// Whether `attempt` is the password. Fails with 503 if too many attempts are waiting.
     pub async fn verify(
         self: &Arc<Self>,

@@ -97,8 +97,8 @@ async fn accept(listener: Listener, workers: &[Worker], shared: Arc<Shared>) {
             }
             accepted = with_runtime(worker.clone(), listener.accept()), if may_accept => accepted,
         };
-        let stream = match accepted {
-            Ok((stream, _)) => stream,
+        let (stream, client) = match accepted {
+            Ok(accepted) => accepted,
             Err(error) => {
                 tracing::debug!("cannot accept an HTTP connection: {error}");
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
@@ -109,7 +109,7 @@ async fn accept(listener: Listener, workers: &[Worker], shared: Arc<Shared>) {
             tracing::debug!("refused an HTTP connection, because all {limit} are busy");
             continue;
         }
-        let activity = Arc::new(Activity::accepted());
+        let activity = Arc::new(Activity::accepted(client.ip()));
         let tls = shared.tls.as_ref().map(Reloadable::get);
         let serving = connection::serve(stream, tls, shared.pipeline.clone(), activity.clone());
         // A forwarded request may open a connection to a peer, which Raft then uses too.

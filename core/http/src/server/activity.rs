@@ -4,6 +4,7 @@
 //! close and the admission of a request take the same lock: a connection is never closed as idle
 //! after its handler has started, which would make the client resend an applied write.
 
+use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -51,22 +52,27 @@ impl State {
     }
 }
 
-pub struct Activity(Mutex<State>);
+pub struct Activity {
+    /// The address from which the connection came.
+    pub client: IpAddr,
+    state: Mutex<State>,
+}
 
 impl Activity {
-    pub fn accepted() -> Activity {
-        Activity(Mutex::new(State {
+    pub fn accepted(client: IpAddr) -> Activity {
+        let state = Mutex::new(State {
             phase: Phase::Head,
             since: Instant::now(),
             blocked_since: None,
             admitted: None,
             trusted: false,
             closed: false,
-        }))
+        });
+        Activity { client, state }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn on_read(&self) {

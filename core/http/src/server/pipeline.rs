@@ -71,7 +71,9 @@ impl Pipeline {
         if !is_console(route.path) {
             self.browser.check_origin(&head.headers)?;
         }
-        let grant = self.auth.authorize(&head.headers, route.required).await?;
+        let count = |is_limited| self.state.node.count_wrong_password(is_limited);
+        let grant =
+            self.auth.authorize(activity.client, &head.headers, route.required, count).await?;
         self.browser.check_host(&head.headers, grant.user.is_some())?;
 
         let is_get = route.method == Method::GET;

@@ -710,6 +710,11 @@ public object ErrorCode {
     public const val HTTP_TOO_SLOW: String = "HTTP_TOO_SLOW"
     /** The body of an HTTP request exceeds its limit. */
     public const val HTTP_TOO_LARGE: String = "HTTP_TOO_LARGE"
+    /**
+     * Too many wrong passwords for this HTTP user came from the client's address. The request
+     * did not run.
+     */
+    public const val HTTP_TOO_MANY_GUESSES: String = "HTTP_TOO_MANY_GUESSES"
     /** The HTTP server has reached a limit, and did not run the request. */
     public const val HTTP_OVERLOADED: String = "HTTP_OVERLOADED"
     /** The process was forked after `open`. */
