@@ -1,7 +1,10 @@
 //! Automatic backups and restoring them.
 
+use jiff::Timestamp;
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
+use super::serve::{Served, status_when};
 use super::{ask, outcome, quorumlite, run};
 
 #[test]
@@ -62,4 +65,56 @@ fn automatic_backups_can_be_listed_and_restored() {
     }
     let (status, _, err) = say("restore store --store-option secret_access_key:hunter2", "");
     assert!(status == Some(2) && err.contains("NAME=VALUE") && !err.contains("hunter2"), "{err}");
+}
+
+#[test]
+fn a_drill_with_backups_does_not_replace_the_original_until_it_writes() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let command = |arguments: &str| {
+        let mut command = quorumlite(arguments);
+        command.current_dir(&dir);
+        command
+    };
+    let say = |arguments: &str, input: &str| outcome(&run(command(arguments), input));
+    // Runs `sql` while `name` is served, and returns its status once the store has everything.
+    let serve = |name: &str, sql: &str| {
+        let mut served = Served::spawn(command(&format!("serve --json {name} --backups store")));
+        served.wait_for("ready");
+        ask(&dir.path().join(name), sql);
+        let status = status_when(&dir.path().join(name), |status| {
+            status["backup_index"].as_u64() >= status["applied_index"].as_u64()
+        });
+        assert_eq!(served.end(Signal::SIGTERM), Some(0));
+        status
+    };
+    let sum = |options: &str| {
+        let target = tempfile::tempdir_in(&dir).expect("a directory");
+        match say(&format!("restore store {} {options}", target.path().display()), "") {
+            (Some(0), ..) => Ok(ask(target.path(), "SELECT sum(a) FROM t")),
+            (_, _, err) => Err(err),
+        }
+    };
+    let id = |status: &Value| status["cluster_id"].as_str().expect("an ID").to_owned();
+    let assert_refused = |options: &str, timelines: [&str; 2]| {
+        let err = sum(options).expect_err("it is refused");
+        assert!(err.contains("drill") && timelines.iter().all(|id| err.contains(id)), "{err}");
+    };
+    let original = id(&serve("original", "CREATE TABLE t AS SELECT 1 AS a"));
+    let early = Timestamp::now();
+    serve("original", "INSERT INTO t VALUES (2)");
+
+    assert_eq!(say(&format!("restore store drill --to-time {early}"), "").0, Some(0));
+    let drill = id(&serve("drill", "SELECT * FROM t"));
+    assert_refused("", [&original, &drill]);
+    serve("drill", "SELECT * FROM t");
+    assert_refused(&format!("--to-time {}", Timestamp::now()), [&original, &drill]);
+    assert_eq!(say("verify store", "").0, Some(2));
+    assert_eq!(sum(&format!("--cluster {original}")).as_deref(), Ok("3\n"));
+    assert_eq!(sum(&format!("--cluster {drill}")).as_deref(), Ok("1\n"));
+    serve("drill", "INSERT INTO t VALUES (10)");
+    assert_eq!(sum("").as_deref(), Ok("11\n"));
+
+    // This one has all of its parent's writes, but not those of the parent's successor.
+    assert_eq!(say(&format!("restore store second --cluster {original}"), "").0, Some(0));
+    assert_refused("", [&drill, &id(&serve("second", "SELECT * FROM t"))]);
 }

@@ -3,12 +3,13 @@
 use std::io::{Write, pipe};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 pub use quorumlite_base::testing::free_address;
 use serde_json::Value;
 
+use super::commands::{json, on};
 use super::{Lines, TEST_TIMEOUT, ask, end, outcome, quorumlite, run};
 
 /// A command for the member in `dir`.
@@ -57,6 +58,21 @@ impl Drop for Served {
         // The process is still running only if the test has failed.
         _ = self.process.kill();
         _ = self.process.wait();
+    }
+}
+
+/// Waits until the status of the node in `dir` satisfies `holds`, and returns it.
+pub fn status_when(dir: &Path, holds: impl Fn(&Value) -> bool) -> Value {
+    let begun = Instant::now();
+    loop {
+        // This makes the node poll the other members now.
+        json(on("members --json", dir, ""));
+        let status = json(on("status --json", dir, ""));
+        if holds(&status) {
+            return status;
+        }
+        assert!(begun.elapsed() < TEST_TIMEOUT, "{status}");
+        std::thread::sleep(Duration::from_millis(20));
     }
 }
 

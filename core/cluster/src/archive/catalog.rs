@@ -103,6 +103,16 @@ impl Catalog {
         self.most_recent(self.objects.iter()).map(|last| last.name.to).unwrap_or_default()
     }
 
+    /// The lowest index of an object that ends at or after the last write.
+    pub(super) fn last_write_index(&self) -> u64 {
+        self.objects.iter().map(|object| self.progress(object).0).max().unwrap_or(0)
+    }
+
+    /// Whether the log had a write. A restored cluster's log begins without any.
+    pub(super) fn has_writes(&self) -> bool {
+        self.writes.keys().any(|time| self.indexes_of(*time).is_some())
+    }
+
     /// The indexes among which the write with this time is. `None` if the time is not a write's: a
     /// base whose log was purged uses its own time instead.
     pub(crate) fn indexes_of(&self, time: u64) -> Option<RangeInclusive<u64>> {
@@ -301,7 +311,10 @@ impl Catalog {
         let gone = self.bases().count().saturating_sub(keep);
         let (_, reached) = self.follow(self.bases().skip(gone));
         let useless = self.segments().filter(|(from, _)| !reached.contains_key(from));
-        let all = self.bases().take(gone).chain(useless.map(|(_, segment)| segment));
+        // Only this base shows that the last time is not that of a write.
+        let last_time = Some(self.end_point().time);
+        let expired = self.bases().take(gone).filter(|base| base.name.made() != last_time);
+        let all = expired.chain(useless.map(|(_, segment)| segment));
         all.map(|object| object.key.clone()).collect()
     }
 }

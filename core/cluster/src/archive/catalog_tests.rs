@@ -126,6 +126,22 @@ fn a_time_after_a_marker_is_never_served_by_the_parent() {
 }
 
 #[test]
+fn an_idle_drill_is_refused_even_after_its_first_base_has_expired() {
+    let idle = Point { index: 12, mark: 7, time: 200 };
+    let mut objects =
+        [200, 300].map(|made| object(RESTORED, 1, Kind::Base { made }, idle)).to_vec();
+    let surplus = unmarked(objects.clone()).surplus(1);
+    objects.retain(|object| !surplus.contains(&object.key));
+    let chosen =
+        |objects: &[Object]| selected(&forked(Reason::Restore, objects), None, Goal::Latest);
+    assert_eq!(chosen(&objects).as_deref(), Some(RESTORED), "it left out nothing");
+    objects.push(log(1, 10, 11));
+    assert_eq!(chosen(&objects), None);
+    objects.push(object(RESTORED, 1, Kind::Segment { from: idle, is_early: false }, at(40)));
+    assert_eq!(chosen(&objects).as_deref(), Some(RESTORED));
+}
+
+#[test]
 fn a_copy_is_selected_only_if_its_parent_is_inactive() {
     let copy = || object(RESTORED, 1, Kind::Base { made: 200 }, at(15));
     let mut moved = forked(Reason::Copy, &[copy()]);

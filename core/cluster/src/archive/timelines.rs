@@ -1,8 +1,9 @@
 //! Chooses the timeline that a restore reads.
 //!
 //! The timeline that was restored last wins, unless an earlier one wrote later than everything in
-//! it. A copy continues its parent only if the parent has been inactive since the fork, as it is
-//! when a directory was moved.
+//! it. If the restore left out writes, it may have been a drill, so it wins only once it has a write
+//! of its own. A copy continues its parent only if the parent has been inactive since the fork, as
+//! it is when a directory was moved.
 
 use std::collections::BTreeSet;
 
@@ -90,9 +91,44 @@ impl Catalog {
         let mut earlier = roots.into_iter().flat_map(|id| self.after_moves(id, goal));
         let candidates = self.after_moves(last, goal);
         match candidates[..] {
-            [chosen] if earlier.all(|id| self.last_write(id) <= self.end(chosen)) => Ok(chosen),
+            [chosen] if earlier.all(|id| self.last_write(id) <= self.end(chosen)) => {
+                match self.hidden_by(chosen).filter(|_| named.is_none()) {
+                    None => Ok(chosen),
+                    Some(other) => Err(not_restored(format_args!(
+                        "{chosen} was restored to an earlier state and has no writes of its own, \
+                         so it may be a drill, and {other} has writes that it lacks. Choose one \
+                         with the cluster option"
+                    ))),
+                }
+            }
             _ => Err(self.ambiguous()),
         }
+    }
+
+    /// A timeline with writes that were left out when `id` was restored, unless `id` has written.
+    fn hidden_by<'a>(&'a self, mut id: &'a str) -> Option<&'a str> {
+        let ids = self.ids();
+        // The bound ends a cycle of markers.
+        for _ in &ids {
+            let origin = self.origin(id).filter(|origin| origin.reason == Reason::Restore)?;
+            let parent = origin.other.as_str();
+            if self.only(id).has_writes() {
+                return None;
+            }
+            if self.only(parent).last_write_index() > origin.index {
+                return Some(parent);
+            }
+            let succeeds_parent = |other: &&str| {
+                self.start(other) > self.start(parent)
+                    && self.last_write(other) > self.last_write(parent)
+                    && self.only(other).has_writes()
+            };
+            if let Some(successor) = ids.iter().copied().find(succeeds_parent) {
+                return Some(successor);
+            }
+            id = parent;
+        }
+        None
     }
 
     /// The timelines that continue `id` at `goal`: itself, unless its directory was moved.
