@@ -321,6 +321,11 @@ pub struct Status {
     pub failures_tolerated: Option<u32>,
     pub failover_warning: Option<String>,
     pub can_stop: bool,
+    pub backup_age_us: Option<f64>,
+    pub backup_lag_us: Option<f64>,
+    pub options_warning: Option<String>,
+    pub database_used_bytes: f64,
+    pub disk_free_bytes: Option<f64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -374,6 +379,11 @@ impl From<quorumlite::Status> for Status {
             failures_tolerated: from.failures_tolerated,
             failover_warning: from.failover_warning,
             can_stop: from.can_stop,
+            backup_age_us: from.backup_age_us.map(|v| v as f64),
+            backup_lag_us: from.backup_lag_us.map(|v| v as f64),
+            options_warning: from.options_warning,
+            database_used_bytes: from.database_used_bytes as f64,
+            disk_free_bytes: from.disk_free_bytes.map(|v| v as f64),
         }
     }
 }

@@ -237,6 +237,11 @@ pub(crate) struct Status {
     pub failures_tolerated: Option<u32>,
     pub failover_warning: Option<String>,
     pub can_stop: bool,
+    pub backup_age_us: Option<u64>,
+    pub backup_lag_us: Option<u64>,
+    pub options_warning: Option<String>,
+    pub database_used_bytes: u64,
+    pub disk_free_bytes: Option<u64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -290,6 +295,11 @@ impl From<quorumlite::Status> for Status {
             failures_tolerated: from.failures_tolerated,
             failover_warning: from.failover_warning,
             can_stop: from.can_stop,
+            backup_age_us: from.backup_age_us,
+            backup_lag_us: from.backup_lag_us,
+            options_warning: from.options_warning,
+            database_used_bytes: from.database_used_bytes,
+            disk_free_bytes: from.disk_free_bytes,
         }
     }
 }
@@ -554,6 +564,11 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("failures_tolerated", self.failures_tolerated)?;
         dict.set_item("failover_warning", self.failover_warning)?;
         dict.set_item("can_stop", self.can_stop)?;
+        dict.set_item("backup_age_us", self.backup_age_us)?;
+        dict.set_item("backup_lag_us", self.backup_lag_us)?;
+        dict.set_item("options_warning", self.options_warning)?;
+        dict.set_item("database_used_bytes", self.database_used_bytes)?;
+        dict.set_item("disk_free_bytes", self.disk_free_bytes)?;
         Ok(dict)
     }
 }

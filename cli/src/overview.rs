@@ -62,6 +62,16 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     }
     line("log", &format!("index {}, {} bytes", status.last_log_index, status.log_bytes))?;
     line("applied", &format!("index {}", status.applied_index))?;
+    if let Some(lag) = status.backup_lag_us {
+        let seconds = |us: u64| us / 1_000_000;
+        let full =
+            status.backup_age_us.map(|age| format!("last full backup {} s ago", seconds(age)));
+        let full = full.as_deref().unwrap_or("no full backup is known");
+        line(
+            "backups",
+            &format!("index {}, {} s behind; {full}", status.backup_index, seconds(lag)),
+        )?;
+    }
     if let Some(holder) = &status.write_lock_holder {
         line("writer", &format!("{holder} holds the write lock"))?;
     }
@@ -74,6 +84,7 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
         &status.clock_warning,
         &status.space_warning,
         &status.backup_error,
+        &status.options_warning,
     ];
     for warning in warnings.into_iter().flatten().chain(&status.damage).chain(halted) {
         line("warning", warning)?;

@@ -6,12 +6,12 @@ use std::time::SystemTime;
 
 use clap::Args;
 use jiff::Timestamp;
-use quorumlite::{Config, Node, Restore, StoredBackup};
+use quorumlite::{Config, Error, ErrorKind, Node, Restore, Restored, StoredBackup};
 use serde_json::json;
 
 use crate::check::write_report;
 use crate::connect::NodeConnection;
-use crate::failure::{DAMAGED, Failure};
+use crate::failure::{DAMAGED, Failure, print_warning};
 use crate::node_options::NodeOptions;
 use crate::run::threads;
 use crate::stores::StoreOptions;
@@ -61,6 +61,7 @@ pub fn verify(args: VerifyArgs, json: bool) -> Result<(), Failure> {
         write_report(&report, json, &mut out)?;
         return Err(Failure::Ended(DAMAGED));
     }
+    check_complete(&restored)?;
     let (id, index, time) = (&restored.cluster_id, restored.index, shown(restored.time));
     let age = restored.time.elapsed().unwrap_or_default().as_secs();
     if json {
@@ -73,12 +74,25 @@ pub fn verify(args: VerifyArgs, json: bool) -> Result<(), Failure> {
     )?)
 }
 
+/// Fails if the cluster is known to have had later writes.
+fn check_complete(restored: &Restored) -> Result<(), Error> {
+    let Some(since) = restored.missing_since else { return Ok(()) };
+    let (age, since) = (since.elapsed().unwrap_or_default().as_secs(), shown(since));
+    let message = format!(
+        "the backups end at index {} and lack the writes since {since} ({age} s ago), because the \
+         leader had no backups option: set it on every voter",
+        restored.index
+    );
+    Err(Error::new(ErrorKind::Corruption, "CORRUPTION_BACKUP_INCOMPLETE", message))
+}
+
 /// Restores into a directory, or lists the backups.
 pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     let RestoreArgs { url, dir, to_time, to_index, cluster, mut node } = args;
-    let to_time = to_time.map(SystemTime::try_from).transpose().map_err(|e| {
-        quorumlite::Error::config("CONFIG_RESTORE", format!("--to-time is out of range: {e}"))
-    })?;
+    let to_time = to_time
+        .map(SystemTime::try_from)
+        .transpose()
+        .map_err(|e| Error::config("CONFIG_RESTORE", format!("--to-time is out of range: {e}")))?;
     let restore = Restore { to_index, to_time, cluster, ..node.stores.latest(&url)? };
     let Some(dir) = dir else {
         let mut all = threads()?.block_on(restore.list())?;
@@ -97,6 +111,9 @@ pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     node.stores.requested = Some(restore);
     let opened = async |node: &Node| Ok((node.restored()?, node.status()?.cluster_id));
     let (restored, cluster_id) = NodeConnection::exclusive(&dir, &node)?.once(opened)?;
+    if let Some(Err(incomplete)) = restored.as_ref().map(check_complete) {
+        print_warning(incomplete.message(), json);
+    }
     let (mut out, dir) = (io::stdout(), dir.display());
     match restored {
         _ if json => {

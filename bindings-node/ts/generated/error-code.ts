@@ -489,9 +489,14 @@ export const ErrorCode = {
    */
   CONFIG_BACKUP_CLASH: "CONFIG_BACKUP_CLASH",
   /**
-   * The store has no backup, none for that index or time, or backups of several clusters; or
-   * `restore` is combined with `boot`, `join` or the learner role; or the archived log needs
-   * another release.
+   * In `backup_error`: other members have the option `backups`, but the leader does not, so
+   * nothing is backed up.
+   */
+  CONFIG_BACKUP_LEADER: "CONFIG_BACKUP_LEADER",
+  /**
+   * The store has no backup, none for that index or time, or backups of several clusters or of
+   * a drill; or `restore` is combined with `boot`, `join` or the learner role; or the archived
+   * log needs another release.
    */
   CONFIG_RESTORE: "CONFIG_RESTORE",
   /** A backup was encrypted with another key, or with none. */
@@ -565,6 +570,11 @@ export const ErrorCode = {
   SQLITE_IOERR_DATA: "SQLITE_IOERR_DATA",
   /** An object in the backup store was modified, truncated or renamed; nothing was restored. */
   CORRUPTION_BACKUP: "CORRUPTION_BACKUP",
+  /**
+   * `quorumlite verify` found that the cluster had writes that the backups lack, because its
+   * leader had no `backups` option.
+   */
+  CORRUPTION_BACKUP_INCOMPLETE: "CORRUPTION_BACKUP_INCOMPLETE",
   /**
    * The startup consistency check failed: the log, the database or the file `node` was copied
    * or restored without the others.

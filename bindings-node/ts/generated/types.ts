@@ -344,11 +344,11 @@ export interface Status {
    */
   clockWarning: string | null;
   /**
-   * The highest log index that the automatic backups can restore, as of when this node last
-   * led, or 0 if it never led. See `backups`.
+   * The highest log index that the automatic backups are known to restore, or 0. Members other
+   * than the leader learn it within a few seconds. See `backups`.
    */
   backupIndex: number;
-  /** The error code and message if this node leads and automatic backups are failing. */
+  /** The error code and message if automatic backups are failing, or the leader makes none. */
   backupError: string | null;
   /** The version of Quorumlite. */
   version: string;
@@ -438,6 +438,22 @@ export interface Status {
    * members. `Node.members` polls them now.
    */
   canStop: boolean;
+  /** The age of the last full backup in microseconds, or `null` if none is known. */
+  backupAgeUs: number | null;
+  /**
+   * The age of the oldest write that the automatic backups lack, in microseconds. It is 0 if
+   * they lack none, and `null` if no member is known to have the option `backups`.
+   */
+  backupLagUs: number | null;
+  /**
+   * A warning if the voters differ in an option that takes effect on the leader, such as
+   * `backups`, `credentials` or `maxDatabaseBytes`.
+   */
+  optionsWarning: string | null;
+  /** The size of the database without its free pages, in bytes. */
+  databaseUsedBytes: number;
+  /** The free space on the disk of the data directory in bytes, or `null` if it is unknown. */
+  diskFreeBytes: number | null;
 }
 
 /** A member of the cluster. */

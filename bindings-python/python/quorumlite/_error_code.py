@@ -388,10 +388,13 @@ class ErrorCode:
     CONFIG_BACKUP_CLASH: Final = "CONFIG_BACKUP_CLASH"
     """In ``backup_error``: a copy, a predecessor or a replacement of this database backs up to
     the same prefix."""
+    CONFIG_BACKUP_LEADER: Final = "CONFIG_BACKUP_LEADER"
+    """In ``backup_error``: other members have the option ``backups``, but the leader does not,
+    so nothing is backed up."""
     CONFIG_RESTORE: Final = "CONFIG_RESTORE"
-    """The store has no backup, none for that index or time, or backups of several clusters; or
-    ``restore`` is combined with ``boot``, ``join`` or the learner role; or the archived log
-    needs another release."""
+    """The store has no backup, none for that index or time, or backups of several clusters or
+    of a drill; or ``restore`` is combined with ``boot``, ``join`` or the learner role; or the
+    archived log needs another release."""
     CONFIG_BACKUP_KEY: Final = "CONFIG_BACKUP_KEY"
     """A backup was encrypted with another key, or with none."""
     CONFIG_LOAD: Final = "CONFIG_LOAD"
@@ -448,6 +451,9 @@ class ErrorCode:
     CORRUPTION_BACKUP: Final = "CORRUPTION_BACKUP"
     """An object in the backup store was modified, truncated or renamed; nothing was
     restored."""
+    CORRUPTION_BACKUP_INCOMPLETE: Final = "CORRUPTION_BACKUP_INCOMPLETE"
+    """``quorumlite verify`` found that the cluster had writes that the backups lack, because
+    its leader had no ``backups`` option."""
     CORRUPTION_STARTUP_CHECK: Final = "CORRUPTION_STARTUP_CHECK"
     """The startup consistency check failed: the log, the database or the file ``node`` was
     copied or restored without the others."""

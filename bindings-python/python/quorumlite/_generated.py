@@ -524,10 +524,10 @@ class Status(Record, Ready):
     """A warning that names the member whose clock is more than 10 seconds away from the others,
     or that set the time of commands so far ahead. See ``Node.reset_clock``."""
     backup_index: int
-    """The highest log index that the automatic backups can restore, as of when this node last
-    led, or 0 if it never led. See ``backups``."""
+    """The highest log index that the automatic backups are known to restore, or 0. Members
+    other than the leader learn it within a few seconds. See ``backups``."""
     backup_error: str | None
-    """The error code and message if this node leads and automatic backups are failing."""
+    """The error code and message if automatic backups are failing, or the leader makes none."""
     version: str
     """The version of Quorumlite."""
     sqlite_version: str
@@ -594,6 +594,19 @@ class Status(Record, Ready):
     can_stop: bool
     """Whether a majority of the voters works without this node, as of the last poll of the
     members. ``Node.members`` polls them now."""
+    backup_age_us: int | None
+    """The age of the last full backup in microseconds, or ``None`` if none is known."""
+    backup_lag_us: int | None
+    """The age of the oldest write that the automatic backups lack, in microseconds. It is 0 if
+    they lack none, and ``None`` if no member is known to have the option ``backups``."""
+    options_warning: str | None
+    """A warning if the voters differ in an option that takes effect on the leader, such as
+    ``backups``, ``credentials`` or ``max_database_bytes``."""
+    database_used_bytes: int
+    """The size of the database without its free pages, in bytes."""
+    disk_free_bytes: int | None
+    """The free space on the disk of the data directory in bytes, or ``None`` if it is
+    unknown."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -646,6 +659,11 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["failures_tolerated"],
         fields["failover_warning"],
         fields["can_stop"],
+        fields["backup_age_us"],
+        fields["backup_lag_us"],
+        fields["options_warning"],
+        fields["database_used_bytes"],
+        fields["disk_free_bytes"],
     )
 
 

@@ -26,7 +26,7 @@ pub fn report(file: &Path, node: &Node) {
 
 /// Prints each problem when it begins. Of the processes that share a node, only its owner does.
 async fn poll(file: PathBuf, node: Node) {
-    let mut reported = [false; 4];
+    let mut reported = [false; 5];
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         if !node.is_owner() {
@@ -34,7 +34,13 @@ async fn poll(file: PathBuf, node: Node) {
         }
         let Ok(status) = node.status() else { return };
         let backups = status.backup_error.map(|error| format!("backups are failing: {error}"));
-        let problems = [backups, status.space_warning, status.damage, status.divergence];
+        let problems = [
+            backups,
+            status.space_warning,
+            status.damage,
+            status.divergence,
+            status.options_warning,
+        ];
         for (problem, was_reported) in problems.iter().zip(reported) {
             if let (Some(problem), false) = (problem, was_reported) {
                 let line = format!("quorumlite: warning: {}: {problem}", file.display());

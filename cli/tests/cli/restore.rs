@@ -1,10 +1,13 @@
 //! Automatic backups and restoring them.
 
+use std::time::Instant;
+
 use jiff::Timestamp;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::serve::{Served, status_when};
+use super::commands::{json, on};
+use super::serve::{Served, free_address, status_when};
 use super::{ask, outcome, quorumlite, run};
 
 #[test]
@@ -117,4 +120,76 @@ fn a_drill_with_backups_does_not_replace_the_original_until_it_writes() {
     // This one has all of its parent's writes, but not those of the parent's successor.
     assert_eq!(say(&format!("restore store second --cluster {original}"), "").0, Some(0));
     assert_refused("", [&drill, &id(&serve("second", "SELECT * FROM t"))]);
+}
+
+#[test]
+fn every_member_reports_that_the_leader_makes_no_backups() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (store, names) = (home.path().join("store"), ["n1", "n2", "n3"]);
+    let (dirs, addresses) =
+        (names.map(|name| home.path().join(name)), names.map(|_| free_address()));
+    let start = |i: usize, has_backups: bool| {
+        let (id, listen, peers) = (names[i], &addresses[i], addresses.join(","));
+        let mut options = format!("--node-id {id} --listen {listen} --peers {peers}");
+        if has_backups {
+            options += &format!(" --backups {} --backup-continuous 0.01", store.display());
+        }
+        Served::start(&dirs[i], &options)
+    };
+    let start_all = || {
+        let mut all = [0, 1, 2].map(|i| start(i, i < 2));
+        all.iter_mut().for_each(|served| _ = served.wait_for("ready"));
+        all
+    };
+    let all_report =
+        |holds: &dyn Fn(&Value) -> bool| dirs.each_ref().map(|dir| status_when(dir, holds));
+    let lead = |id: &str| json(on("transfer --json", &dirs[1], id));
+    let has = |status: &Value, field: &str, text: &str| status[field].to_string().contains(text);
+    let verify = || outcome(&run(on("verify", &store, ""), ""));
+
+    let nodes = start_all();
+    lead("n1");
+    ask(&dirs[0], "CREATE TABLE t(a)");
+    let stored = status_when(&dirs[0], |_| true)["applied_index"].as_u64();
+    for status in all_report(&|status| {
+        status["backup_index"].as_u64() >= stored && has(status, "options_warning", "not set on n3")
+    }) {
+        assert!(status["backup_error"].is_null() && status["backup_age_us"].is_u64(), "{status}");
+    }
+    assert_eq!(verify().0, Some(0));
+
+    let assert_behind = || {
+        lead("n3");
+        ask(&dirs[2], "INSERT INTO t VALUES (1)");
+        let written = Instant::now();
+        status_when(&dirs[0], |status| status["backup_lag_us"].as_u64() > Some(0));
+        status_when(&dirs[0], |_| verify().2.contains("lack the writes since"));
+        let at_least = Some(written.elapsed().as_micros() as u64);
+        all_report(&|status| {
+            has(status, "backup_error", "CONFIG_BACKUP_LEADER")
+                && status["backup_index"].as_u64() >= stored
+                && status["backup_lag_us"].as_u64() >= at_least
+                && status["backup_age_us"].as_u64() > status["backup_lag_us"].as_u64()
+        });
+    };
+    assert_behind();
+    assert_eq!(verify().0, Some(4));
+    let (status, _, err) =
+        outcome(&run(on("restore", &store, &format!("{}/copy", home.path().display())), ""));
+    assert!(status == Some(0) && err.contains("lack the writes since"), "{err}");
+
+    // After a crash only the store knows the age.
+    drop(nodes);
+    let [_n1, _n2, n3] = start_all();
+    assert_behind();
+
+    drop(n3);
+    let mut n3 = start(2, true);
+    n3.wait_for("ready");
+    all_report(&|status| {
+        status["options_warning"].is_null()
+            && status["backup_error"].is_null()
+            && status["backup_index"].as_u64() >= status["applied_index"].as_u64()
+    });
+    assert_eq!(verify().0, Some(0));
 }

@@ -50,7 +50,8 @@ pub enum EventKind {
     BackupMade,
     /// Uploading a backup or the log failed and will be retried.
     BackupFailed,
-    /// This node is short of space or its replica is damaged, or a member is slow.
+    /// This node is short of space, its replica is damaged, a member is slow, or the voters' options
+    /// differ.
     Alarm,
     /// The cause of an earlier alarm is gone.
     AlarmCleared,

@@ -62,10 +62,10 @@ pub struct Status {
     /// A warning that names the member whose clock is more than 10 seconds away from the others, or
     /// that set the time of commands so far ahead. See `Node::reset_clock`.
     pub clock_warning: Option<String>,
-    /// The highest log index that the automatic backups can restore, as of when this node last led,
-    /// or 0 if it never led. See `Config::backups`.
+    /// The highest log index that the automatic backups are known to restore, or 0. Members other
+    /// than the leader learn it within a few seconds. See `Config::backups`.
     pub backup_index: u64,
-    /// The error code and message if this node leads and automatic backups are failing.
+    /// The error code and message if automatic backups are failing, or the leader makes none.
     pub backup_error: Option<String>,
     /// The version of Quorumlite.
     pub version: &'static str,
@@ -129,6 +129,18 @@ pub struct Status {
     /// Whether a majority of the voters works without this node, as of the last poll of the
     /// members. `Node::members` polls them now.
     pub can_stop: bool,
+    /// The age of the last full backup in microseconds, or `None` if none is known.
+    pub backup_age_us: Option<u64>,
+    /// The age of the oldest write that the automatic backups lack, in microseconds. It is 0 if
+    /// they lack none, and `None` if no member is known to have the option `backups`.
+    pub backup_lag_us: Option<u64>,
+    /// A warning if the voters differ in an option that takes effect on the leader, such as
+    /// `backups`, `credentials` or `max_database_bytes`.
+    pub options_warning: Option<String>,
+    /// The size of the database without its free pages, in bytes.
+    pub database_used_bytes: u64,
+    /// The free space on the disk of the data directory in bytes, or `None` if it is unknown.
+    pub disk_free_bytes: Option<u64>,
 }
 
 /// The definition and progress of a change feed.

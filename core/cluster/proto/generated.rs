@@ -1088,7 +1088,7 @@ pub struct PingRequest {
     pub probes_disk: bool,
 }
 /// A node's health and progress.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PingResponse {
     #[prost(uint64, tag = "1")]
     pub applied_index: u64,
@@ -1149,6 +1149,41 @@ pub struct PingResponse {
     /// Its warning about disk space; empty if it has none.
     #[prost(string, tag = "34")]
     pub space_warning: ::prost::alloc::string::String,
+    /// Absent if the node does not say.
+    #[prost(message, optional, tag = "40")]
+    pub options: ::core::option::Option<LeaderOptions>,
+    /// Absent if the node knows of no member with automatic backups.
+    #[prost(message, optional, tag = "41")]
+    pub backups: ::core::option::Option<BackupReport>,
+}
+/// The options that take effect while a node leads. Those that are not set are left out.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LeaderOptions {
+    #[prost(message, repeated, tag = "1")]
+    pub digests: ::prost::alloc::vec::Vec<OptionDigest>,
+}
+/// Stands for an option's value, which may be a secret.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OptionDigest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(fixed32, tag = "2")]
+    pub digest: u32,
+}
+/// What a node knows about the automatic backups.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupReport {
+    /// The last index that they can restore.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// The time of the last full backup, in microseconds since 1970; 0 if none is known.
+    #[prost(uint64, tag = "2")]
+    pub base_time: u64,
+    /// The age of the oldest write that they lack, in microseconds; 0 if there is none.
+    #[prost(uint64, tag = "3")]
+    pub lag_us: u64,
+    #[prost(string, optional, tag = "4")]
+    pub error: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Requests the content hash at an applied index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -42,13 +42,14 @@ use crate::maintenance::status::Reporter;
 use crate::maintenance::void::ApplyRecovery;
 use crate::maintenance::webhooks::Webhooks;
 use crate::maintenance::{
-    backups, observer, replica_check, shipper, slow_leader, status, watchdog,
+    backup_watch, backups, observer, replica_check, shipper, slow_leader, status, watchdog,
 };
 use crate::membership::feature_versions::VersionUpgrade;
 use crate::membership::service::MembershipService;
 use crate::membership::{digests, feature_versions, removal, voter_manager};
 use crate::outbox::Outbox;
 use crate::peers::Peers;
+use crate::proto::LeaderOptions;
 use crate::replica::Replica;
 use crate::routing::failover::Failover;
 use crate::routing::leader::Router;
@@ -225,7 +226,7 @@ impl ClusterCore {
 
         let replica = Replica::new(identity, client, consensus.clone(), server, address);
         let counters = Arc::<Counters>::default();
-        let peers = Peers::new(&replica, http_url);
+        let peers = Peers::new(&replica, http_url, LeaderOptions::of(config));
         if !config.is_dial_out() {
             digests::start(&peers);
         }
@@ -240,7 +241,7 @@ impl ClusterCore {
         let observer = Observer::new(&replica, &peers, events.clone(), counters.clone());
         let recovery = ApplyRecovery::new(&replica, &peers, &router, &observer);
         let check = ReplicaCheck::new(&replica, &observer);
-        let backups = BackupService::new(&replica, events);
+        let backups = BackupService::new(&replica, &peers, events);
         let webhooks = Webhooks::new(&replica, &writes, &config.webhooks);
         let reporter = Reporter::new(
             &replica,
@@ -273,6 +274,7 @@ impl ClusterCore {
             reads: reads.clone(),
             arbiter,
             membership: membership.clone(),
+            backups: backups.clone(),
             loader: loader.clone(),
             recovery: recovery.clone(),
             replica: replica.clone(),
@@ -358,7 +360,9 @@ impl ClusterCore {
                 }
                 tracing::info_span!("cluster", node = core.replica.node_id()).in_scope(|| {
                     core.bootstrap.publish_address_later(config);
+                    shipper::start(&core.backups, archive);
                     if core.replica.server.is_some() {
+                        backup_watch::start(&core.backups);
                         observer::start_polling(&core.observer);
                         slow_leader::start(&core.peers);
                         removal::start(&core.membership);
@@ -367,7 +371,6 @@ impl ClusterCore {
                     }
                     observer::start(&core.observer);
                     status::start(&core.reporter);
-                    shipper::start(&core.backups, archive);
                     core.outbox.start();
                     webhooks.start(&core.client_tasks, &core.stop_clients);
                 });

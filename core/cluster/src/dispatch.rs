@@ -12,6 +12,7 @@ use quorumlite_transport::{Credential, Handler, Lane, Local, Peer, recheck_compa
 use crate::consensus::{Consensus, codec};
 use crate::devices::DeviceAccess;
 use crate::dial_out::source::Source;
+use crate::maintenance::backups::BackupService;
 use crate::maintenance::load::Loader;
 use crate::maintenance::void::ApplyRecovery;
 use crate::membership::service::MembershipService;
@@ -196,6 +197,7 @@ pub(crate) struct Services {
     pub router: Arc<Router>,
     pub source: Arc<Source>,
     pub membership: Arc<MembershipService>,
+    pub backups: Arc<BackupService>,
     pub loader: Arc<Loader>,
     pub recovery: Arc<ApplyRecovery>,
     pub replica: Arc<Replica>,
@@ -265,7 +267,7 @@ impl Services {
                 member_response(within(request.timeout_ms, transfer).await?)
             }
             Method::Digests => self.peers.handle_digests(body).await,
-            Method::Ping => self.peers.handle_ping(body),
+            Method::Ping => self.peers.handle_ping(body, self.backups.own_report()),
             Method::ReplicaHash => {
                 let request: proto::HashRequest = codec::decode(body, "a hash request")?;
                 let hashes = self.consensus.apply.hashes();

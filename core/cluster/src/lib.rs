@@ -29,6 +29,7 @@ mod http;
 pub mod http_options;
 mod identity;
 mod import_file;
+mod leader_options;
 mod lock_file;
 mod maintenance;
 mod membership;

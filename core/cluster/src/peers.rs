@@ -11,16 +11,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
+use quorumlite_base::role::Role;
 use quorumlite_base::status::VERSION;
 use quorumlite_base::sync::Mutex;
 use quorumlite_transport::{CallError, Lane, Local};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::consensus::{Consensus, MemberEntry, codec};
 use crate::problem::{Problem, Vitals};
-use crate::proto;
-use crate::proto::Method;
+use crate::proto::{BackupReport, LeaderOptions, Method};
 use crate::replica::Replica;
+use crate::{leader_options, proto};
 
 /// A member that does not answer a ping for so long is called unreachable.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,6 +52,7 @@ pub(crate) struct PeerHealth {
     pub impaired: bool,
     /// Its warning about disk space, if any.
     pub space_warning: Option<String>,
+    pub backups: Option<BackupReport>,
 }
 
 /// Pings the other members and remembers their last responses.
@@ -68,13 +70,19 @@ pub struct Peers {
     /// The index that this node had applied at the last poll.
     applied_at_poll: AtomicU64,
     suspended_client: Mutex<Weak<u32>>,
+    /// The last known options of each member, including this node's.
+    options: Mutex<BTreeMap<String, LeaderOptions>>,
     pub(crate) wake: Arc<Notify>,
-    /// Notified after each poll.
-    pub(crate) polled: Notify,
+    /// Changes after each poll.
+    pub(crate) polled: watch::Sender<()>,
 }
 
 impl Peers {
-    pub(crate) fn new(replica: &Arc<Replica>, http_url: Option<String>) -> Arc<Self> {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        http_url: Option<String>,
+        options: LeaderOptions,
+    ) -> Arc<Self> {
         Arc::new(Self {
             consensus: replica.consensus.clone(),
             replica: replica.clone(),
@@ -84,8 +92,9 @@ impl Peers {
             http_urls: Mutex::new(BTreeMap::from([(replica.node_id().to_owned(), http_url)])),
             applied_at_poll: AtomicU64::new(0),
             suspended_client: Mutex::default(),
+            options: Mutex::new(BTreeMap::from([(replica.node_id().to_owned(), options)])),
             wake: Arc::default(),
-            polled: Notify::new(),
+            polled: watch::Sender::default(),
         })
     }
 
@@ -112,7 +121,7 @@ impl Peers {
         });
         let answers = futures_util::future::join_all(asked).await;
         *self.health.lock() = answers.into_iter().collect();
-        self.polled.notify_one();
+        self.polled.send_replace(());
     }
 
     /// As [`Peers::poll_all`], after a test write to each member's disk. An idle member would not
@@ -161,6 +170,7 @@ impl Peers {
             vitals,
             problem: vitals.problem(expected),
             space_warning: Some(pong.space_warning).filter(|warning| !warning.is_empty()),
+            backups: pong.backups,
         })
     }
 
@@ -209,6 +219,18 @@ impl Peers {
 
     pub(crate) fn http_url(&self, node_id: &str) -> Option<String> {
         self.http_urls.lock().get(node_id).cloned().flatten()
+    }
+
+    pub(crate) fn options(&self, node_id: &str) -> Option<LeaderOptions> {
+        self.options.lock().get(node_id).cloned()
+    }
+
+    /// See `Status::options_warning`.
+    pub(crate) fn options_warning(&self) -> Option<String> {
+        let voters =
+            self.consensus.membership.members().into_iter().filter(|m| m.role == Role::Voter);
+        let known = voters.filter_map(|m| self.options(&m.node_id).map(|found| (m.node_id, found)));
+        leader_options::differences(&known.collect::<Vec<_>>())
     }
 
     /// Requests an early poll after a connection has closed or the members have changed.
@@ -275,6 +297,10 @@ impl Peers {
         if node_id != self.replica.node_id() {
             let url = Some(pong.http_url.clone()).filter(|url| !url.is_empty());
             self.http_urls.lock().insert(node_id.to_owned(), url);
+            match pong.options.clone() {
+                Some(options) => self.options.lock().insert(node_id.to_owned(), options),
+                None => self.options.lock().remove(node_id),
+            };
         }
         Ok(pong)
     }
@@ -284,7 +310,7 @@ impl Peers {
         member.node_id == self.replica.node_id() || self.ping_member(member).await.is_some()
     }
 
-    pub(crate) fn handle_ping(&self, body: Bytes) -> Result<Bytes> {
+    pub(crate) fn handle_ping(&self, body: Bytes, backups: Option<BackupReport>) -> Result<Bytes> {
         let request: proto::PingRequest = codec::decode(body, "a ping")?;
         self.consensus.membership.record_contact(&request.node_id);
         if request.probes_disk {
@@ -315,6 +341,8 @@ impl Peers {
             space_warning: self.consensus.database().space_warning().unwrap_or_default(),
             free_bytes: self.consensus.database().free_bytes().map_or(0, |free| free.max(1)),
             http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),
+            options: self.options(self.replica.node_id()),
+            backups,
             ..self.own_vitals().to_ping()
         }))
     }

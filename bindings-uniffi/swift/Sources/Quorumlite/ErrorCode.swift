@@ -376,9 +376,12 @@ public enum ErrorCode {
     /// In `backup_error`: a copy, a predecessor or a replacement of this database backs up to
     /// the same prefix.
     public static let `configBackupClash` = "CONFIG_BACKUP_CLASH"
-    /// The store has no backup, none for that index or time, or backups of several clusters; or
-    /// `restore` is combined with `boot`, `join` or the learner role; or the archived log needs
-    /// another release.
+    /// In `backup_error`: other members have the option `backups`, but the leader does not, so
+    /// nothing is backed up.
+    public static let `configBackupLeader` = "CONFIG_BACKUP_LEADER"
+    /// The store has no backup, none for that index or time, or backups of several clusters or
+    /// of a drill; or `restore` is combined with `boot`, `join` or the learner role; or the
+    /// archived log needs another release.
     public static let `configRestore` = "CONFIG_RESTORE"
     /// A backup was encrypted with another key, or with none.
     public static let `configBackupKey` = "CONFIG_BACKUP_KEY"
@@ -434,6 +437,9 @@ public enum ErrorCode {
     public static let `sqliteIoerrData` = "SQLITE_IOERR_DATA"
     /// An object in the backup store was modified, truncated or renamed; nothing was restored.
     public static let `corruptionBackup` = "CORRUPTION_BACKUP"
+    /// `quorumlite verify` found that the cluster had writes that the backups lack, because its
+    /// leader had no `backups` option.
+    public static let `corruptionBackupIncomplete` = "CORRUPTION_BACKUP_INCOMPLETE"
     /// The startup consistency check failed: the log, the database or the file `node` was
     /// copied or restored without the others.
     public static let `corruptionStartupCheck` = "CORRUPTION_STARTUP_CHECK"

@@ -534,10 +534,10 @@ public struct Status: Sendable, Hashable {
     /// A warning that names the member whose clock is more than 10 seconds away from the
     /// others, or that set the time of commands so far ahead. See `Node.resetClock`.
     public let clockWarning: String?
-    /// The highest log index that the automatic backups can restore, as of when this node last
-    /// led, or 0 if it never led. See `Config.backups`.
+    /// The highest log index that the automatic backups are known to restore, or 0. Members
+    /// other than the leader learn it within a few seconds. See `Config.backups`.
     public let backupIndex: UInt64
-    /// The error code and message if this node leads and automatic backups are failing.
+    /// The error code and message if automatic backups are failing, or the leader makes none.
     public let backupError: String?
     /// The version of Quorumlite.
     public let version: String
@@ -602,6 +602,18 @@ public struct Status: Sendable, Hashable {
     /// Whether a majority of the voters works without this node, as of the last poll of the
     /// members. `Node.members` polls them now.
     public let canStop: Bool
+    /// The age of the last full backup in microseconds, or `nil` if none is known.
+    public let backupAgeUs: UInt64?
+    /// The age of the oldest write that the automatic backups lack, in microseconds. It is 0 if
+    /// they lack none, and `nil` if no member is known to have the option `backups`.
+    public let backupLagUs: UInt64?
+    /// A warning if the voters differ in an option that takes effect on the leader, such as
+    /// `backups`, `credentials` or `maxDatabaseBytes`.
+    public let optionsWarning: String?
+    /// The size of the database without its free pages, in bytes.
+    public let databaseUsedBytes: UInt64
+    /// The free space on the disk of the data directory in bytes, or `nil` if it is unknown.
+    public let diskFreeBytes: UInt64?
 }
 
 extension Status {
@@ -654,6 +666,11 @@ extension Status {
         failuresTolerated = native.failuresTolerated
         failoverWarning = native.failoverWarning
         canStop = native.canStop
+        backupAgeUs = native.backupAgeUs
+        backupLagUs = native.backupLagUs
+        optionsWarning = native.optionsWarning
+        databaseUsedBytes = native.databaseUsedBytes
+        diskFreeBytes = native.diskFreeBytes
     }
 }
 

@@ -12,5 +12,5 @@ mod text;
 pub use counters::Counters;
 pub use histogram::{Buckets, Histogram};
 pub use recorder::Exporter;
-pub use samples::{BackupHealth, Totals, samples};
+pub use samples::{Totals, samples};
 pub use text::text;

@@ -1,7 +1,6 @@
 //! [`samples`]: the names, descriptions and current values of a node's metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use super::{Buckets, Counters};
 use crate::status::{FeedInfo, Status};
@@ -12,9 +11,6 @@ pub(super) const SERVING: &str = "quorumlite_serving";
 /// Totals from a node's components since it was opened.
 pub struct Totals<'a> {
     pub counters: &'a Counters,
-    pub disk_free_bytes: Option<u64>,
-    pub database_used_bytes: u64,
-    pub backups: Option<BackupHealth>,
     pub sent_bytes: u64,
     pub received_bytes: u64,
     pub snapshots_sent: u64,
@@ -22,12 +18,6 @@ pub struct Totals<'a> {
     pub repairs: u64,
     pub scrub_failures: u64,
     pub log_syncs: Buckets,
-}
-
-/// The ages of the last full backup and of the oldest write that the store lacks.
-pub struct BackupHealth {
-    pub base_age: Duration,
-    pub lag: Duration,
 }
 
 /// The value of a [`Sample`].
@@ -68,13 +58,17 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         let help = "Voters that can still fail before writes stop.";
         add("quorumlite_failures_tolerated", help, gauge(failures.into()));
     }
-    if let Some(BackupHealth { base_age, lag }) = &totals.backups {
-        let seconds = |age: &Duration| Value::Gauge(age.as_secs_f64());
+    let seconds = |us: u64| Value::Gauge(us as f64 / 1e6);
+    if let Some(lag) = status.backup_lag_us {
         let healthy = flag(status.backup_error.is_none());
         add("quorumlite_backup_healthy", "0 while backups report an error.", healthy);
-        add("quorumlite_backup_age_seconds", "Age of the last full backup.", seconds(base_age));
         add("quorumlite_backup_lag_seconds", "Age of the oldest unarchived write.", seconds(lag));
     }
+    if let Some(age) = status.backup_age_us {
+        add("quorumlite_backup_age_seconds", "Age of the last full backup.", seconds(age));
+    }
+    let differ = flag(status.options_warning.is_some());
+    add("quorumlite_options_differ", "1 if the voters have different options.", differ);
     add("quorumlite_leader", "1 on the leader.", flag(status.state == "leader"));
     add("quorumlite_diverged", "1 if replicas have diverged.", flag(status.divergence.is_some()));
     add("quorumlite_damaged", "1 if this replica is quarantined.", flag(status.damage.is_some()));
@@ -96,9 +90,9 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         gauge(status.applied_index),
     );
     add("quorumlite_log_bytes", "Size of the Raft log on disk.", gauge(status.log_bytes));
-    let used = gauge(totals.database_used_bytes);
+    let used = gauge(status.database_used_bytes);
     add("quorumlite_database_used_bytes", "Size of the database without free pages.", used);
-    if let Some(free) = totals.disk_free_bytes {
+    if let Some(free) = status.disk_free_bytes {
         add("quorumlite_disk_free_bytes", "Free space for the data directory.", gauge(free));
     }
     add(

@@ -18,7 +18,7 @@ use super::catalog::{Catalog, Goal, Object, StoredBackup};
 use super::format::{Header, MAGIC, MAX_HEADER, TRUNCATED};
 use super::io::{PART, run_blocking};
 use super::marker::{Marker, Reason, related_id};
-use super::name::{Point, microseconds, system_time};
+use super::name::{Point, microseconds, system_time, timestamp};
 use super::options::{Restore, is_path, not_restored};
 use super::replay::Replay;
 use super::upload::Archive;
@@ -37,6 +37,9 @@ pub struct Restored {
     pub index: u64,
     /// The time of the last restored write.
     pub time: SystemTime,
+    /// The time of the first write that the backups are known to lack, because the leader had no
+    /// `backups` option. `None` if they lack none, or an earlier state was requested.
+    pub missing_since: Option<SystemTime>,
 }
 
 /// What [`Restore::url`] points to.
@@ -153,7 +156,16 @@ pub(crate) async fn fetch(
         supersedes,
         time: microseconds(env::wall_clock()),
     };
-    Ok((Restored { cluster_id, index, time: system_time(time) }, marker))
+    let missing_since = catalog.missing_after(index).filter(|since| match goal {
+        Goal::Latest => true,
+        Goal::Index(_) => false,
+        Goal::Time(time) => *since <= time,
+    });
+    if let Some(since) = missing_since {
+        tracing::warn!(since = %timestamp(since), "the backups lack the cluster's latest writes");
+    }
+    let missing_since = missing_since.map(system_time);
+    Ok((Restored { cluster_id, index, time: system_time(time), missing_since }, marker))
 }
 
 /// Removes the damaged object that `error` names, and plans again. The new plan must reach the same

@@ -1,5 +1,5 @@
-//! [`Marker`]: an object that relates two timelines. Its name holds all its data, so a partial
-//! upload is as good as a complete one.
+//! [`Marker`]: an object that relates two timelines, or says that one is incomplete. Its name holds
+//! all its data, so a partial upload is as good as a complete one.
 
 use std::fmt;
 
@@ -20,6 +20,9 @@ pub(crate) enum Reason {
     Copy,
     /// It was still running after the other was copied from it.
     Original,
+    /// Its cluster had a write at `index` and `time` while no leader made backups. The other is the
+    /// timeline itself.
+    Missing,
 }
 
 /// Times are microseconds since 1970.
@@ -37,12 +40,18 @@ pub(crate) struct Marker {
 }
 
 impl Marker {
+    /// All members give the marker of one write the same name.
+    pub(crate) fn missing(timeline: String, index: u64, time: u64) -> Marker {
+        let other = timeline.clone();
+        Marker { timeline, reason: Reason::Missing, other, index, supersedes: 0, time }
+    }
+
     /// Returns `None` for any other object.
     pub(super) fn parse(key: &str) -> Option<Marker> {
         let (timeline, file) = key.split_once('/')?;
         let parts: Vec<_> = file.strip_suffix(EXTENSION)?.split('-').collect();
         let ["timeline", reason, other, index, supersedes, time] = parts[..] else { return None };
-        let reasons = [Reason::Restore, Reason::Copy, Reason::Original];
+        let reasons = [Reason::Restore, Reason::Copy, Reason::Original, Reason::Missing];
         let marker = Marker {
             timeline: timeline.to_owned(),
             reason: reasons.into_iter().find(|known| known.as_str() == reason)?,
@@ -66,6 +75,7 @@ impl Reason {
             Reason::Restore => "restore",
             Reason::Copy => "copy",
             Reason::Original => "original",
+            Reason::Missing => "missing",
         }
     }
 }

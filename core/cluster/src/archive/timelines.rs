@@ -65,6 +65,13 @@ impl Catalog {
         self.copies(id).map(claim).filter(|claim| !self.markers.contains(claim)).collect()
     }
 
+    /// The time of the first write after `index` that the members have marked as missing.
+    pub(super) fn missing_after(&self, index: u64) -> Option<u64> {
+        let missing =
+            self.markers.iter().filter(|m| m.reason == Reason::Missing && m.index > index);
+        missing.map(|marker| marker.time).min()
+    }
+
     /// The latest time in any timeline.
     pub(super) fn last_activity(&self) -> u64 {
         self.ids().into_iter().map(|id| self.end(id)).max().unwrap_or(0)
@@ -181,7 +188,8 @@ impl Catalog {
     }
 
     fn origin(&self, id: &str) -> Option<&Marker> {
-        self.markers.iter().find(|m| m.timeline == id && m.reason != Reason::Original)
+        let begins = |m: &&Marker| matches!(m.reason, Reason::Restore | Reason::Copy);
+        self.markers.iter().filter(begins).find(|m| m.timeline == id)
     }
 
     fn copies(&self, id: &str) -> impl Iterator<Item = &Marker> {

@@ -9,8 +9,8 @@ use quorumlite_base::error::{ErrorKind, Result};
 use tokio::task::JoinHandle;
 use tracing::Instrument;
 
-use super::backup_writer::{BackupWriter, clash, task_failed};
-use super::backups::Work;
+use super::backup_writer::{BackupWriter, clash};
+use super::backups::{Work, task_failed};
 use crate::archive::{Backups, Name, Point};
 use crate::proto::ArchivedEntry;
 
@@ -80,7 +80,7 @@ async fn check(writer: &BackupWriter, end: Option<Point>) -> Result<bool> {
         archive.write_marker(&claim).await?;
     }
     let id = timeline.clone();
-    let problem = writer.run_blocking(move || Ok(family.clash(&id))).await?;
+    let problem = backups.run_blocking(move || Ok(family.clash(&id))).await?;
     backups.report(Work::Check, problem.map(clash));
     let Some(end) = end else { return Ok(true) };
     let (chain, consensus) = (own.chain_to(end), &backups.consensus);

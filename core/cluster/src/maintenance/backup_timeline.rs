@@ -20,7 +20,7 @@ impl BackupWriter {
             (backups.replica.identity.path()?, backups.replica.identity.cluster_hex());
         let load =
             move || Ok((TimelineFile::load(&dir, cluster)?, TimelineFile::identity_of(&dir)));
-        let (stored, writer) = self.run_blocking(load).await?;
+        let (stored, writer) = self.backups.run_blocking(load).await?;
         let is_copy = !stored.writer.is_empty() && stored.writer != writer;
         let (mut file, is_standalone) =
             (TimelineFile { writer, ..stored.clone() }, backups.is_standalone());
@@ -63,7 +63,7 @@ impl BackupWriter {
         let problem = format!("this directory is a copy, and lacks writes that {parent} has");
         self.backups.report(Work::Check, shared.is_none().then(|| clash(problem)));
         let first_write =
-            self.write_after(shared.map_or(opened_at, |at| at.min(opened_at))).await?;
+            self.backups.write_after(shared.map_or(opened_at, |at| at.min(opened_at))).await?;
         if first_write.is_none()
             && let Some(base) = catalog.chain_to(end).first()
         {
@@ -85,6 +85,8 @@ impl BackupWriter {
 
     async fn save(&self, file: &TimelineFile) -> Result<()> {
         let (replica, text) = (self.backups.replica.clone(), file.to_string());
-        self.run_blocking(move || replica.identity.save_file(TimelineFile::NAME, &text, true)).await
+        self.backups
+            .run_blocking(move || replica.identity.save_file(TimelineFile::NAME, &text, true))
+            .await
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
@@ -67,51 +66,36 @@ impl BackupWriter {
         Name { cluster: self.timeline.clone(), epoch: self.epoch, kind, to }
     }
 
-    /// Runs `work` on the blocking pool. Shutdown waits for it even if this future is dropped.
-    pub(super) async fn run_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let kept = self.backups.tasks.token();
-        let done = blocking::run(move || (work(), kept)).await;
-        done.map_or_else(|_| Err(task_failed()), |(done, _)| done)
-    }
-
     /// The point at `index`, or `None` if that entry is unapplied or purged.
     pub(super) async fn point(&self, index: u64) -> Result<Option<Point>> {
         let backups = self.backups.clone();
-        self.run_blocking(move || {
-            if index > backups.consensus.database().applied_index() {
-                return Ok(None);
-            }
-            let mut entries = Vec::new();
-            for at in (0..=index).rev() {
-                let Some(entry) = backups.consensus.export.to_ship(at, at, 0)?.pop() else {
+        self.backups
+            .run_blocking(move || {
+                if index > backups.consensus.database().applied_index() {
                     return Ok(None);
-                };
-                let is_first = entry.time().is_some();
-                entries.push(entry);
-                if is_first {
-                    break;
                 }
-            }
-            entries.reverse();
-            Ok(Some(Point::default().after(&entries)))
-        })
-        .await
-    }
-
-    /// See `LogExport::write_after`.
-    pub(super) async fn write_after(&self, index: u64) -> Result<Option<(u64, Option<u64>)>> {
-        let consensus = self.backups.consensus.clone();
-        self.run_blocking(move || consensus.export.write_after(index)).await
+                let mut entries = Vec::new();
+                for at in (0..=index).rev() {
+                    let Some(entry) = backups.consensus.export.to_ship(at, at, 0)?.pop() else {
+                        return Ok(None);
+                    };
+                    let is_first = entry.time().is_some();
+                    entries.push(entry);
+                    if is_first {
+                        break;
+                    }
+                }
+                entries.reverse();
+                Ok(Some(Point::default().after(&entries)))
+            })
+            .await
     }
 
     /// The index of the last write in `catalog`, or `None` if this node's log lacks that write.
     pub(super) async fn last_shared_write(&self, catalog: &Catalog) -> Result<Option<u64>> {
         let (consensus, end) = (self.backups.consensus.clone(), catalog.end_point());
         let Some(indexes) = catalog.indexes_of(end.time) else { return Ok(Some(end.index)) };
-        self.run_blocking(move || consensus.export.find_write(end.time, indexes)).await
+        self.backups.run_blocking(move || consensus.export.find_write(end.time, indexes)).await
     }
 
     /// The next segment after `from`, up to `last`, and its end. Empty if the log was purged.
@@ -121,7 +105,7 @@ impl BackupWriter {
         last: u64,
     ) -> Result<(Point, Vec<ArchivedEntry>)> {
         let consensus = self.backups.consensus.clone();
-        let read = self.run_blocking(move || {
+        let read = self.backups.run_blocking(move || {
             let mut entries = consensus.export.to_ship(from.index + 1, last, SEGMENT)?;
             for entry in &mut entries {
                 entry.content_hash = consensus.apply.hashes().get(entry.index).unwrap_or_default();
@@ -141,10 +125,10 @@ impl BackupWriter {
         let Some(mut from) = tip else { return Ok(()) };
         let consensus = self.backups.consensus.clone();
         let last = consensus.database().applied_index();
-        if !self.run_blocking(move || consensus.export.matches_database()).await? {
+        if !self.backups.run_blocking(move || consensus.export.matches_database()).await? {
             return Ok(());
         }
-        while from.index < last && self.write_after(from.index).await?.is_some() {
+        while from.index < last && self.backups.write_after(from.index).await?.is_some() {
             let (to, entries) = self.read_segment(from, last).await?;
             if entries.is_empty() {
                 break;
@@ -176,7 +160,7 @@ impl BackupWriter {
     /// this needs no leadership.
     async fn first_base(&self) -> Result<Option<Point>> {
         let (consensus, cancel) = (self.backups.consensus.clone(), &self.backups.cancel);
-        if !self.run_blocking(move || consensus.export.matches_database()).await? {
+        if !self.backups.run_blocking(move || consensus.export.matches_database()).await? {
             return Ok(None);
         }
         let (copy, index) = self.copy(cancel).await?;
@@ -195,13 +179,14 @@ impl BackupWriter {
             .staging_dir_for(bytes)?
             .join(format!("{:016x}", random_u64()?));
         let (database, cancel) = (self.backups.consensus.database().clone(), cancel.clone());
-        self.run_blocking(move || {
-            files::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
-            let copy = TempCopy(folder);
-            let index = database.copy_replica_to(&copy.file(), &cancel)?;
-            Ok((copy, index))
-        })
-        .await
+        self.backups
+            .run_blocking(move || {
+                files::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
+                let copy = TempCopy(folder);
+                let index = database.copy_replica_to(&copy.file(), &cancel)?;
+                Ok((copy, index))
+            })
+            .await
     }
 
     /// Uploads a base, which becomes visible only if `confirm` succeeds.
@@ -214,11 +199,11 @@ impl BackupWriter {
     ) -> Result<()> {
         let (file, ends) = (copy.file(), cancel.clone());
         let uploaded = async {
-            self.run_blocking(move || check_copy(&file, &ends)).await?;
+            self.backups.run_blocking(move || check_copy(&file, &ends)).await?;
             self.archive.write_base(name, &copy.file(), &self.options, cancel, confirm).await
         };
         let uploaded = uploaded.await;
-        let removed = self.run_blocking(move || {
+        let removed = self.backups.run_blocking(move || {
             drop(copy);
             Ok(())
         });
@@ -263,11 +248,4 @@ pub(super) fn clash(description: String) -> Error {
     Error::config("CONFIG_BACKUP_CLASH", description).with_advice(
         "stop the unwanted node or give it another url, then remove its backups from the store",
     )
-}
-
-/// Omits the panic message, which may contain secrets.
-pub(super) fn task_failed() -> Error {
-    let message =
-        "a backup task failed unexpectedly: check the credentials and the options of the store";
-    Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message)
 }

@@ -1,19 +1,21 @@
 //! [`BackupService`]: the status and shutdown of automatic backups. The leader uploads them in
-//! [`shipper`](super::shipper).
+//! [`shipper`](super::shipper), and the other members follow in [`backup_watch`](super::backup_watch).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::events::{Event, EventKind, Events};
-use quorumlite_base::metrics::BackupHealth;
 use quorumlite_base::sync::Mutex;
 use tokio_util::task::TaskTracker;
 
 use crate::archive::{Archive, Backups, StoredBackup};
 use crate::consensus::Consensus;
+use crate::peers::Peers;
+use crate::proto::BackupReport;
 use crate::replica::Replica;
 
 /// How long shutdown waits for the final upload.
@@ -25,9 +27,10 @@ const MIN_BACKOFF: Duration = Duration::from_secs(1);
 pub struct BackupService {
     pub(super) consensus: Arc<Consensus>,
     pub(super) replica: Arc<Replica>,
+    pub(super) peers: Arc<Peers>,
     pub(super) events: Events,
     /// The store, from the start of automatic backups until shutdown.
-    pub(super) archive: Mutex<Option<Arc<Archive>>>,
+    pub(super) destination: Mutex<Option<Destination>>,
     pub(super) progress: Mutex<Progress>,
     /// Requests a final upload.
     pub(super) closing: Cancel,
@@ -42,12 +45,22 @@ pub(super) struct Progress {
     /// The folder in the store, once the leader has chosen it.
     pub timeline: Option<String>,
     pub index: u64,
-    /// The time of the last base, or else of the start of backups, in microseconds since 1970.
+    /// The time of the last base in microseconds since 1970, or 0 if none is known.
     pub base_time: u64,
     /// The index and time of the oldest write that the store lacks.
     pub unarchived: Option<(u64, u64)>,
+    /// The log up to this index was searched for such a write.
+    searched: u64,
     /// The last error of each kind of [`Work`].
     errors: [Option<String>; 3],
+}
+
+impl Progress {
+    /// Records that the store can restore up to `index`.
+    pub(super) fn reaches(&mut self, index: u64) {
+        self.index = index;
+        self.unarchived.take_if(|(first, _)| *first <= index);
+    }
 }
 
 /// The store and the options of automatic backups.
@@ -80,7 +93,7 @@ impl Backoff {
         if !backups.consensus.leadership.is_leader() || backups.cancel.ended() {
             return;
         }
-        let text = format!("{}: {}", error.code(), error.message());
+        let text = describe(error);
         let again = self.pause.as_secs();
         tracing::warn!(error = text, again, "a backup has failed");
         backups.progress.lock().errors[self.work as usize] = Some(text.clone());
@@ -104,12 +117,13 @@ impl Backoff {
 }
 
 impl BackupService {
-    pub(crate) fn new(replica: &Arc<Replica>, events: Events) -> Arc<Self> {
+    pub(crate) fn new(replica: &Arc<Replica>, peers: &Arc<Peers>, events: Events) -> Arc<Self> {
         Arc::new(Self {
             consensus: replica.consensus.clone(),
             replica: replica.clone(),
+            peers: peers.clone(),
             events,
-            archive: Mutex::default(),
+            destination: Mutex::default(),
             progress: Mutex::default(),
             closing: Cancel::default(),
             cancel: Cancel::default(),
@@ -117,15 +131,57 @@ impl BackupService {
         })
     }
 
-    /// The last index known to be restorable, and the current error.
-    pub(super) fn status(&self) -> (u64, Option<String>) {
-        let progress = self.progress.lock();
-        (progress.index, progress.errors.iter().flatten().next().cloned())
+    /// The state of the backups, if any member has the option.
+    pub(super) fn status(&self) -> Option<BackupReport> {
+        self.leader_report().or_else(|| self.own_report())
+    }
+
+    /// The last report of the leader, if that is another member that makes backups.
+    pub(super) fn leader_report(&self) -> Option<BackupReport> {
+        let leader = self.consensus.leadership.leader().filter(|id| self.has_option(id))?;
+        self.peers.health().remove(&leader)??.backups
+    }
+
+    /// What this node knows by itself, if any member has the option.
+    pub(crate) fn own_report(&self) -> Option<BackupReport> {
+        if !self.are_expected() {
+            return None;
+        }
+        let stalled = self.leader_without_option().map(|leader| {
+            let message = format!(
+                "the leader {leader} has no backups option, so nothing is backed up: transfer the \
+                 leadership to another voter, and restart {leader} with the option"
+            );
+            describe(&Error::config("CONFIG_BACKUP_LEADER", message))
+        });
+        let (now, progress) = (self.now(), self.progress.lock());
+        Some(BackupReport {
+            index: progress.index,
+            base_time: progress.base_time,
+            lag_us: progress.unarchived.map_or(0, |(_, time)| now.saturating_sub(time)),
+            error: stalled.or_else(|| progress.errors.iter().flatten().next().cloned()),
+        })
+    }
+
+    pub(super) fn has_option(&self, node_id: &str) -> bool {
+        self.peers.options(node_id).is_some_and(|options| options.has_backups())
+    }
+
+    /// Whether this node or another member has the option.
+    pub(super) fn are_expected(&self) -> bool {
+        self.has_option(self.replica.node_id())
+            || self.consensus.membership.others().any(|member| self.has_option(&member.node_id))
+    }
+
+    /// The leader, if it is known to lack the option.
+    pub(super) fn leader_without_option(&self) -> Option<String> {
+        let leader = self.consensus.leadership.leader()?;
+        (!self.peers.options(&leader)?.has_backups()).then_some(leader)
     }
 
     /// See `Node::stored_backups`.
     pub async fn list(&self) -> Result<Option<Vec<StoredBackup>>> {
-        let Some(archive) = self.archive.lock().clone() else { return Ok(None) };
+        let Some((archive, _)) = self.destination.lock().clone() else { return Ok(None) };
         let catalog = archive.catalog(&self.timeline()).await?;
         Ok(Some(catalog.describe()))
     }
@@ -145,25 +201,52 @@ impl BackupService {
         self.consensus.clock().stamp_us(recorded).max(0).cast_unsigned()
     }
 
-    /// `None` without automatic backups. Only the leader knows the ages; others report zero.
-    pub(super) fn health(&self) -> Option<BackupHealth> {
-        self.archive.lock().as_ref()?;
-        let now = if self.consensus.leadership.is_leader() { self.now() } else { 0 };
-        let age = |time: u64| Duration::from_micros(now.saturating_sub(time));
-        let progress = self.progress.lock();
-        let lag = age(progress.unarchived.map_or(now, |(_, time)| time));
-        Some(BackupHealth { base_age: age(progress.base_time), lag })
+    /// Runs `work` on the blocking pool. Shutdown waits for it even if this future is dropped.
+    pub(super) async fn run_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let kept = self.tasks.token();
+        let done = blocking::run(move || (work(), kept)).await;
+        done.map_or_else(|_| Err(task_failed()), |(done, _)| done)
+    }
+
+    /// See `LogExport::write_after`.
+    pub(super) async fn write_after(&self, index: u64) -> Result<Option<(u64, Option<u64>)>> {
+        let consensus = self.consensus.clone();
+        self.run_blocking(move || consensus.export.write_after(index)).await
+    }
+
+    /// Finds the oldest write that the store lacks.
+    pub(super) async fn note_unarchived(&self) -> Result<()> {
+        let applied = self.consensus.database().applied_index();
+        let after = {
+            let progress = self.progress.lock();
+            progress.unarchived.map_or(progress.searched.max(progress.index), |_| applied)
+        };
+        if after >= applied {
+            return Ok(());
+        }
+        let (found, now) = (self.write_after(after).await?, self.now());
+        let mut progress = self.progress.lock();
+        // A purged write is at most as old as the last base.
+        let purged = if progress.base_time == 0 { now } else { progress.base_time };
+        match found {
+            Some((index, time)) => progress.unarchived = Some((index, time.unwrap_or(purged))),
+            None => progress.searched = applied,
+        }
+        let index = progress.index;
+        progress.reaches(index);
+        Ok(())
     }
 
     pub(super) fn reaches(&self, index: u64) {
-        let mut progress = self.progress.lock();
-        progress.index = index;
-        progress.unarchived.take_if(|(first, _)| *first <= index);
+        self.progress.lock().reaches(index);
     }
 
     /// Sets or clears a problem without delaying any work. A new problem causes an event.
     pub(super) fn report(&self, work: Work, problem: Option<Error>) {
-        let text = problem.map(|error| format!("{}: {}", error.code(), error.message()));
+        let text = problem.as_ref().map(describe);
         let before =
             std::mem::replace(&mut self.progress.lock().errors[work as usize], text.clone());
         if let Some(text) = text.filter(|text| Some(text) != before.as_ref()) {
@@ -182,7 +265,7 @@ impl BackupService {
         }
         self.cancel.close();
         self.tasks.wait().await;
-        *self.archive.lock() = None;
+        *self.destination.lock() = None;
     }
 }
 
@@ -191,4 +274,15 @@ pub(crate) async fn prepare(options: Option<&Backups>) -> Result<Option<Destinat
     let Some(options) = options else { return Ok(None) };
     let archive = Archive::open(&options.url, &options.options, options.key.as_deref()).await?;
     Ok(Some((Arc::new(archive), Arc::new(options.clone()))))
+}
+
+fn describe(error: &Error) -> String {
+    format!("{}: {}", error.code(), error.message())
+}
+
+/// Omits the panic message, which may contain secrets.
+pub(super) fn task_failed() -> Error {
+    let message =
+        "a backup task failed unexpectedly: check the credentials and the options of the store";
+    Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message)
 }

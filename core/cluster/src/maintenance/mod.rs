@@ -3,6 +3,7 @@
 
 mod backup_check;
 mod backup_timeline;
+pub(super) mod backup_watch;
 mod backup_writer;
 pub(super) mod backups;
 mod clock_warning;

@@ -45,6 +45,7 @@ pub(crate) struct Observed {
     divergence: Option<String>,
     damage: Option<String>,
     space_warning: Option<String>,
+    options_warning: Option<String>,
     /// The member to which a dial-out replica is connected, or the reason why there is none.
     connection: Option<Result<String, String>>,
 }
@@ -112,6 +113,7 @@ impl Observed {
         let alarms = [
             (&self.damage, &now.damage, "this replica is no longer quarantined"),
             (&self.space_warning, &now.space_warning, "this node has enough disk space again"),
+            (&self.options_warning, &now.options_warning, "the voters have the same options again"),
         ];
         for alarm in alarms {
             match alarm {
@@ -236,6 +238,7 @@ impl Observer {
             divergence: self.divergence(),
             damage: damage.map(|e| e.message().to_owned()),
             space_warning: self.consensus.database().space_warning(),
+            options_warning: self.peers.options_warning(),
             connection: self.replica.uplink.as_ref().map(|uplink| match uplink.connection() {
                 Some(connection) => Ok(connection.link.peer.node_id.clone()),
                 None => Err(self.replica.no_leader().message().to_owned()),

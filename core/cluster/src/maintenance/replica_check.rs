@@ -84,8 +84,8 @@ impl ReplicaCheck {
     /// Sends no further requests while the regular pings show equal digests.
     async fn compare_after_polls(&self) {
         let database = self.consensus.database();
-        loop {
-            self.peers.polled.notified().await;
+        let mut polled = self.peers.polled.subscribe();
+        while polled.changed().await.is_ok() {
             let answers = self.peers.health().into_values().flatten().filter(|a| a.digest != 0);
             let equal: Vec<Option<bool>> =
                 answers.map(|a| Some(database.digest_at(a.applied_index)? == a.digest)).collect();

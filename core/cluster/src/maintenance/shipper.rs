@@ -16,8 +16,8 @@ use tokio::task::JoinHandle;
 use tracing::Instrument;
 
 use super::backup_check::Check;
-use super::backup_writer::{BackupWriter, task_failed};
-use super::backups::{Backoff, BackupService, Destination, Work};
+use super::backup_writer::BackupWriter;
+use super::backups::{Backoff, BackupService, Destination, Work, task_failed};
 use crate::archive::{Archive, Backups, Kind, Name, Point};
 use crate::random::random_u64;
 
@@ -51,8 +51,6 @@ pub(super) struct Shipper {
     was_damaged: bool,
     /// The applied index when the node opened.
     opened_at: u64,
-    /// The log up to this index was searched for unarchived writes.
-    searched: u64,
     last_led: Instant,
     logs: Backoff,
     bases: Backoff,
@@ -81,7 +79,6 @@ impl Shipper {
             inherited: 0,
             was_damaged: false,
             opened_at,
-            searched: 0,
             last_led: env::now(),
             logs: Backoff::new(Work::Log),
             bases: Backoff::new(Work::Base),
@@ -129,7 +126,7 @@ impl Shipper {
     /// Uploads until a resync is needed. Returns true if the node is closing.
     async fn lead(&mut self) -> Result<bool> {
         let (backups, options) = (self.leader.backups.clone(), self.leader.options.clone());
-        self.note_unarchived().await?;
+        backups.note_unarchived().await?;
         // A resync needs a quorum, which a closing cluster may have lost.
         let is_standalone = backups.is_standalone();
         let limit = if is_standalone { &backups.cancel } else { &backups.closing };
@@ -153,7 +150,7 @@ impl Shipper {
         let pause = pause.min(options.interval).min(POLL_INTERVAL);
         while self.leader.is_current() {
             self.last_led = env::now();
-            self.note_unarchived().await?;
+            backups.note_unarchived().await?;
             self.leader.check_sound()?;
             let is_last = backups.closing.ended();
             if self.upload.is_none() && env::now() >= self.bases.until && self.is_due().await? {
@@ -213,24 +210,6 @@ impl Shipper {
         self.leader
             .backups
             .report(Work::Base, Some(problem.context("a new full backup will be made")));
-    }
-
-    /// Finds the oldest write that the store lacks, for the metrics.
-    async fn note_unarchived(&mut self) -> Result<()> {
-        let backups = &self.leader.backups;
-        let applied = backups.consensus.database().applied_index();
-        let after = self.searched.max(backups.progress.lock().index);
-        if after >= applied || backups.progress.lock().unarchived.is_some() {
-            return Ok(());
-        }
-        match self.leader.write_after(after).await? {
-            Some((index, time)) => {
-                let time = time.unwrap_or_else(|| backups.now());
-                backups.progress.lock().unarchived = Some((index, time));
-            }
-            None => self.searched = applied,
-        }
-        Ok(())
     }
 
     async fn pause(&self, time: Duration) {
@@ -301,7 +280,7 @@ impl Shipper {
         match now {
             Some(now) if now.time == base.to.time => Ok(false),
             None if applied > base.to.index => {
-                Ok(self.leader.write_after(base.to.index).await?.is_some())
+                Ok(backups.write_after(base.to.index).await?.is_some())
             }
             _ => Ok(true),
         }
@@ -414,8 +393,7 @@ impl Shipper {
 pub(crate) fn start(backups: &Arc<BackupService>, prepared: Option<Destination>) {
     let Some((archive, options)) = prepared else { return };
     let (backups, opened_at) = (backups.clone(), backups.consensus.database().applied_index());
-    backups.progress.lock().base_time = backups.now();
-    *backups.archive.lock() = Some(archive.clone());
+    *backups.destination.lock() = Some((archive.clone(), options.clone()));
     let tasks = backups.tasks.clone();
     let task = async move {
         let mut panics = Backoff::new(Work::Log);

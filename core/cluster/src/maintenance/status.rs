@@ -83,7 +83,8 @@ impl Reporter {
         let role = members.iter().find(|m| m.node_id == self.replica.node_id()).map(|m| m.role);
         let build = self.replica.identity.build();
         let (running_reads, waiting_reads) = database.readers().load();
-        let (backup_index, backup_error) = self.backups.status();
+        let (backups, usage) = (self.backups.status(), database.usage());
+        let base_time = backups.as_ref().map(|report| report.base_time).filter(|time| *time != 0);
         let holder = self.arbiter.holder();
         let tolerance = Tolerance::of(self.consensus.membership.voter_sets(), |id| {
             members.iter().any(|member| member.node_id == id && self.is_working(member))
@@ -115,8 +116,13 @@ impl Reporter {
             divergence: self.observer.divergence(),
             last_refusal: self.last_refusal(),
             clock_warning: self.clock_warning(&members),
-            backup_index,
-            backup_error,
+            backup_index: backups.as_ref().map_or(0, |report| report.index),
+            backup_age_us: base_time.map(|time| self.backups.now().saturating_sub(time)),
+            backup_lag_us: backups.as_ref().map(|report| report.lag_us),
+            backup_error: backups.and_then(|report| report.error),
+            options_warning: self.peers.options_warning(),
+            database_used_bytes: usage.used,
+            disk_free_bytes: usage.disk.map(|disk| disk.free),
             version: VERSION,
             sqlite_version: quorumlite_sqlite::version(),
             feature_version: build.newest_feature_version,
@@ -275,12 +281,8 @@ impl Reporter {
     fn counted(&self) -> Totals<'_> {
         let traffic = self.replica.identity.traffic();
         let transfers = self.consensus.transfers();
-        let usage = self.consensus.database().usage();
         Totals {
             counters: &self.counters,
-            disk_free_bytes: usage.disk.map(|disk| disk.free),
-            database_used_bytes: usage.used,
-            backups: self.backups.health(),
             sent_bytes: traffic.sent(),
             received_bytes: traffic.received(),
             snapshots_sent: transfers.sent(),

@@ -50,6 +50,11 @@ pub struct Status {
     pub failures_tolerated: Option<u32>,
     pub failover_warning: Option<String>,
     pub can_stop: bool,
+    pub backup_age_us: Option<u64>,
+    pub backup_lag_us: Option<u64>,
+    pub options_warning: Option<String>,
+    pub database_used_bytes: u64,
+    pub disk_free_bytes: Option<u64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -103,6 +108,11 @@ impl From<quorumlite::Status> for Status {
             failures_tolerated: from.failures_tolerated,
             failover_warning: from.failover_warning,
             can_stop: from.can_stop,
+            backup_age_us: from.backup_age_us,
+            backup_lag_us: from.backup_lag_us,
+            options_warning: from.options_warning,
+            database_used_bytes: from.database_used_bytes,
+            disk_free_bytes: from.disk_free_bytes,
         }
     }
 }

@@ -103,6 +103,16 @@ pub(crate) struct Status {
     pub failover_warning: Option<String>,
     #[prost(bool, tag = "3354138")]
     pub can_stop: bool,
+    #[prost(uint64, optional, tag = "9257809")]
+    pub backup_age_us: Option<u64>,
+    #[prost(uint64, optional, tag = "93032164")]
+    pub backup_lag_us: Option<u64>,
+    #[prost(string, optional, tag = "90896840")]
+    pub options_warning: Option<String>,
+    #[prost(uint64, tag = "86000195")]
+    pub database_used_bytes: u64,
+    #[prost(uint64, optional, tag = "5808584")]
+    pub disk_free_bytes: Option<u64>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -156,6 +166,11 @@ impl From<quorumlite_base::status::Status> for Status {
             failures_tolerated: from.failures_tolerated,
             failover_warning: from.failover_warning,
             can_stop: from.can_stop,
+            backup_age_us: from.backup_age_us,
+            backup_lag_us: from.backup_lag_us,
+            options_warning: from.options_warning,
+            database_used_bytes: from.database_used_bytes,
+            disk_free_bytes: from.disk_free_bytes,
         }
     }
 }
@@ -361,6 +376,11 @@ impl From<Status> for quorumlite_base::status::Status {
             failures_tolerated: from.failures_tolerated,
             failover_warning: from.failover_warning,
             can_stop: from.can_stop,
+            backup_age_us: from.backup_age_us,
+            backup_lag_us: from.backup_lag_us,
+            options_warning: from.options_warning,
+            database_used_bytes: from.database_used_bytes,
+            disk_free_bytes: from.disk_free_bytes,
         }
     }
 }

@@ -499,9 +499,14 @@ public object ErrorCode {
      */
     public const val CONFIG_BACKUP_CLASH: String = "CONFIG_BACKUP_CLASH"
     /**
-     * The store has no backup, none for that index or time, or backups of several clusters; or
-     * `restore` is combined with `boot`, `join` or the learner role; or the archived log needs
-     * another release.
+     * In `backup_error`: other members have the option `backups`, but the leader does not, so
+     * nothing is backed up.
+     */
+    public const val CONFIG_BACKUP_LEADER: String = "CONFIG_BACKUP_LEADER"
+    /**
+     * The store has no backup, none for that index or time, or backups of several clusters or
+     * of a drill; or `restore` is combined with `boot`, `join` or the learner role; or the
+     * archived log needs another release.
      */
     public const val CONFIG_RESTORE: String = "CONFIG_RESTORE"
     /** A backup was encrypted with another key, or with none. */
@@ -577,6 +582,11 @@ public object ErrorCode {
     public const val SQLITE_IOERR_DATA: String = "SQLITE_IOERR_DATA"
     /** An object in the backup store was modified, truncated or renamed; nothing was restored. */
     public const val CORRUPTION_BACKUP: String = "CORRUPTION_BACKUP"
+    /**
+     * `quorumlite verify` found that the cluster had writes that the backups lack, because its
+     * leader had no `backups` option.
+     */
+    public const val CORRUPTION_BACKUP_INCOMPLETE: String = "CORRUPTION_BACKUP_INCOMPLETE"
     /**
      * The startup consistency check failed: the log, the database or the file `node` was copied
      * or restored without the others.

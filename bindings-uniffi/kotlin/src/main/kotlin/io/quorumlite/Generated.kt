@@ -461,11 +461,11 @@ public data class Status(
      */
     val clockWarning: String?,
     /**
-     * The highest log index that the automatic backups can restore, as of when this node last
-     * led, or 0 if it never led. See `Config.backups`.
+     * The highest log index that the automatic backups are known to restore, or 0. Members
+     * other than the leader learn it within a few seconds. See `Config.backups`.
      */
     val backupIndex: Long,
-    /** The error code and message if this node leads and automatic backups are failing. */
+    /** The error code and message if automatic backups are failing, or the leader makes none. */
     val backupError: String?,
     /** The version of Quorumlite. */
     val version: String,
@@ -558,6 +558,22 @@ public data class Status(
      * members. `Node.members` polls them now.
      */
     val canStop: Boolean,
+    /** The age of the last full backup in microseconds, or `null` if none is known. */
+    val backupAgeUs: Long?,
+    /**
+     * The age of the oldest write that the automatic backups lack, in microseconds. It is 0 if
+     * they lack none, and `null` if no member is known to have the option `backups`.
+     */
+    val backupLagUs: Long?,
+    /**
+     * A warning if the voters differ in an option that takes effect on the leader, such as
+     * `backups`, `credentials` or `maxDatabaseBytes`.
+     */
+    val optionsWarning: String?,
+    /** The size of the database without its free pages, in bytes. */
+    val databaseUsedBytes: Long,
+    /** The free space on the disk of the data directory in bytes, or `null` if it is unknown. */
+    val diskFreeBytes: Long?,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -609,6 +625,11 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     failuresTolerated = failuresTolerated?.toInt(),
     failoverWarning = failoverWarning,
     canStop = canStop,
+    backupAgeUs = backupAgeUs?.toLong(),
+    backupLagUs = backupLagUs?.toLong(),
+    optionsWarning = optionsWarning,
+    databaseUsedBytes = databaseUsedBytes.toLong(),
+    diskFreeBytes = diskFreeBytes?.toLong(),
 )
 
 /** A member of the cluster. */
