@@ -6,6 +6,7 @@ import { basename } from "node:path";
 import { build } from "esbuild";
 // The output of node:zlib depends on the Node.js version and the processor.
 import { gzipSync } from "fflate";
+import { runbooks } from "./runbooks.mjs";
 
 const MAX_BYTES = 400_000;
 
@@ -42,7 +43,7 @@ function licenses() {
 }
 
 const files = new Map([["licenses.txt", Buffer.from(licenses())]]);
-for (const { path, contents } of outputFiles) {
+for (const { path, contents } of [...outputFiles, runbooks()]) {
   files.set(`${basename(path)}.gz`, gzipSync(contents, { level: 9, mtime: 0 }));
 }
 

@@ -28,15 +28,20 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 const LICENSES: &str = include_str!("../console/dist/licenses.txt");
 
 /// The name, media type and gzipped content of each file.
-static FILES: [(&str, &str, &[u8]); 4] = [
+static FILES: [(&str, &str, &[u8]); 5] = [
     ("", "text/html; charset=utf-8", include_bytes!("../console/dist/index.html.gz")),
+    (
+        "runbooks.html",
+        "text/html; charset=utf-8",
+        include_bytes!("../console/dist/runbooks.html.gz"),
+    ),
     ("console.js", "text/javascript", include_bytes!("../console/dist/console.js.gz")),
     ("console.css", "text/css", include_bytes!("../console/dist/console.css.gz")),
     ("icon.svg", "image/svg+xml", include_bytes!("../console/dist/icon.svg.gz")),
 ];
 
 /// The content of [`FILES`] for clients that do not accept gzip.
-static UNCOMPRESSED: LazyLock<[Bytes; 4]> = LazyLock::new(|| {
+static UNCOMPRESSED: LazyLock<[Bytes; 5]> = LazyLock::new(|| {
     FILES.map(|(_, _, gzipped)| {
         let mut content = Vec::new();
         GzDecoder::new(gzipped).read_to_end(&mut content).expect("the embedded file is valid");

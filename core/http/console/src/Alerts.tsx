@@ -1,8 +1,8 @@
 import { ApiError, isUnauthorized } from "./api/http";
-import { quorum } from "./cluster/health";
+import { alarms, quorum } from "./cluster/health";
 import { time } from "./format";
 import type { NodeState } from "./node";
-import { ConsoleLink, Notice } from "./ui/basics";
+import { ConsoleLink, Notice, Runbook } from "./ui/basics";
 
 /** Conditions of the node and its cluster that every page shows. */
 export function Alerts({ node, error }: { node?: NodeState; error?: Error }) {
@@ -50,23 +50,16 @@ export function Alerts({ node, error }: { node?: NodeState; error?: Error }) {
           <p class="sentence">
             {status ? status.not_serving : "The cluster may have lost its leader or its majority."}
           </p>
+          <Runbook name={lost ? "lost-quorum" : "README"} />
         </Notice>
       )}
-      {status?.divergence && (
-        <Notice tone="bad" title="The replicas differ">
-          {status.divergence}
-        </Notice>
-      )}
-      {status?.clock_warning && (
-        <Notice tone="warn" title="A clock is wrong">
-          {status.clock_warning}
-        </Notice>
-      )}
-      {status?.backup_error && (
-        <Notice tone="warn" title="Automatic backups are failing">
-          {status.backup_error}
-        </Notice>
-      )}
+      {status &&
+        alarms(status).map(([tone, title, runbook, details]) => (
+          <Notice key={title} tone={tone} title={title}>
+            <p>{details}</p>
+            <Runbook name={runbook} />
+          </Notice>
+        ))}
     </>
   );
 }

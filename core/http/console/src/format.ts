@@ -20,3 +20,12 @@ export const time = (ms: number) => new Date(ms).toLocaleTimeString("en", { hour
 
 export const dateTime = (ms: number) =>
   `${new Date(ms).toLocaleDateString("en", { dateStyle: "medium" })}, ${time(ms)}`;
+
+/** A length of time in its largest whole unit. */
+export function age(us: number): string {
+  const seconds = Math.floor(us / 1e6);
+  if (seconds < 120) return `${seconds} s`;
+  if (seconds < 7200) return `${Math.floor(seconds / 60)} min`;
+  if (seconds < 172_800) return `${Math.floor(seconds / 3600)} h`;
+  return `${Math.floor(seconds / 86_400)} days`;
+}

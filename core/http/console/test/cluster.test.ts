@@ -1,9 +1,10 @@
 // These scenarios change the cluster, and each continues from the previous one.
 
 import assert from "node:assert/strict";
+import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { cluster, scenario } from "./harness";
-import type { Tab } from "./tab";
+import { SCREENSHOTS, type Tab } from "./tab";
 
 async function act(tab: Tab, verb: string, id: string) {
   await tab.button(verb, tab.row(id)).click();
@@ -12,7 +13,8 @@ async function act(tab: Tab, verb: string, id: string) {
 
 scenario("shows members, load and events", "admin", async (tab) => {
   await tab.open("cluster");
-  await tab.sees("3 of 3 voters reachable");
+  await tab.sees("3 of 3 voters reachable · tolerates 1 failure");
+  await tab.sees("Healthy");
   let running = true;
   async function load() {
     while (running) {
@@ -26,6 +28,9 @@ scenario("shows members, load and events", "admin", async (tab) => {
       await tab.labelled(chart).locator("strong", { hasText: /[1-9]/ }).waitFor();
     }
     await tab.sees("member joined");
+    await tab.sees("Last full backup", tab.labelled("Backups"));
+    await tab.sees(/\d [KM]iB/, tab.labelled("Database size"));
+    await tab.sees(/\d [MGT]iB/, tab.labelled("Free disk space"));
     await tab.review("cluster");
   }
   await Promise.all([load(), inspect().finally(() => (running = false))]);
@@ -85,5 +90,24 @@ scenario("reports a killed leader, a lost majority and a lost node", "admin", as
   await tab.sees("Degraded");
   await act(tab, "Remove", "n2");
   await tab.sees("2 of 2 voters");
-  await tab.sees("Healthy");
+  await tab.sees("There is no failover");
+});
+
+scenario("reports a leader without backups, and links to the runbook", "admin", async (tab) => {
+  await cluster.kill("n3");
+  await cluster.serve("n3", false);
+  await tab.open("cluster");
+  await tab.sees("backups is not set on n3");
+  if (await tab.button("Make leader", tab.row("n3")).count()) await act(tab, "Make leader", "n3");
+  await cluster.sql("DELETE FROM customer WHERE id = 249");
+  await tab.sees("behind", tab.labelled("Backups"));
+  await tab.review("no-backups");
+
+  const alarm = tab.page.getByRole("status").filter({ hasText: "Automatic backups are failing" });
+  const [runbooks] = await Promise.all([
+    tab.page.waitForEvent("popup"),
+    alarm.getByRole("link").click(),
+  ]);
+  await tab.sees("Backups fail", runbooks.locator(":target"));
+  await runbooks.screenshot({ path: join(SCREENSHOTS, "runbook.png") });
 });

@@ -38,13 +38,13 @@ export class Cluster {
     return `http://${this.addresses[IDS.length + IDS.indexOf(id)]}`;
   }
 
-  async serve(id: Id) {
+  async serve(id: Id, hasBackups = true) {
     const options = {
       "node-id": id,
       listen: this.addresses[IDS.indexOf(id)],
       http: new URL(this.url(id)).host,
       "http-users": "users.json",
-      backups: join(this.folder, "backups"),
+      ...(hasBackups && { backups: join(this.folder, "backups") }),
       ...(id !== "n1" && { join: this.addresses[0] }),
     };
     await this.spawn(id, [

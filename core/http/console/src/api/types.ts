@@ -50,6 +50,16 @@ export interface Status {
   divergence: string | null;
   clock_warning: string | null;
   backup_error: string | null;
+  backup_age_us: number | null;
+  backup_lag_us: number | null;
+  failures_tolerated: number | null;
+  failover_warning: string | null;
+  options_warning: string | null;
+  space_warning: string | null;
+  damage: string | null;
+  halted: { index: number; reason: string } | null;
+  database_used_bytes: number;
+  disk_free_bytes: number | null;
   write_lock_holder: string | null;
   write_lock_held_us: number | null;
   write_lock_waiters: number;
@@ -67,6 +77,7 @@ export interface Member {
   lag: number | null;
   round_trip_us: number | null;
   version: string | null;
+  problem: string | null;
 }
 
 export interface Feed {

@@ -1,9 +1,9 @@
 import type { Overview, Status } from "../api/types";
-import { bytes, count, dateTime, duration, plural } from "../format";
+import { age, bytes, count, dateTime, duration, plural } from "../format";
 import { useNode } from "../node";
 import { Badge, Card, Empty, Stat, Table } from "../ui/basics";
 import { Chart } from "./Chart";
-import { quorum } from "./health";
+import { alarms, quorum } from "./health";
 import { Members } from "./Members";
 
 const TONES = { Healthy: "good", Degraded: "warn", Unavailable: "bad" } as const;
@@ -13,6 +13,7 @@ export function ClusterPage() {
   return (
     <>
       <Summary status={status} />
+      <Storage status={status} />
       <Members status={status} />
       <div class="columns">
         <Chart
@@ -40,13 +41,15 @@ export function ClusterPage() {
 
 function Summary({ status }: { status: Status }) {
   const { voters, reachable, spare } = quorum(status);
+  const isDegraded = reachable < voters || alarms(status).length > 0;
   const health =
-    status.not_serving || spare < 0 ? "Unavailable" : reachable < voters ? "Degraded" : "Healthy";
+    status.not_serving || spare < 0 ? "Unavailable" : isDegraded ? "Degraded" : "Healthy";
   return (
     <div class="card stats">
       <Stat title="Health" value={health} tone={TONES[health]}>
         {reachable} of {plural(voters, "voter")} reachable
-        {spare > 0 && ` · tolerates ${plural(spare, "failure")}`}
+        {status.failures_tolerated !== null &&
+          ` · tolerates ${plural(status.failures_tolerated, "failure")}`}
       </Stat>
       <Stat title="Leader" value={status.leader_id ?? "None"}>
         Term {count(status.term)}
@@ -63,6 +66,49 @@ function Summary({ status }: { status: Status }) {
   );
 }
 
+function Storage({ status }: { status: Status }) {
+  const { disk_free_bytes: free } = status;
+  return (
+    <div class="card stats">
+      <Backups status={status} />
+      <Stat title="Database size" value={bytes(status.database_used_bytes)}>
+        Without free pages
+      </Stat>
+      <Stat
+        title="Free disk space"
+        value={free === null ? "Unknown" : bytes(free)}
+        tone={status.space_warning ? "warn" : undefined}
+      >
+        On {status.node_id}
+      </Stat>
+    </div>
+  );
+}
+
+function Backups({ status }: { status: Status }) {
+  const { backup_lag_us: lag, backup_age_us: full, backup_error: error } = status;
+  if (lag === null) {
+    return (
+      <Stat title="Backups" value="Off">
+        No member has the <code>backups</code> option
+      </Stat>
+    );
+  }
+  const state =
+    lag >= 2e6
+      ? `${age(lag)} behind`
+      : error
+        ? "Failing"
+        : full === null
+          ? "Starting"
+          : "Up to date";
+  return (
+    <Stat title="Backups" value={state} tone={error ? "warn" : undefined}>
+      {full === null ? "No full backup is known" : `Last full backup ${age(full)} ago`}
+    </Stat>
+  );
+}
+
 function Events({ events }: Pick<Overview, "events">) {
   return (
     <Card title="Recent events">
@@ -74,7 +120,7 @@ function Events({ events }: Pick<Overview, "events">) {
               <td>
                 <Badge
                   tone={
-                    /unreachable|stopped|halted|diverged|failed|voided/.test(kind)
+                    /unreachable|stopped|halted|diverged|failed|voided|alarm$/.test(kind)
                       ? "bad"
                       : "neutral"
                   }

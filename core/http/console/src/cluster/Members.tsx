@@ -46,6 +46,8 @@ export function Members({ status }: { status: Status }) {
               <td>
                 {member.reachable === null ? (
                   <Badge tone="neutral">Unknown</Badge>
+                ) : member.problem ? (
+                  <Badge tone="warn">Slow</Badge>
                 ) : member.reachable ? (
                   <Badge tone="good">Online</Badge>
                 ) : (

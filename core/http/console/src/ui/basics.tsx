@@ -61,6 +61,15 @@ export function Notice({ tone, title, children }: Titled & { tone: Tone }) {
   );
 }
 
+/** A link to the console's copy of a runbook. `name` is that of its file, without the extension. */
+export function Runbook({ name }: { name: string }) {
+  return (
+    <a href={`runbooks.html#${name}`} target="_blank">
+      Open the runbook
+    </a>
+  );
+}
+
 export function ErrorNotice({ error }: { error?: Error }) {
   if (!error) return null;
   return (
