@@ -123,6 +123,9 @@ fn a_new_name_at_the_address_of_a_lost_member_replaces_it() {
     // The cluster already has as many voters as it keeps.
     replace(&mut all, "n4", "n5", "");
     all.until_roles(&["n1", "n3", "n5"], &[]);
+    // A learner cannot take over a vote.
+    replace(&mut all, "n5", "reader3", "--role learner");
+    all.until_roles(&["n1", "n3", "n5"], &["reader3"]);
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! [`LeaderOptions`]: the options that take effect only while a node leads, and so must be alike on
-//! all voters. Members exchange short digests of them, from which no secret can be recovered.
+//! all voters. Members exchange short digests of them, and never the values.
 
 use std::collections::BTreeSet;
 

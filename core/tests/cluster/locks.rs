@@ -264,6 +264,43 @@ async fn a_lock_taken_by_log_time_expires_after_a_clock_reset_or_an_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lease_expires_although_the_only_member_never_runs_for_its_ttl() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let open =
+        |minute: i64| Node::open(Config::new(dir.path()).pretended_clock_us(minute * 60_000_000));
+    let node = open(0).await.expect("it opens");
+    // Simulate a crashed holder with a ttl of 10 minutes.
+    let claim = params!["job", 7, 600_000_000, "gone"];
+    node.execute("PRAGMA quorumlite_lock_take", claim).await.expect("it is taken");
+    node.close().await.expect("it closes");
+    for (minute, is_held) in [(6, true), (12, false)] {
+        let node = open(minute).await.expect("it opens");
+        assert_eq!(node.lock_holder("job").await.expect("an answer").is_some(), is_held);
+        assert_eq!(is_taken(&node, "job").await, is_held);
+        node.close().await.expect("it closes");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renewal_counts_while_log_time_stands_still() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let old = || Config::new(dir.path()).pretended_feature_versions(5..=10);
+    let claim = || params!["job", 7, 200_000, "other"];
+    let node = Node::open(old().pretended_clock_us(1 << 48)).await.expect("it opens");
+    node.execute("PRAGMA quorumlite_lock_take", claim()).await.expect("it is taken");
+    node.close().await.expect("it closes");
+    let node = Node::open(old()).await.expect("it opens");
+    let holder = || async { node.lock_holder("job").await.expect("an answer") };
+    eventually("the lease expires", || async { holder().await.is_none().then_some(()) }).await;
+    eventually("a renewal counts", || async {
+        node.execute("PRAGMA quorumlite_lock_renew", claim()).await.expect("it is renewed");
+        holder().await
+    })
+    .await;
+    node.close().await.expect("it closes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn invalid_lock_requests_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = standalone(&dir).await;

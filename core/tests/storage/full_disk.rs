@@ -217,6 +217,12 @@ mod slow {
             (counts.starts_with("191 pending") && ask(&mut all, "flush").contains("SQLITE_FULL"))
                 .then_some(())
         });
+        // Each attempt pauses all writers, and adds a write and its void to the log.
+        eventually_sync("flushing causes no attempts", || {
+            let before = ask(&mut all, "index");
+            (0..15).for_each(|_| _ = ask(&mut all, "flush"));
+            (ask(&mut all, "index") == before).then_some(())
+        });
         all.kill(2);
         disks.iter().for_each(|disk| disk.set("size=200m", 0).unwrap());
         all.open(2);
@@ -244,6 +250,7 @@ mod slow {
                 let pending = outbox.pending().await.unwrap().len();
                 format!("{pending} pending, {} rejected", outbox.rejected().await.unwrap().len())
             }
+            ["index"] => node.status().unwrap().last_log_index.to_string(),
             ["flush"] => {
                 outbox.flush(Some(Duration::from_millis(100))).await.unwrap_err().to_string()
             }

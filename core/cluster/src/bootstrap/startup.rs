@@ -160,6 +160,9 @@ impl Bootstrap {
         self.refuse_other_clusters(wanted, deadline).await?;
         self.consensus.leadership.elect().await?;
         self.wait_ready(deadline).await?;
+        if self.consensus.membership.members().len() == 1 {
+            self.consensus.database().lease_ages().restore(self.consensus.clock().now_us());
+        }
         // The deadline may have passed during the grace period.
         let deadline = deadline.max(env::now() + GRACE);
         // See `publish_address_later`.

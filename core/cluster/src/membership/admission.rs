@@ -66,7 +66,9 @@ impl MembershipService {
             let Some(member) = present.filter(|member| member.info == info) else {
                 self.refuse_if_elsewhere(request, &seen).await?;
                 // A member that only moves replaces nobody, because members may swap addresses.
-                if is_new && let Some(lost) = self.lost_member_at(&info.address, &seen).await {
+                if is_new
+                    && let Some(lost) = self.lost_at(&info.address, Role::Learner, &seen).await
+                {
                     let change = MemberChange::Remove(lost);
                     self.consensus.membership.change_members(&seen, vec![change]).await?;
                     continue;
@@ -84,9 +86,15 @@ impl MembershipService {
                 let info = MemberInfo { joining: false, awaits_vote, ..info.clone() };
                 MemberChange::Set(id.clone(), info)
             };
+            let lost_voter = match info.joining {
+                true => self.lost_at(&info.address, Role::Voter, &seen).await,
+                false => None,
+            };
             let changes = match (info.wanted, member.role) {
                 // The cluster already has its target number of voters.
-                _ if info.joining && !has_voter_slot(&seen) => vec![joined(false)],
+                _ if info.joining && !has_voter_slot(&seen) && lost_voter.is_none() => {
+                    vec![joined(false)]
+                }
                 (Role::Voter, Role::Learner) if info.joining => {
                     if !stored {
                         self.consensus.membership.wait_until_stored(&seen, id, index).await?;
@@ -95,9 +103,11 @@ impl MembershipService {
                         self.consensus.leadership.check_leader()?;
                         continue;
                     }
-                    match seen.voters() == 1 && !request.has_peers {
-                        true => vec![joined(true)],
-                        false => vec![joined(false), MemberChange::Promote(id.clone())],
+                    match lost_voter {
+                        // Only now is its successor ready to vote.
+                        Some(lost) => vec![MemberChange::Remove(lost)],
+                        None if seen.voters() == 1 && !request.has_peers => vec![joined(true)],
+                        None => vec![joined(false), MemberChange::Promote(id.clone())],
                     }
                 }
                 (Role::Voter, Role::Learner) if info.awaits_vote && !has_waited => {
@@ -125,10 +135,10 @@ impl MembershipService {
         Ok(proto::MemberResponse { index, listed: None })
     }
 
-    /// A member listed at `address` that no longer responds. A node loses a generated ID with its
-    /// directory. The old ID would count towards the quorum or hold back upgrades forever.
-    async fn lost_member_at(&self, address: &str, seen: &CurrentMembership) -> Option<String> {
-        for member in seen.members() {
+    /// A member with `role` at `address` that no longer responds. A node loses a generated ID with
+    /// its directory. The old ID would count towards the quorum or hold back upgrades forever.
+    async fn lost_at(&self, address: &str, role: Role, seen: &CurrentMembership) -> Option<String> {
+        for member in seen.members().into_iter().filter(|member| member.role == role) {
             if member.info.address == address && !self.peers.is_reachable(&member).await {
                 return Some(member.node_id);
             }

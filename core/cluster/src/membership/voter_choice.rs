@@ -126,8 +126,8 @@ fn promote_missing(
     policy: &VoterPolicy,
 ) -> Option<Choice> {
     let ready = members.iter().filter(|m| m.is_ready(policy));
-    // A second voter only adds a point of failure, unless a third can follow at once.
-    if voters.len() + ready.clone().count() < 3 {
+    // `promote_waiting` adds the second and third voters in one change.
+    if voters.len() == 1 {
         return None;
     }
     best(members, ready.map(|m| Choice::Promote(m.node_id.clone())))

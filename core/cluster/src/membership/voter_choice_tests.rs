@@ -108,8 +108,8 @@ fn a_recovered_voter_is_reinstated_after_a_delay() {
 #[test]
 fn the_number_of_voters_is_kept() {
     let policy = VoterPolicy::new(3);
-    assert_eq!(choose(&cluster(3, 1), &policy), Some(Choice::Promote("n2".to_owned())));
-    assert_eq!(choose(&cluster(2, 1), &policy), None, "two voters are worse than one");
+    assert_eq!(choose(&cluster(3, 2), &policy), Some(Choice::Promote("n3".to_owned())));
+    assert_eq!(choose(&cluster(3, 1), &policy), None, "two voters are worse than one");
     let mut members = cluster(5, 5);
     assert_eq!(choose(&members, &policy), Some(Choice::Demote("n2".to_owned())), "not the leader");
     members[3].substitute_for = Some("n9".to_owned());

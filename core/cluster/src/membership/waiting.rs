@@ -26,7 +26,10 @@ fn group_size(seen: &CurrentMembership) -> usize {
 /// The waiting members, or none if they could not be promoted even with all of them caught up.
 pub(super) fn candidates(seen: &CurrentMembership) -> Vec<MemberEntry> {
     let mut waiting = seen.members();
-    waiting.retain(|m| m.role == Role::Learner && m.info.awaits_vote);
+    // A policy also promotes the members that it has demoted.
+    let needs_any = seen.voters() == 1 && seen.voter_policy().is_some();
+    let is_spare = |m: &MemberEntry| m.info.wanted == Role::Voter && !m.info.joining;
+    waiting.retain(|m| m.role == Role::Learner && (m.info.awaits_vote || needs_any && is_spare(m)));
     if has_voter_slot(seen) && waiting.len() >= group_size(seen) { waiting } else { Vec::new() }
 }
 

@@ -22,6 +22,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failed attempt doubles from the first value to the second.
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// The shortest pause after a single write did not fit on the disks.
+const FULL_DISK_BACKOFF: Duration = Duration::from_secs(3);
 
 impl Outbox {
     /// Runs until the node stops.
@@ -64,10 +66,16 @@ impl Outbox {
             Err(error) if matches!(error.code(), "SQLITE_FULL" | "OUTBOX_ORDER") => 1,
             Err(_) => self.group_limit.load(Ordering::Relaxed),
         };
-        self.group_limit.store(limit, Ordering::Relaxed);
+        let was_alone = self.group_limit.swap(limit, Ordering::Relaxed) == 1;
         match sent {
             Ok(true) => {}
             Ok(false) => self.wake.notified().await,
+            // Each attempt can pause all writers, so `add` and `flush` must not hasten the next.
+            Err(error) if was_alone && error.code() == "SQLITE_FULL" => {
+                let backoff = backoff.max(FULL_DISK_BACKOFF);
+                env::sleep(backoff).await;
+                return (backoff * 2).min(MAX_BACKOFF);
+            }
             Err(error) => {
                 tracing::debug!(%error, "the outbox will send its writes again");
                 _ = env::timeout(backoff, self.wake.notified()).await;

@@ -240,7 +240,7 @@ impl Writer {
         command: &Command,
         applied: &mut Applied,
     ) -> Result<()> {
-        self.changed_locks.extend(command.statements.iter().filter_map(leases::claimed_name));
+        self.changed_locks.extend(command.statements.iter().filter_map(leases::claimed));
         match &command.locked {
             Some(locked) => applied.data_version = locked.version,
             None if leases::is_claim(&command.statements) => {

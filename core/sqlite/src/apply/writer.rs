@@ -47,8 +47,8 @@ pub struct Writer {
     pub(crate) capture: Capture,
     /// The names of the tokens that may have changed since the last commit.
     pub(crate) changed_tokens: Vec<String>,
-    /// The same for locks.
-    pub(crate) changed_locks: BTreeSet<String>,
+    /// The same for locks, each with the holders that claimed it.
+    pub(crate) changed_locks: BTreeSet<(String, i64)>,
     pub applied: Applied,
     /// Cached statistics or full-text options may differ from the file, so the next command reloads
     /// the schema.
@@ -536,8 +536,8 @@ impl Writer {
             changed_tokens.push((tokens::load(conn, &name)?, name));
         }
         let mut changed_locks = Vec::new();
-        while let Some(name) = self.changed_locks.pop_first() {
-            changed_locks.push((Lease::load(conn, &name)?, name));
+        while let Some((name, claimant)) = self.changed_locks.pop_first() {
+            changed_locks.push((Lease::load(conn, &name)?, name, claimant));
         }
         disk_full::take()?;
         // Check this first: an entry committed meanwhile may void this one.
@@ -575,8 +575,8 @@ impl Writer {
                 None => _ = all.remove(&name),
             });
         }
-        for (lease, name) in changed_locks {
-            self.shared.lease_ages.observe(name, lease);
+        for (lease, name, claimant) in changed_locks {
+            self.shared.lease_ages.observe(name, lease, Some(claimant));
         }
         self.shared.publish_applied(&self.applied);
         Ok(Attempt::Committed(results))

@@ -8,7 +8,8 @@
 //! and the leader records that age in each request for the lock. A node sees a renewal only after
 //! its holder has requested it, so no leader can overestimate the age.
 //!
-//! Below feature version 11, expiry uses log time.
+//! A node that is the only member may never run for a whole `ttl`, so after a restart it starts from
+//! the age on its wall clock. Below feature version 11, expiry uses log time.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -119,6 +120,8 @@ pub struct Lease {
     holder: i64,
     /// Identifies the last renewal: its log index, or its log time below feature version 11.
     renewal: i64,
+    /// The log time of the last renewal.
+    renewed_us: i64,
     pub ttl_us: i64,
     pub node_id: String,
 }
@@ -147,10 +150,13 @@ impl Lease {
 
     fn parse(text: &str) -> Option<Lease> {
         let mut fields = text.splitn(5, ' ');
+        let (token, holder, renewal) = (fields.next()?, fields.next()?, fields.next()?);
+        let (renewal, renewed_us) = renewal.split_once('@').unwrap_or((renewal, renewal));
         Some(Lease {
-            token: fields.next()?.parse().ok()?,
-            holder: fields.next()?.parse().ok()?,
-            renewal: fields.next()?.parse().ok()?,
+            token: token.parse().ok()?,
+            holder: holder.parse().ok()?,
+            renewal: renewal.parse().ok()?,
+            renewed_us: renewed_us.parse().ok()?,
             ttl_us: fields.next()?.parse().ok()?,
             node_id: fields.next()?.to_owned(),
         })
@@ -164,8 +170,9 @@ impl Lease {
     }
 
     fn store(&self, conn: &Connection, name: &str) -> Result<()> {
-        let Lease { token, holder, renewal, ttl_us, node_id } = self;
-        meta::put(conn, &key(name), format!("{token} {holder} {renewal} {ttl_us} {node_id}"))
+        let Lease { token, holder, renewal, renewed_us, ttl_us, node_id } = self;
+        let time = if renewal == renewed_us { String::new() } else { format!("@{renewed_us}") };
+        meta::put(conn, &key(name), format!("{token} {holder} {renewal}{time} {ttl_us} {node_id}"))
     }
 }
 
@@ -176,9 +183,16 @@ struct Age {
     elapsed_us: i64,
 }
 
-/// By lock name: the last renewal that this node has applied, and when it first saw it.
+/// A lease, and the age that it had at an instant.
+struct Seen {
+    lease: Lease,
+    at: Instant,
+    age_us: i64,
+}
+
+/// By lock name: the last renewal that this node has applied.
 #[derive(Default)]
-pub struct LeaseAges(Mutex<BTreeMap<String, (i64, Instant)>>);
+pub struct LeaseAges(Mutex<BTreeMap<String, Seen>>);
 
 impl LeaseAges {
     /// The remaining time of a lease of the lock `name` on this node's clock, in microseconds.
@@ -197,18 +211,29 @@ impl LeaseAges {
         Some(claim.statement(TAKE, &[renewal, elapsed_us]))
     }
 
-    fn age(&self, name: &str) -> Option<Age> {
-        let (renewal, seen) = *self.0.lock().get(name)?;
-        Some(Age { renewal, elapsed_us: env::since(seen).as_micros() as i64 })
+    /// Sets all ages from the wall clock. Only for the only member: no other clock is involved.
+    pub fn restore(&self, now_us: i64) {
+        for seen in self.0.lock().values_mut() {
+            seen.at = env::now();
+            seen.age_us = now_us.saturating_sub(seen.lease.renewed_us).max(0);
+        }
     }
 
-    /// Records the committed state of the lock `name`.
-    pub(crate) fn observe(&self, name: String, lease: Option<Lease>) {
+    fn age(&self, name: &str) -> Option<Age> {
+        let all = self.0.lock();
+        let Seen { lease, at, age_us } = all.get(name)?;
+        let elapsed_us = age_us.saturating_add(env::since(*at).as_micros() as i64);
+        Some(Age { renewal: lease.renewal, elapsed_us })
+    }
+
+    /// Records the committed state of the lock `name` after a claim by `claimant`. Log time can
+    /// stand still, so the holder's own claim restarts the age even if the lease looks the same.
+    pub(crate) fn observe(&self, name: String, lease: Option<Lease>, claimant: Option<i64>) {
         let mut all = self.0.lock();
-        match lease {
-            None => _ = all.remove(&name),
-            Some(lease) if all.get(&name).is_some_and(|seen| seen.0 == lease.renewal) => {}
-            Some(lease) => _ = all.insert(name, (lease.renewal, env::now())),
+        let Some(lease) = lease else { return drop(all.remove(&name)) };
+        let is_known = all.get(&name).is_some_and(|seen| seen.lease.renewal == lease.renewal);
+        if !is_known || claimant == Some(lease.holder) {
+            all.insert(name, Seen { lease, at: env::now(), age_us: 0 });
         }
     }
 
@@ -221,15 +246,20 @@ impl LeaseAges {
         names.extend(self.0.lock().keys().cloned());
         for name in names {
             let lease = Lease::load(conn, &name)?;
-            self.observe(name, lease);
+            // A lease that is identified by log time may have been renewed without changing.
+            let claimant =
+                lease.as_ref().filter(|it| it.renewal == it.renewed_us).map(|it| it.holder);
+            self.observe(name, lease, claimant);
         }
         Ok(())
     }
 }
 
-/// The name of the lock that `statement` may change.
-pub(crate) fn claimed_name(statement: &Statement) -> Option<String> {
-    [TAKE, RENEW, RELEASE].contains(&&*statement.sql).then(|| Some(Claim::of(statement)?.0.name))?
+/// The name of the lock that `statement` may change, and the claim's [`Claim::holder`].
+pub(crate) fn claimed(statement: &Statement) -> Option<(String, i64)> {
+    let (claim, _) =
+        [TAKE, RENEW, RELEASE].contains(&&*statement.sql).then(|| Claim::of(statement))??;
+    Some((claim.name, claim.holder))
 }
 
 fn key(name: &str) -> String {
@@ -290,7 +320,7 @@ pub(crate) fn run_claim(
     let sql = [TAKE, RENEW, RELEASE].into_iter().find(|sql| *sql == statement.sql)?;
     let by_age = context::with(|c| c.feature_version.get()) >= RESILIENCE_FEATURE_VERSION;
     let parsed = Claim::of(statement).and_then(|(claim, appended)| match *appended {
-        [] if !by_age => Some((claim, Expiry::ByLogTime { now_us })),
+        [] if !by_age => Some((claim, Expiry::ByLogTime)),
         [] => Some((claim, Expiry::ByAge(None))),
         [Value::Integer(renewal), Value::Integer(elapsed_us)] if by_age => {
             Some((claim, Expiry::ByAge(Some(Age { renewal, elapsed_us }))))
@@ -301,7 +331,7 @@ pub(crate) fn run_claim(
         let message = format!("{sql} is internal: call lock()");
         return Some(Err(Failure::Statement(Error::config("CONFIG_LOCK", message))));
     };
-    let answer = decide(conn, sql, claim, index, expiry).map_err(Failure::Node);
+    let answer = decide(conn, sql, claim, index, now_us, expiry).map_err(Failure::Node);
     Some(answer.map(|answer| StatementOutcome { rows: answer.rows(), ..Default::default() }))
 }
 
@@ -309,7 +339,7 @@ pub(crate) fn run_claim(
 #[derive(Clone, Copy)]
 enum Expiry {
     ByAge(Option<Age>),
-    ByLogTime { now_us: i64 },
+    ByLogTime,
 }
 
 fn decide(
@@ -317,6 +347,7 @@ fn decide(
     sql: &str,
     claim: Claim,
     index: u64,
+    now_us: i64,
     expiry: Expiry,
 ) -> Result<ClaimResult> {
     let Claim { name, holder, ttl_us, node_id } = claim;
@@ -328,15 +359,18 @@ fn decide(
         }
         Some(own) if own.holder == holder => own.token,
         _ if sql != TAKE => return Ok(ClaimResult::Refused { left_us: 0 }),
-        Some(other) => {
+        Some(mut other) => {
+            // Log time was set back, possibly by years, so count it from now.
+            if other.renewed_us > now_us {
+                other.renewed_us = now_us;
+                if let Expiry::ByLogTime = expiry {
+                    other.renewal = now_us;
+                }
+                other.store(conn, &name)?;
+            }
             let left_us = match expiry {
                 Expiry::ByAge(age) => other.left_us(age),
-                // Log time was set back, possibly by years, so restart the lease.
-                Expiry::ByLogTime { now_us } if other.renewal > now_us => {
-                    Lease { renewal: now_us, ..other.clone() }.store(conn, &name)?;
-                    other.ttl_us
-                }
-                Expiry::ByLogTime { now_us } => {
+                Expiry::ByLogTime => {
                     other.renewal.saturating_add(other.ttl_us).saturating_sub(now_us)
                 }
             };
@@ -349,9 +383,9 @@ fn decide(
     };
     let renewal = match expiry {
         Expiry::ByAge(_) => index.cast_signed(),
-        Expiry::ByLogTime { now_us } => now_us,
+        Expiry::ByLogTime => now_us,
     };
-    Lease { token, holder, renewal, ttl_us, node_id }.store(conn, &name)?;
+    Lease { token, holder, renewal, renewed_us: now_us, ttl_us, node_id }.store(conn, &name)?;
     Ok(ClaimResult::Held { token })
 }
 

@@ -100,10 +100,12 @@ fn check_text(sql: &str, keyword: &str, role: Role) -> Result<(), Error> {
 fn may_join_internal_table(sql: &str) -> bool {
     let is_name = |at: usize| {
         let rest = sql.as_bytes()[at..].split_at_checked(internal::INTERNAL_PREFIX.len());
-        rest.is_some_and(|(prefix, name)| {
-            prefix.eq_ignore_ascii_case(internal::INTERNAL_PREFIX.as_bytes())
-                && name.first().is_some_and(u8::is_ascii_alphabetic)
-        })
+        let continues_a_name = at > 0 && sql.as_bytes()[at - 1].is_ascii_alphanumeric();
+        !continues_a_name
+            && rest.is_some_and(|(prefix, name)| {
+                prefix.eq_ignore_ascii_case(internal::INTERNAL_PREFIX.as_bytes())
+                    && name.first().is_some_and(u8::is_ascii_alphabetic)
+            })
     };
     memchr::memchr_iter(b'_', sql.as_bytes()).any(is_name)
         && ["using", "natural"].iter().any(|word| sql.to_ascii_lowercase().contains(word))
