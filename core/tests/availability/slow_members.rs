@@ -286,6 +286,7 @@ mod slow {
     fn a_follower_that_waits_for_a_snapshot_does_not_slow_the_others() {
         let Some(mut cluster) = Cluster::start(&[]) else { return };
         cluster.start_writing();
+        let before = cluster.rate([0, 1]);
         let mut reader = Process::start(MEMBER, &cluster.all.setup(0));
         reader.ask("run BEGIN; SELECT count(*) FROM t");
         cluster.all.kill(2);
@@ -294,7 +295,6 @@ mod slow {
             cluster.ask(0, "fill");
             (cluster.number(0, "purged") > missed).then_some(())
         });
-        let before = cluster.rate([0, 1]);
         cluster.all.open(2);
         cluster.ask(2, "write");
         let what = "a follower waits for a snapshot";

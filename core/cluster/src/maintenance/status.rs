@@ -25,7 +25,6 @@ use super::tolerance::Tolerance;
 use super::webhooks::Webhooks;
 use crate::consensus::Consensus;
 use crate::peers::Peers;
-use crate::problem::Problem;
 use crate::replica::Replica;
 use crate::routing::lease_arbiter::LeaseArbiter;
 
@@ -86,8 +85,10 @@ impl Reporter {
         let (backups, usage) = (self.backups.status(), database.usage());
         let base_time = backups.as_ref().map(|report| report.base_time).filter(|time| *time != 0);
         let holder = self.arbiter.holder();
+        let problems = self.peers.problems();
         let tolerance = Tolerance::of(self.consensus.membership.voter_sets(), |id| {
             members.iter().any(|member| member.node_id == id && self.is_working(member))
+                && !problems.get(id).is_some_and(|problem| problem.slows_replication())
         });
         let is_dial_out = self.replica.is_dial_out();
         Status {
@@ -150,16 +151,14 @@ impl Reporter {
         }
     }
 
-    /// Whether the cluster can rely on this voter when another one fails. A member that has not
-    /// been polled yet counts, because that poll is about to happen.
+    /// Whether this voter responds and can store entries. A member that has not been polled yet
+    /// counts, because that poll is about to happen.
     fn is_working(&self, member: &Member) -> bool {
         let is_impaired = match member.node_id == self.replica.node_id() {
             true => self.peers.is_impaired(),
             false => self.peers.answer(&member.node_id).is_some_and(|answer| answer.impaired),
         };
-        let problem = self.peers.problems().remove(&member.node_id);
-        let is_slow = problem.is_some_and(Problem::slows_replication);
-        member.reachable != Some(false) && !is_impaired && !is_slow
+        member.reachable != Some(false) && !is_impaired
     }
 
     fn failover_warning(&self, tolerance: &Tolerance) -> Option<String> {
