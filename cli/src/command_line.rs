@@ -174,6 +174,9 @@ Examples:
         #[arg(long, help_heading = None)]
         force: bool,
     },
+    /// Make a learner a voter, such as the second member of a cluster of two.
+    #[command(after_help = "Example:\n  quorumlite promote data/n1 n2")]
+    Promote(MemberArgs),
     /// Transfer leadership to another voter.
     #[command(after_help = "Example:\n  quorumlite transfer data/n1 n2")]
     Transfer(MemberArgs),

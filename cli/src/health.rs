@@ -14,7 +14,8 @@ use crate::run::threads;
 /// continue without it.
 pub fn health(dir: &Path, can_stop: bool, timeout: Duration, json: bool) -> Result<(), Failure> {
     let ask = async { tokio::time::timeout(timeout, status(dir, can_stop, timeout)).await };
-    let status = threads()?.block_on(ask).map_err(|_| unhealthy("the node does not respond"))??;
+    let silent = |_| unhealthy("the node does not respond: it is suspended, or its disk hangs");
+    let status = threads()?.block_on(ask).map_err(silent)??;
     let Status { failures_tolerated, failover_warning, not_serving, .. } = &status;
     match not_serving {
         _ if can_stop && !status.can_stop => {
@@ -39,7 +40,9 @@ pub fn health(dir: &Path, can_stop: bool, timeout: Duration, json: bool) -> Resu
     if let Some(failures) = failures_tolerated {
         writeln!(out, "failures tolerated: {failures}")?;
     }
-    if let Some(warning) = failover_warning {
+    for warning in
+        [failover_warning, &status.backup_error, &status.options_warning].into_iter().flatten()
+    {
         writeln!(out, "warning: {warning}")?;
     }
     Ok(())

@@ -102,6 +102,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Check { dir } => check::check(&dir, json),
         Command::Recover { dir, yes } => recover::recover(&dir, yes, json),
         Command::Remove { member, force } => membership::remove(member, force, json),
+        Command::Promote(member) => membership::promote(member, json),
         Command::Transfer(transfer) => membership::transfer(transfer, json),
         Command::Bench(bench) => bench::bench(bench, json),
         Command::Completions { shell } => manual::completions(shell, json),

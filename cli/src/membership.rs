@@ -1,4 +1,4 @@
-//! `quorumlite remove` and `quorumlite transfer`.
+//! `quorumlite remove`, `quorumlite promote` and `quorumlite transfer`.
 
 use std::io::{self, Write};
 
@@ -15,6 +15,15 @@ pub fn remove(args: MemberArgs, force: bool, json: bool) -> Result<(), Failure> 
     let id = &args.member;
     admin("remove_member", &args, force)?;
     let text = if json { json!({ "removed": id }).to_string() } else { format!("{id} is removed") };
+    Ok(writeln!(io::stdout(), "{text}")?)
+}
+
+/// Makes a learner a voter.
+pub fn promote(args: MemberArgs, json: bool) -> Result<(), Failure> {
+    let id = &args.member;
+    admin("promote", &args, false)?;
+    let text =
+        if json { json!({ "voter": id }).to_string() } else { format!("{id} is now a voter") };
     Ok(writeln!(io::stdout(), "{text}")?)
 }
 

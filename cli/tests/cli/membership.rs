@@ -101,6 +101,15 @@ fn grow_from_one_machine_to_three(options: &str) {
 }
 
 #[test]
+fn a_second_member_can_be_promoted() {
+    let mut all = Machines::new("");
+    all.start("n2", "");
+    all.until_roles(&["n1"], &["n2"]);
+    assert_eq!(json(on("promote --json", &all.dir("n2"), "n2"))["voter"], "n2");
+    all.until_roles(&["n1", "n2"], &[]);
+}
+
+#[test]
 fn the_second_and_third_machines_get_their_votes_together() {
     grow_from_one_machine_to_three("");
 }

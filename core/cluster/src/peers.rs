@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorumlite_base::env;
@@ -59,6 +59,7 @@ pub(crate) struct PeerHealth {
 pub struct Peers {
     consensus: Arc<Consensus>,
     pub(crate) replica: Arc<Replica>,
+    opened: Instant,
     /// Notified when a member lacks the active engine.
     pub(crate) mixed_engines: Notify,
     /// Limits the requests for digests that wait for an entry.
@@ -86,6 +87,7 @@ impl Peers {
         Arc::new(Self {
             consensus: replica.consensus.clone(),
             replica: replica.clone(),
+            opened: env::now(),
             mixed_engines: Notify::new(),
             digest_polls: Semaphore::new(64),
             health: Mutex::default(),
@@ -175,7 +177,8 @@ impl Peers {
     }
 
     pub(crate) fn own_vitals(&self) -> Vitals {
-        Vitals::measure(&self.consensus, self.suspended_client.lock().upgrade().map(|pid| *pid))
+        let suspended_client = self.suspended_client.lock().upgrade().map(|pid| *pid);
+        Vitals::measure(&self.consensus, self.opened, suspended_client)
     }
 
     /// The problem of each member that has one, including this node.

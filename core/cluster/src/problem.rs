@@ -3,7 +3,9 @@
 //! Each member reports its [`Vitals`] in ping responses, and the node that asked judges them.
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
 
 use crate::consensus::Consensus;
 use crate::proto;
@@ -25,7 +27,7 @@ pub(crate) struct Vitals {
     disk_stall: Duration,
     /// A test write to its disk is unfinished.
     is_probing_disk: bool,
-    /// See `Status::staleness_us`; `Duration::MAX` if its data has never been current.
+    /// See `Status::staleness_us`; if its data has never been current, the time since it opened.
     staleness: Duration,
     /// The process ID of a client that lost the write lock and has not responded since.
     suspended_client: Option<u32>,
@@ -40,12 +42,16 @@ pub(crate) enum Problem {
 }
 
 impl Vitals {
-    pub(crate) fn measure(consensus: &Consensus, suspended_client: Option<u32>) -> Vitals {
+    pub(crate) fn measure(
+        consensus: &Consensus,
+        opened: Instant,
+        suspended_client: Option<u32>,
+    ) -> Vitals {
         Vitals {
             applied_index: consensus.database().applied_index(),
             disk_stall: consensus.disk_stall().recent,
             is_probing_disk: consensus.is_probing_disk(),
-            staleness: consensus.reads.staleness().unwrap_or(Duration::MAX),
+            staleness: consensus.reads.staleness().unwrap_or_else(|| env::since(opened)),
             suspended_client,
         }
     }

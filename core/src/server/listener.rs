@@ -90,12 +90,13 @@ impl Acceptor {
                     }
                     // If binding fails, retry once per `LINGER`, not on every wake-up.
                     if !std::mem::replace(&mut has_tried, true) {
-                        self.listen();
+                        may_block(|| self.listen());
                     }
                     paused_until = env::now() + WAKE_UP_PAUSE;
                 }
                 () = env::sleep_until(until), if has_tried && wake_socket.is_some() => {
-                    (self.listener, has_tried) = (None, false);
+                    has_tried = false;
+                    may_block(|| self.listener = None);
                 }
                 () = env::sleep(RETRY_DELAY), if bind_attempts > 0 && wake_socket.is_none() => {
                     bind_attempts -= 1;
@@ -121,6 +122,14 @@ impl Acceptor {
                 "cannot create a socket in the data directory: other processes cannot connect"
             ),
         }
+    }
+}
+
+/// Changes the data directory without stopping the node's other tasks if the disk hangs.
+fn may_block(change: impl FnOnce()) {
+    match env::Spawner::current().is_single_threaded() {
+        true => change(),
+        false => tokio::task::block_in_place(change),
     }
 }
 

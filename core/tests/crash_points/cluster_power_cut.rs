@@ -1,5 +1,5 @@
 //! Cuts the power of three nodes together at each sync point of a workload with joins, a snapshot
-//! transfer, a log purge, a restart and a member removal.
+//! transfer, the promotion of two members at once, a log purge, a restart and a member removal.
 //!
 //! At each point every directory is made a cluster of its own (`recover_lost_quorum`) and opened: an
 //! acknowledged row must be on as many of them as a majority needs. At some of the points (all with
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorumlite::{Config, Consistency, ErrorKind, Node, Value, params};
+use quorumlite::{Config, Consistency, ErrorKind, Node, Role, Value, params};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -45,12 +45,18 @@ async fn script(root: &Path, watch: &Watch, addresses: &[String]) -> Vec<Vec<Val
     ledger.create(&first).await.expect("written");
     ledger.small(&first, 3).await.expect("written");
     let second = open(1).await;
-    watch.mark(Mark::Copies(2));
     ledger.batch(&second).await.expect("written");
     ledger.large(&first, 1).await.expect("written");
     ledger.fill_log(&first).await.expect("written");
     // The log has been purged, so the new member needs a snapshot.
     let third = open(2).await;
+    eventually("both joiners vote", || async {
+        let members = first.status().expect("a status").members;
+        members.iter().all(|member| member.role == Role::Voter).then_some(())
+    })
+    .await;
+    ledger.small(&first, 1).await.expect("written");
+    watch.mark(Mark::Copies(2));
     ledger.small(&third, 3).await.expect("written");
     second.close().await.expect("closed");
     ledger.small(&first, 3).await.expect("written");

@@ -53,8 +53,8 @@ impl Tolerance {
                 voters.failed.join(", ")
             ),
             ([only], _, [_, ..]) => format!(
-                "{only} is the only voter, and {} will not vote until two further nodes are \
-                 running and have caught up. Run three nodes",
+                "{only} is the only voter, and {} will not vote until three nodes are running \
+                 and have caught up. Start a third, or check the members that are unreachable",
                 waiting.join(", ")
             ),
             ([only], ..) => format!("{only} is the only voter. Add two more"),
