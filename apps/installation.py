@@ -43,7 +43,7 @@ class Scenario:
         """The command and its variables. `node` has the node's, or is None for the original."""
         if node is None:
             return self.command, {}
-        return ["quorumlite", "run", "--database", database, "--", *self.command], node
+        return ["quorumlite", "run", "--once", "--database", database, "--", *self.command], node
 
     def install(self, options):
         """Installs the packages unless they are cached, and the current program and Quorumlite."""

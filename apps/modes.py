@@ -137,6 +137,7 @@ class Member:
             "QUORUMLITE_LISTEN": self.address,
             "QUORUMLITE_JOIN": ",".join(member.address for member in join),
             "QUORUMLITE_SECRET": "a secret for one test run",
+            "QUORUMLITE_ROLE": "voter",
         }
 
     def serve(self):

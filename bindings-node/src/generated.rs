@@ -326,6 +326,7 @@ pub struct Status {
     pub options_warning: Option<String>,
     pub database_used_bytes: f64,
     pub disk_free_bytes: Option<f64>,
+    pub active_node: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -384,6 +385,7 @@ impl From<quorumlite::Status> for Status {
             options_warning: from.options_warning,
             database_used_bytes: from.database_used_bytes as f64,
             disk_free_bytes: from.disk_free_bytes.map(|v| v as f64),
+            active_node: from.active_node,
         }
     }
 }
@@ -402,6 +404,7 @@ pub struct Member {
     pub snapshot: Option<SnapshotProgress>,
     pub http_url: Option<String>,
     pub problem: Option<String>,
+    pub application: Option<String>,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -419,6 +422,7 @@ impl From<quorumlite::Member> for Member {
             snapshot: from.snapshot.map(Into::into),
             http_url: from.http_url,
             problem: from.problem,
+            application: from.application,
         }
     }
 }

@@ -43,10 +43,10 @@ pub fn redirect_resolve(path: String) -> String {
     redirect::resolve(Path::new(&path)).to_string_lossy().into_owned()
 }
 
-/// Whether the database at this position is a member of a cluster.
+/// Whether this file's node must start before the application asks for it.
 #[napi]
-pub fn redirect_is_member(position: u32) -> bool {
-    redirect::is_member(position as usize)
+pub fn redirect_must_start(file: String, position: u32) -> bool {
+    redirect::must_start(Path::new(&file), position as usize)
 }
 
 /// Prints the remaining warnings.

@@ -70,6 +70,18 @@ for (const [name, launcher] of Object.entries({ "--import": IMPORT, run: RUN }))
   });
 }
 
+test("a child of run needs only NODE_OPTIONS", async (t) => {
+  const done = await runProject(t, RUN, {
+    ...LIBRARY,
+    "child.cjs": `require("orm")("app.db").exec("CREATE TABLE t AS SELECT 1").close();`,
+    "main.mjs": `
+      import { execFileSync } from "node:child_process";
+      const { NODE_OPTIONS, SystemRoot } = process.env;
+      execFileSync(process.execPath, ["child.cjs"], { env: { NODE_OPTIONS, SystemRoot } });`,
+  });
+  assert.equal(await replicatedRows(done), 1);
+});
+
 test("node:sqlite is redirected", { skip: !isBuiltin("node:sqlite") }, async (t) => {
   const done = await runProject(t, IMPORT, {
     "main.mjs": `

@@ -387,7 +387,7 @@ interface Native {
   redirectInstall(): Outcome<Record<string, string>>;
   redirectOpen(file: string, position: number, isConnecting: boolean): Outcome<NativeNode>;
   redirectResolve(path: string): string;
-  redirectIsMember(position: number): boolean;
+  redirectMustStart(file: string, position: number): boolean;
   redirectFinish(): void;
   closeBlocking(node: NativeNode): Outcome<null>;
   backupBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;

@@ -242,6 +242,7 @@ pub(crate) struct Status {
     pub options_warning: Option<String>,
     pub database_used_bytes: u64,
     pub disk_free_bytes: Option<u64>,
+    pub active_node: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -300,6 +301,7 @@ impl From<quorumlite::Status> for Status {
             options_warning: from.options_warning,
             database_used_bytes: from.database_used_bytes,
             disk_free_bytes: from.disk_free_bytes,
+            active_node: from.active_node,
         }
     }
 }
@@ -317,6 +319,7 @@ pub(crate) struct Member {
     pub snapshot: Option<SnapshotProgress>,
     pub http_url: Option<String>,
     pub problem: Option<String>,
+    pub application: Option<String>,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -334,6 +337,7 @@ impl From<quorumlite::Member> for Member {
             snapshot: from.snapshot.map(Into::into),
             http_url: from.http_url,
             problem: from.problem,
+            application: from.application,
         }
     }
 }
@@ -569,6 +573,7 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("options_warning", self.options_warning)?;
         dict.set_item("database_used_bytes", self.database_used_bytes)?;
         dict.set_item("disk_free_bytes", self.disk_free_bytes)?;
+        dict.set_item("active_node", self.active_node)?;
         Ok(dict)
     }
 }
@@ -592,6 +597,7 @@ impl<'py> IntoPyObject<'py> for Member {
         dict.set_item("snapshot", self.snapshot)?;
         dict.set_item("http_url", self.http_url)?;
         dict.set_item("problem", self.problem)?;
+        dict.set_item("application", self.application)?;
         Ok(dict)
     }
 }

@@ -79,7 +79,7 @@ mod _quorumlite {
     use crate::queue::NativeQueuedWrite;
     #[pymodule_export]
     use crate::redirect::{
-        redirect_finish, redirect_install, redirect_is_member, redirect_resolve,
+        redirect_finish, redirect_install, redirect_must_start, redirect_resolve,
     };
     #[pymodule_export]
     use crate::relay::{Relay, can_override, unraisable};

@@ -22,8 +22,8 @@ pub(crate) fn redirect_resolve(path: PathBuf) -> OsString {
 }
 
 #[pyfunction]
-pub(crate) fn redirect_is_member(position: usize) -> bool {
-    redirect::is_member(position)
+pub(crate) fn redirect_must_start(file: PathBuf, position: usize) -> bool {
+    redirect::must_start(&file, position)
 }
 
 #[pyfunction]

@@ -220,7 +220,8 @@ def test_a_member_votes_without_connections(monkeypatch: pytest.MonkeyPatch) -> 
         node.execute("CREATE TABLE t(v)")
         environment.setenv("QUORUMLITE_LISTEN", f"127.0.0.1:{find_free_port()}")
         environment.setenv("QUORUMLITE_PEERS", first)  # With join, it would wait for a third.
-        command, pipe = [*RUN, sys.executable, "-c", script], subprocess.PIPE
+        script = f"import quorumlite; quorumlite.install('app.db'); {script}"
+        command, pipe = [sys.executable, "-c", script], subprocess.PIPE
         with subprocess.Popen(command, stdin=pipe, stdout=pipe, bufsize=0) as process:
             for _ in range(2):
                 process.stdout.readline()

@@ -42,13 +42,24 @@ sqlite3-style options also work: -header, -csv, -box and so on.")]
     /// Run a Python or Node.js application with its SQLite files replicated.
     ///
     /// The data of PATH is kept in PATH.quorumlite. An existing file is imported once and left
-    /// unchanged. Cluster options come from the same environment variables as for `serve`. The exit
-    /// status is the command's. See docs/existing-applications.md.
+    /// unchanged. Cluster options come from the same environment variables as for `serve`. In a
+    /// cluster the command runs on one machine at a time, and another takes over when it fails. See docs/existing-applications.md.
     #[command(after_help = "\
 Examples:
   quorumlite run --database db.sqlite3 -- python manage.py runserver
-  quorumlite run --database app.db -- node server.js")]
-    Run(crate::redirect::run::RunArgs),
+  quorumlite run --database app.db --health 0.0.0.0:7002 -- node server.js
+  quorumlite run --database app.db --once -- python manage.py migrate")]
+    Run(crate::supervisor::RunArgs),
+    /// Move the application that `quorumlite run` supervises to another member.
+    ///
+    /// The active instance is stopped first, and has 30 seconds for that.
+    #[command(after_help = "Example:\n  quorumlite move app.db.quorumlite n2")]
+    Move {
+        /// The data directory of any running member.
+        dir: PathBuf,
+        /// The ID of a standby, as shown by `quorumlite status`. By default any is chosen.
+        member: Option<String>,
+    },
     /// Turn a database of `quorumlite run` back into a plain SQLite file.
     ///
     /// Stop the application first. The previous file and the data directory move to PATH.ejected.

@@ -1,6 +1,7 @@
 //! [`Failure`]: command errors and their exit statuses.
 
 use std::io::Write;
+use std::time::Duration;
 use std::{fmt, io};
 
 use quorumlite::{CheckReport, Error, ErrorKind, Severity};
@@ -103,6 +104,12 @@ pub fn refuse_damage(report: &CheckReport, expected: &[&str]) -> Result<(), Erro
 pub fn print_error(line: impl fmt::Display) {
     let mut errors = Output::errors();
     _ = writeln!(errors, "{line}").and_then(|()| errors.flush());
+}
+
+/// As [`print_error`], but waits only briefly for a full pipe or a disk that hangs.
+pub async fn print_without_blocking(line: String) {
+    const WAIT: Duration = Duration::from_millis(100);
+    _ = tokio::time::timeout(WAIT, tokio::task::spawn_blocking(|| print_error(line))).await;
 }
 
 impl fmt::Display for Failure {

@@ -291,6 +291,7 @@ pub struct Status {
     pub options_warning: Option<String>,
     pub database_used_bytes: u64,
     pub disk_free_bytes: Option<u64>,
+    pub active_node: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -349,6 +350,7 @@ impl From<quorumlite::Status> for Status {
             options_warning: from.options_warning,
             database_used_bytes: from.database_used_bytes,
             disk_free_bytes: from.disk_free_bytes,
+            active_node: from.active_node,
         }
     }
 }
@@ -367,6 +369,7 @@ pub struct Member {
     pub snapshot: Option<SnapshotProgress>,
     pub http_url: Option<String>,
     pub problem: Option<String>,
+    pub application: Option<String>,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -384,6 +387,7 @@ impl From<quorumlite::Member> for Member {
             snapshot: from.snapshot.map(Into::into),
             http_url: from.http_url,
             problem: from.problem,
+            application: from.application,
         }
     }
 }

@@ -34,6 +34,7 @@ mod run;
 mod serve;
 mod shell;
 mod stores;
+mod supervisor;
 #[cfg_attr(windows, path = "system_windows.rs")]
 mod system;
 mod tokens;
@@ -82,7 +83,10 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
     let json = cli.json;
     match cli.command {
         Command::Shell(shell) => shell::start(shell, json),
-        Command::Run(run) => redirect::run::run(run, json),
+        Command::Run(run) => supervisor::run(run, json),
+        Command::Move { dir, member } => {
+            supervisor::move_command::move_application(&dir, member, json)
+        }
         Command::Eject(eject) => redirect::eject::eject(eject, json),
         Command::Serve(serve) => serve::serve(serve, json),
         Command::Console { port, node } => console::console(node, port, json),

@@ -53,6 +53,11 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     line("process", &status.owner_pid.to_string())?;
     line("cluster", &status.cluster_id)?;
     line("leader", status.leader_id.as_deref().unwrap_or("none"))?;
+    if status.members.iter().any(|member| member.application.is_some()) {
+        let is_active = |member: &&Member| member.application.as_deref() == Some("active");
+        let active: Vec<_> = status.members.iter().filter(is_active).map(|m| &*m.node_id).collect();
+        line("active", &if active.is_empty() { "none".to_owned() } else { active.join(", ") })?;
+    }
     line("serves", status.not_serving.as_deref().map_or("yes", |_| "no"))?;
     if let Some(failures) = status.failures_tolerated {
         line("failures", &format!("{failures} tolerated"))?;
@@ -116,7 +121,9 @@ pub fn write_members(members: &[Member], json: bool, out: &mut dyn Write) -> Res
         let applied = applied.unwrap_or_default();
         let http = member.http_url.as_ref().map(|url| format!(", {url}")).unwrap_or_default();
         let (id, role) = (&member.node_id, member.role.as_str());
-        writeln!(out, "{id} {address} {role}{answers}{applied}{http}")?;
+        let application = member.application.as_ref().map(|state| format!(", {state}"));
+        let application = application.unwrap_or_default();
+        writeln!(out, "{id} {address} {role}{application}{answers}{applied}{http}")?;
         if let Some(problem) = &member.problem {
             writeln!(out, "  warning: {problem}")?;
         }

@@ -36,7 +36,8 @@ pub fn require_database(dir: &Path) -> Result<(), Failure> {
     Err(Error::config("CONFIG_DIRECTORY", message).into())
 }
 
-fn holds_database(dir: &Path) -> bool {
+/// Whether a node has been started in `dir`.
+pub fn holds_database(dir: &Path) -> bool {
     dir.join("node").is_file()
 }
 

@@ -8,7 +8,7 @@ pub use quorumlite_base::{
     host::{
         absolute,
         private::{Existing, create_file},
-        system::{canonicalize, open_before_removal, sync_dir},
+        system::{canonicalize, open_before_removal, sync_dir, try_lock, unlock},
     },
     logging::{LogRecord, start_logging},
 };

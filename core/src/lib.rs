@@ -71,6 +71,8 @@ mod script;
 mod server;
 mod session;
 mod sql_text;
+#[doc(hidden)]
+pub mod supervision;
 #[cfg(test)]
 mod tests;
 mod transaction;

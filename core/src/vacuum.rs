@@ -116,8 +116,8 @@ impl Call<'_> {
     /// Commits the statements unless `query` returns `value`. Tools send them for each connection.
     async fn set(&self, query: &str, value: i64) -> Result<()> {
         if !self.returns(query, value).await? {
-            let writes = &self.node.core()?.writes;
-            let results = writes.commit(self.statements, &[], None, self.limits, self.id).await?;
+            let (writes, caller) = (&self.node.core()?.writes, self.node.caller(self.id));
+            let results = writes.commit(self.statements, &[], None, self.limits, caller).await?;
             self.node.advance_to(results.last().map_or(0, |last| last.index));
         }
         Ok(())

@@ -352,7 +352,7 @@ pub(crate) fn group_len<'a>(writes: impl Iterator<Item = &'a GroupedWrite>) -> u
 /// `Config` (`CONFIG_KEY`) for an invalid idempotency key.
 pub(crate) fn grouped_write(statement: Statement, key: Option<&str>) -> Result<GroupedWrite> {
     let key = key.map(|key| Key::of_write(key, std::slice::from_ref(&statement))).transpose()?;
-    Ok(GroupedWrite { statement, key, id: None })
+    Ok(GroupedWrite { statement, key, caller: Default::default() })
 }
 
 /// The result of a command with one statement.

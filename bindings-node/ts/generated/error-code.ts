@@ -161,7 +161,10 @@ export const ErrorCode = {
    * node.
    */
   NO_FAILOVER: "NO_FAILOVER",
-  /** `quorumlite health` found no running node, or one that cannot serve writes. */
+  /**
+   * `quorumlite health` or `move` found no running node, or one that cannot serve writes or
+   * start the application.
+   */
   UNHEALTHY: "UNHEALTHY",
   /**
    * The command line tool cannot connect to the node or lost its connection: the process has
@@ -450,7 +453,10 @@ export const ErrorCode = {
   CONFIG_CONSISTENCY: "CONFIG_CONSISTENCY",
   /** The role is unknown, or the first node of a cluster is a learner. */
   CONFIG_ROLE: "CONFIG_ROLE",
-  /** An empty batch was added to the outbox, or a pending write was dismissed. */
+  /**
+   * An empty batch was added to the outbox, a pending write was dismissed, or the active
+   * instance of `quorumlite run` used the outbox.
+   */
   CONFIG_OUTBOX: "CONFIG_OUTBOX",
   /** An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it. */
   CONFIG_KEY: "CONFIG_KEY",
@@ -678,6 +684,11 @@ export const ErrorCode = {
    * directory while its old cluster still expects it.
    */
   FORBIDDEN_CLUSTER: "FORBIDDEN_CLUSTER",
+  /**
+   * This process belongs to an instance of the application that is no longer the active one.
+   * Nothing was applied.
+   */
+  INSTANCE_REPLACED: "INSTANCE_REPLACED",
   /** The node was removed from the cluster while it was joining. */
   FORBIDDEN_REMOVED: "FORBIDDEN_REMOVED",
   /**

@@ -454,6 +454,11 @@ export interface Status {
   databaseUsedBytes: number;
   /** The free space on the disk of the data directory in bytes, or `null` if it is unknown. */
   diskFreeBytes: number | null;
+  /**
+   * The member on which `quorumlite run` runs the application's one active instance, or `null`
+   * if there is no such instance now.
+   */
+  activeNode: string | null;
 }
 
 /** A member of the cluster. */
@@ -495,6 +500,11 @@ export interface Member {
    * problem or did not respond.
    */
   problem: string | null;
+  /**
+   * `active` if `quorumlite run` runs the application on the member, and `standby` if it waits
+   * to do so. `null` if the member has no supervising `run`, or did not respond.
+   */
+  application: string | null;
 }
 
 /**

@@ -26,7 +26,7 @@ function register(): void {
     const file = new RedirectedFile(native.redirectResolve(path), position);
     redirectedFiles.set(file.path, file);
     // The cluster needs this member's vote even if the application is idle.
-    if (startsMembers && native.redirectIsMember(position)) unwrap(file.start());
+    if (startsMembers && native.redirectMustStart(file.path, position)) unwrap(file.start());
   }
   patchDrivers();
 }

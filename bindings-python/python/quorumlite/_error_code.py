@@ -131,7 +131,8 @@ class ErrorCode:
     """``quorumlite health --can-stop`` found that no majority of the voters works without this
     node."""
     UNHEALTHY: Final = "UNHEALTHY"
-    """``quorumlite health`` found no running node, or one that cannot serve writes."""
+    """``quorumlite health`` or ``move`` found no running node, or one that cannot serve writes
+    or start the application."""
     ATTACH_FAILED: Final = "ATTACH_FAILED"
     """The command line tool cannot connect to the node or lost its connection: the process has
     ended or is suspended, or cannot create a socket in its directory."""
@@ -358,7 +359,8 @@ class ErrorCode:
     CONFIG_ROLE: Final = "CONFIG_ROLE"
     """The role is unknown, or the first node of a cluster is a learner."""
     CONFIG_OUTBOX: Final = "CONFIG_OUTBOX"
-    """An empty batch was added to the outbox, or a pending write was dismissed."""
+    """An empty batch was added to the outbox, a pending write was dismissed, or the active
+    instance of ``quorumlite run`` used the outbox."""
     CONFIG_KEY: Final = "CONFIG_KEY"
     """An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use
     it."""
@@ -533,6 +535,9 @@ class ErrorCode:
     FORBIDDEN_CLUSTER: Final = "FORBIDDEN_CLUSTER"
     """The peer belongs to another cluster, or this node bootstrapped a new cluster in an empty
     directory while its old cluster still expects it."""
+    INSTANCE_REPLACED: Final = "INSTANCE_REPLACED"
+    """This process belongs to an instance of the application that is no longer the active one.
+    Nothing was applied."""
     FORBIDDEN_REMOVED: Final = "FORBIDDEN_REMOVED"
     """The node was removed from the cluster while it was joining."""
     FORBIDDEN_VERSION: Final = "FORBIDDEN_VERSION"

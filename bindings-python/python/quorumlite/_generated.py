@@ -607,6 +607,9 @@ class Status(Record, Ready):
     disk_free_bytes: int | None
     """The free space on the disk of the data directory in bytes, or ``None`` if it is
     unknown."""
+    active_node: str | None
+    """The member on which ``quorumlite run`` runs the application's one active instance, or
+    ``None`` if there is no such instance now."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -664,6 +667,7 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["options_warning"],
         fields["database_used_bytes"],
         fields["disk_free_bytes"],
+        fields["active_node"],
     )
 
 
@@ -699,6 +703,9 @@ class Member(Record):
     """Why the member is slow although it responds, and what to do: its disk is slow or hangs,
     it is behind the others, or one of its client processes is suspended. ``None`` if it has no
     such problem or did not respond."""
+    application: str | None
+    """``active`` if ``quorumlite run`` runs the application on the member, and ``standby`` if
+    it waits to do so. ``None`` if the member has no supervising ``run``, or did not respond."""
 
 
 def make_member(fields: dict[str, Any]) -> Member:
@@ -715,6 +722,7 @@ def make_member(fields: dict[str, Any]) -> Member:
         fields["snapshot"] and make_snapshot_progress(fields["snapshot"]),
         fields["http_url"],
         fields["problem"],
+        fields["application"],
     )
 
 

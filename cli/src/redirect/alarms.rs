@@ -8,9 +8,11 @@ use std::time::Duration;
 use quorumlite::{Node, Status};
 use tokio::task::JoinHandle;
 
-use crate::failure::print_error;
+use crate::failure::print_without_blocking;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// An election or a member's restart ends sooner than this many polls.
+const OUTAGE_POLLS: u64 = 3;
 /// A cluster has no failover while it starts or a member restarts, so that must last for a minute.
 const FAILOVER_POLLS: u64 = 60 / POLL_INTERVAL.as_secs();
 
@@ -18,57 +20,83 @@ const FAILOVER_POLLS: u64 = 60 / POLL_INTERVAL.as_secs();
 static TASKS: Mutex<BTreeMap<(u32, PathBuf), JoinHandle<()>>> = Mutex::new(BTreeMap::new());
 
 /// Reports the problems of `node` on standard error, in place of any earlier handle for `file`.
-pub fn report(file: &Path, node: &Node) {
-    let task = tokio::spawn(poll(file.to_owned(), node.clone()));
+/// Of the processes that share a node, only its owner and a supervisor do.
+pub fn report(file: &Path, node: &Node, is_supervisor: bool) {
+    let task = tokio::spawn(poll(file.to_owned(), node.clone(), is_supervisor));
     let mut tasks = TASKS.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(earlier) = tasks.insert((std::process::id(), file.to_owned()), task) {
         earlier.abort();
     }
 }
 
-/// Prints each problem once. Of the processes that share a node, only its owner does.
-async fn poll(file: PathBuf, node: Node) {
+async fn poll(file: PathBuf, node: Node, is_supervisor: bool) {
     let mut alarms = Alarms::default();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if !node.is_owner() {
+        if !node.is_owner() && !is_supervisor {
             continue;
         }
         let Ok(status) = node.status() else { return };
-        for problem in alarms.update(status) {
-            let line = format!("quorumlite: warning: {}: {problem}", file.display());
-            // A full pipe must not block the node's threads.
-            _ = tokio::task::spawn_blocking(|| print_error(line)).await;
+        for change in alarms.update(status) {
+            print_without_blocking(match change {
+                Change::Began(text) => format!("quorumlite: warning: {}: {text}", file.display()),
+                Change::Ended(text) => format!("quorumlite: {}: {text}", file.display()),
+            })
+            .await;
         }
     }
 }
 
-/// In how many consecutive polls each kind of problem has occurred.
+#[derive(Debug, PartialEq)]
+enum Change {
+    Began(String),
+    Ended(String),
+}
+
+/// In how many consecutive polls each problem has occurred, by the text that announces its end.
 #[derive(Default)]
 struct Alarms(BTreeMap<String, u64>);
 
 impl Alarms {
-    /// Returns the problems to print now.
-    fn update(&mut self, status: Status) -> Vec<String> {
+    /// Returns what to print now: each problem once, and then its end.
+    fn update(&mut self, status: Status) -> Vec<Change> {
         let before = std::mem::take(&mut self.0);
-        let mut due = Vec::new();
-        let mut check = |kind: &str, polls: u64, problem: Option<String>| {
-            let Some(problem) = problem else { return };
-            let count = before.get(kind).unwrap_or(&0) + 1;
-            self.0.insert(kind.to_owned(), count);
-            due.extend((count == polls).then_some(problem));
+        let mut changes = Vec::new();
+        let mut check = |problem: Option<String>, polls: u64, end: &str| {
+            let count = before.get(end).copied().unwrap_or(0);
+            let Some(problem) = problem else {
+                return changes.extend((count >= polls).then(|| Change::Ended(end.to_owned())));
+            };
+            self.0.insert(end.to_owned(), count + 1);
+            changes.extend((count + 1 == polls).then_some(Change::Began(problem)));
         };
-        check("backups", 1, status.backup_error.map(|e| format!("backups are failing: {e}")));
-        check("space", 1, status.space_warning);
-        check("damage", 1, status.damage);
-        check("divergence", 1, status.divergence);
-        check("options", 1, status.options_warning);
-        check("failover", FAILOVER_POLLS, status.failover_warning);
+        let failing = status.backup_error.map(|e| format!("backups are failing: {e}"));
+        check(failing, 1, "backups work again");
+        check(status.space_warning, 1, "there is enough disk space again");
+        check(status.damage, 1, "this replica is repaired");
+        check(status.divergence, 1, "the replicas are equal again");
+        check(status.options_warning, 1, "the voters have the same options again");
+        check(status.clock_warning, 1, "the clocks agree again");
+        check(status.failover_warning, FAILOVER_POLLS, "the cluster has failover again");
+        let is_slow =
+            status.members.iter().any(|it| it.node_id == status.node_id && it.problem.is_some());
+        let is_sound = status.address.is_some() && status.state != "stopped" && !is_slow;
+        let (no_majority, other) = match is_sound && status.leader_id.is_none() {
+            true => (status.not_serving, None),
+            // A dial-out replica is often offline.
+            false => (None, status.not_serving.filter(|_| status.failures_tolerated.is_some())),
+        };
+        let no_majority = no_majority.map(|reason| format!("the majority is lost: {reason}"));
+        check(no_majority, OUTAGE_POLLS, "the cluster has a majority again");
+        check(other, OUTAGE_POLLS, "this node serves writes again");
         for member in status.members {
             let name = format!("member {}", member.node_id);
-            check(&name, 1, member.problem.map(|problem| format!("{name}: {problem}")));
+            let lost = (member.reachable == Some(false)).then(|| format!("{name} is unreachable"));
+            check(lost, OUTAGE_POLLS, &format!("{name} is reachable again"));
+            let problem = member.problem.map(|problem| format!("{name}: {problem}"));
+            check(problem, OUTAGE_POLLS, &format!("{name} no longer reports a problem"));
         }
-        due
+        changes
     }
 }
 
@@ -77,7 +105,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_slow_member_is_reported_at_once_and_a_lack_of_failover_if_it_lasts() {
+    async fn a_slow_member_is_reported_soon_and_a_lack_of_failover_if_it_lasts() {
         let dir = tempfile::tempdir().unwrap();
         let node = Node::open(quorumlite::Config::new(dir.path()).node_id("n")).await.unwrap();
         let sound = node.status().unwrap();
@@ -86,12 +114,15 @@ mod tests {
         sick.members[0].problem = Some("slow".to_owned());
         let mut alarms = Alarms::default();
         for _ in 0..2 {
-            alarms.update(sound.clone());
-            let mut printed = |polls| -> Vec<_> {
-                (0..polls).flat_map(|_| alarms.update(sick.clone())).collect()
+            let mut printed = |status: &Status, polls| -> Vec<_> {
+                (0..polls).flat_map(|_| alarms.update(status.clone())).collect()
             };
-            assert_eq!(printed(FAILOVER_POLLS - 1), ["member n: slow"]);
-            assert_eq!(printed(3), ["no failover"]);
+            assert_eq!(
+                printed(&sick, FAILOVER_POLLS - 1),
+                [Change::Began("member n: slow".into())]
+            );
+            assert_eq!(printed(&sick, 3), [Change::Began("no failover".into())]);
+            assert!(matches!(printed(&sound, 3)[..], [Change::Ended(_), Change::Ended(_)]));
         }
     }
 }

@@ -7,7 +7,9 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use quorumlite::host::sync_dir;
-use quorumlite::{BackupOptions, Config, Consistency, ReadOptions, check, recover_lost_quorum};
+use quorumlite::{
+    BackupOptions, Config, Consistency, Node, ReadOptions, check, recover_lost_quorum,
+};
 use serde_json::json;
 
 use super::{invalid, options, unusable};
@@ -54,7 +56,7 @@ fn export(file: &Path, dir: &Path, force: bool) -> Result<PathBuf, Failure> {
         Config::new(dir)
     } else {
         let position = paths::listed(DATABASES).iter().position(|listed| listed == file);
-        options::config(dir, position.unwrap_or(0))?.keep_role()
+        options::config(dir, position.unwrap_or(0), true)?.keep_role()
     };
     // Without a socket, no other process on this machine can write meanwhile.
     // `import_file` refuses a plain file with data that the cluster lacks.
@@ -62,10 +64,27 @@ fn export(file: &Path, dir: &Path, force: bool) -> Result<PathBuf, Failure> {
         let fresh =
             ReadOptions { consistency: Some(Consistency::Linearizable), ..ReadOptions::default() };
         node.query_with("SELECT 1 FROM sqlite_schema LIMIT 1".into(), fresh).await?;
+        refuse_other_supervisors(node).await?;
         let new = with_suffix(file, ".ejecting");
         node.backup(&new, BackupOptions { overwrite: true, ..Default::default() }).await?;
         Ok(replace(file, &new).map_err(|e| unusable(file, e))?)
     })
+}
+
+/// The application would go on writing there, and the file would lack those writes.
+async fn refuse_other_supervisors(node: &Node) -> Result<(), Failure> {
+    let (own, members) = (node.status()?.node_id, node.members().await?);
+    let others = members.into_iter().filter(|it| it.application.is_some() && it.node_id != own);
+    let others: Vec<_> = others.map(|member| member.node_id).collect();
+    if others.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "`quorumlite run` still runs on {}, so the application can write after the eject: stop it \
+         there, and keep a majority running with `quorumlite serve`",
+        others.join(", ")
+    );
+    Err(invalid(message).into())
 }
 
 fn replace(file: &Path, new: &Path) -> io::Result<PathBuf> {
@@ -117,7 +136,7 @@ fn with_advice(failure: Failure) -> Failure {
     let is_unavailable = failure.status() == RETRY_LATER;
     match failure {
         Failure::Node(e) if e.code() == "CONFIG_IN_USE" => {
-            e.context("stop the application first").into()
+            e.context("stop the application or its `quorumlite run` first").into()
         }
         Failure::Node(e) if is_unavailable || e.code() == "CONFIG_NEEDS_LISTEN" => {
             let advice = "cannot confirm that this member has all writes (set its QUORUMLITE_* \

@@ -23,11 +23,10 @@ struct Monitored {
     file: PathBuf,
     /// A forked child inherits the list.
     pid: u32,
-    since: Instant,
     stamp: String,
-    last_redirect: Option<SystemTime>,
-    awaits_redirect: bool,
     is_written: bool,
+    /// Since when the application should connect, and the [`last_redirect`] at that time.
+    expected: Option<(Instant, Option<SystemTime>)>,
 }
 
 /// Monitors `files` until the process exits.
@@ -45,14 +44,20 @@ pub fn start(files: Vec<PathBuf>) -> Result<()> {
     }
     all.extend(files.into_iter().map(|file| Monitored {
         pid,
-        since: Instant::now(),
         stamp: file_stamp(&file),
-        last_redirect: last_redirect(&file),
-        awaits_redirect: true,
         is_written: false,
+        expected: None,
         file,
     }));
     Ok(())
+}
+
+/// Sets whether an application has just started, and should connect to its files soon. One that is
+/// waiting on a standby or has failed has another reason for not connecting.
+pub fn expect_connections(expects: bool) {
+    for monitored in FILES.lock().unwrap_or_else(PoisonError::into_inner).iter_mut() {
+        monitored.expected = expects.then(|| (Instant::now(), last_redirect(&monitored.file)));
+    }
 }
 
 /// Prints the remaining warnings on standard error. Call it only in a process that has itself
@@ -71,9 +76,8 @@ fn check_all(connect_wait: Duration) {
 impl Monitored {
     fn check(&mut self, connect_wait: Duration) {
         let file = self.file.display();
-        self.awaits_redirect &= last_redirect(&self.file) == self.last_redirect;
-        if self.awaits_redirect && self.since.elapsed() >= connect_wait {
-            self.awaits_redirect = false;
+        self.expected.take_if(|(_, before)| *before != last_redirect(&self.file));
+        if self.expected.take_if(|(since, _)| since.elapsed() >= connect_wait).is_some() {
             print_error(format_args!(
                 "quorumlite: warning: {file} has not been redirected: check that the application \
                  opens this path without an error, with sqlite3, better-sqlite3 or node:sqlite"

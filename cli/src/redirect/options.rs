@@ -28,16 +28,23 @@ const UNSHARED: [&str; 9] = [
 ];
 
 /// Variables that have no command line flag of the same name.
-const WITHOUT_FLAG: [&str; 4] = ["DATABASES", "SECRET", "TOKEN", "BACKUP_KEY"];
+const WITHOUT_FLAG: [&str; 5] = ["DATABASES", "RUN", "SECRET", "TOKEN", "BACKUP_KEY"];
 
 /// Whether the database at `position` (from 0) is configured as a member of a cluster.
 pub fn is_member(position: usize) -> bool {
     is_set(&variable("LISTEN", position))
 }
 
+/// Whether that database is configured to look for other members.
+pub fn has_peers(position: usize) -> bool {
+    ["JOIN", "PEERS"].iter().any(|option| is_set(&variable(option, position)))
+}
+
+/// `stays` is false for a node that exits with a short command, and so joins without a vote.
+///
 /// # Errors
 /// `CONFIG_REDIRECT` if a variable is malformed or missing, and other `Config` errors.
-pub fn config(dir: &Path, position: usize) -> Result<Config> {
+pub fn config(dir: &Path, position: usize, stays: bool) -> Result<Config> {
     for option in UNSHARED {
         let shared = format!("QUORUMLITE_{option}");
         if position > 0 && is_set(&shared) && variable(option, position) == shared {
@@ -61,7 +68,9 @@ pub fn config(dir: &Path, position: usize) -> Result<Config> {
         invalid(format!("check the QUORUMLITE_* variables: {reason}"))
     })?;
     options.timeout.get_or_insert(DEFAULT_TIMEOUT);
-    options.role.get_or_insert(Role::Voter);
+    // A dial-out replica must ask for its role, so that a forgotten `listen` is an error.
+    let is_voter = stays || options.flags.listen.is_none();
+    options.role = options.role.or(is_voter.then_some(Role::Voter));
     let config = options.config(dir)?;
     config.validate().map(|()| config)
 }

@@ -1,5 +1,6 @@
 // Redirects the SQLite drivers in each Node.js process and worker under `quorumlite run`.
 
+const { readFileSync } = require("node:fs");
 const { createRequire } = require("node:module");
 const { resolve } = require("node:path");
 
@@ -12,6 +13,12 @@ function find() {
       // Try the next folder.
     }
   }
+}
+
+// A parent process may have dropped these from the environment.
+for (const entry of readFileSync(resolve(__dirname, "variables"), "utf8").split("\0").slice(0, -1)) {
+  const equals = entry.indexOf("=");
+  process.env[entry.slice(0, equals)] ??= entry.slice(equals + 1);
 }
 
 if (process.env.QUORUMLITE_DATABASES) {

@@ -4,6 +4,14 @@ import os
 import sys
 
 
+def _restore_variables():
+    """Set the variables that a parent process has dropped from the environment."""
+    with open(os.path.join(os.path.dirname(__file__), "variables"), "rb") as file:
+        for entry in file.read().split(b"\0")[:-1]:
+            name, _, value = os.fsdecode(entry).partition("=")
+            os.environ.setdefault(name, value)
+
+
 def _run_shadowed():
     """Run the sitecustomize module that this one hides, if there is one."""
     here = os.path.dirname(__file__)
@@ -47,6 +55,7 @@ def _redirect():
 
 
 try:
+    _restore_variables()
     _run_shadowed()
 finally:
     if os.environ.get("QUORUMLITE_DATABASES"):

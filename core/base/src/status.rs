@@ -141,6 +141,9 @@ pub struct Status {
     pub database_used_bytes: u64,
     /// The free space on the disk of the data directory in bytes, or `None` if it is unknown.
     pub disk_free_bytes: Option<u64>,
+    /// The member on which `quorumlite run` runs the application's one active instance, or `None`
+    /// if there is no such instance now.
+    pub active_node: Option<String>,
 }
 
 /// The definition and progress of a change feed.
@@ -225,6 +228,9 @@ pub struct Member {
     /// behind the others, or one of its client processes is suspended. `None` if it has no such
     /// problem or did not respond.
     pub problem: Option<String>,
+    /// `active` if `quorumlite run` runs the application on the member, and `standby` if it waits to
+    /// do so. `None` if the member has no supervising `run`, or did not respond.
+    pub application: Option<String>,
 }
 
 impl Member {
@@ -244,6 +250,7 @@ impl Member {
             snapshot: None,
             http_url: None,
             problem: None,
+            application: None,
         }
     }
 }

@@ -95,6 +95,9 @@ pub struct Command {
     /// Set by the member that a device has dialled. From feature version 10, like tokens.
     #[prost(message, optional, tag = "13")]
     pub device: ::core::option::Option<Device>,
+    /// The write is rejected unless this holder has a lock of `quorumlite run`. From feature version 12.
+    #[prost(sfixed64, optional, tag = "14")]
+    pub fence: ::core::option::Option<i64>,
 }
 /// The holder of a device token; see `quorumlite_base::token::Device`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -664,6 +667,9 @@ pub struct LoadEnd {
     /// The data version that the database must have, if the file was derived from it.
     #[prost(uint64, optional, tag = "2")]
     pub base: ::core::option::Option<u64>,
+    /// See `Command.fence`.
+    #[prost(sfixed64, optional, tag = "3")]
+    pub fence: ::core::option::Option<i64>,
 }
 /// Replaces the database with a compact copy of itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1155,6 +1161,13 @@ pub struct PingResponse {
     /// Absent if the node knows of no member with automatic backups.
     #[prost(message, optional, tag = "41")]
     pub backups: ::core::option::Option<BackupReport>,
+    /// These three are described in `supervisors.rs`.
+    #[prost(sfixed64, repeated, tag = "42")]
+    pub fences: ::prost::alloc::vec::Vec<i64>,
+    #[prost(bool, tag = "43")]
+    pub has_supervisor: bool,
+    #[prost(bool, tag = "44")]
+    pub runs_unfenced: bool,
 }
 /// The options that take effect while a node leads. Those that are not set are left out.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -42,7 +42,8 @@ use crate::maintenance::status::Reporter;
 use crate::maintenance::void::ApplyRecovery;
 use crate::maintenance::webhooks::Webhooks;
 use crate::maintenance::{
-    backup_watch, backups, observer, replica_check, shipper, slow_leader, status, watchdog,
+    backup_watch, backups, fenced_locks, observer, replica_check, shipper, slow_leader, status,
+    watchdog,
 };
 use crate::membership::feature_versions::VersionUpgrade;
 use crate::membership::service::MembershipService;
@@ -365,6 +366,7 @@ impl ClusterCore {
                         backup_watch::start(&core.backups);
                         observer::start_polling(&core.observer);
                         slow_leader::start(&core.peers);
+                        fenced_locks::start(&core.peers, &core.writes);
                         removal::start(&core.membership);
                         voter_manager::start(&core.membership);
                         feature_versions::start(&core.upgrade);
@@ -419,6 +421,11 @@ impl ClusterCore {
     /// Completes once the node is not suspended, or has shut down. Does not keep it alive.
     pub fn resumed(&self) -> impl Future<Output = ()> + Send + use<> {
         self.replica.client.resumed()
+    }
+
+    /// Whether this node created its cluster.
+    pub fn is_founder(&self) -> bool {
+        self.replica.identity.is_bootstrap_node()
     }
 
     /// The port on which other nodes connect, or 0.

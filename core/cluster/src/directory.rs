@@ -177,8 +177,8 @@ impl DataDirectory {
                 ErrorKind::Corruption,
                 "CORRUPTION_IDENTITY",
                 format!(
-                    "{} is damaged or was written by a newer version; restore this node: remove \
-                     its directory and join the cluster again",
+                    "{} is damaged or was written by a newer version; restore this node: move \
+                     its directory away and join the cluster again",
                     file.display()
                 ),
             )
@@ -192,7 +192,7 @@ impl DataDirectory {
             "CORRUPTION_IDENTITY",
             format!(
                 "the file {}, which names the node and its cluster, is missing: restore it from a \
-                 copy of this directory, or remove the directory and let the node join again",
+                 copy of this directory, or move the directory away and let the node join again",
                 self.path().join(IDENTITY_FILE).display()
             ),
         )
@@ -204,8 +204,8 @@ impl DataDirectory {
             ErrorKind::Corruption,
             "CORRUPTION_LOG",
             format!(
-                "the log of this node is missing ({} holds no segment of it): remove the \
-                 directory {} and let the node join again. If no other node has the data, restore \
+                "the log of this node is missing ({} holds no segment of it): move the \
+                 directory {} away and let the node join again. If no other node has the data, restore \
                  the whole directory from a copy, or start a new cluster from its database with \
                  recover_lost_quorum",
                 self.path().join("log").display(),

@@ -82,6 +82,7 @@ impl Handler for Dispatcher {
         {
             services.replica.client.reset_backoff(address);
             services.peers.note_engine(peer.build.engine);
+            services.peers.note_connection(&peer.node_id);
         }
     }
 

@@ -232,8 +232,9 @@ fn claimed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
         format!(
             "this node was opened without join in an empty directory and so created a new \
              cluster, but node {:?} of cluster {} expects its member {me:?} at this address. Its \
-             directory may have been lost, so writes are rejected. To rejoin, close it, remove \
-             its directory and open it with join=[the address of a member]. If a new cluster is \
+             directory may have been lost, so writes are rejected. To rejoin, close it, save \
+             any writes with `quorumlite backup DIR FILE`, move its directory away, and open it \
+             with join=[the address of a member]. If a new cluster is \
              intended, remove {me:?} from the old one, or stop the old cluster",
             peer.node_id,
             hex(theirs)
@@ -259,7 +260,8 @@ fn other_cluster(mine: &ClusterId, theirs: &ClusterId) -> Error {
         "FORBIDDEN_CLUSTER",
         format!(
             "the nodes belong to different clusters, {} and {}; check the addresses in join, or \
-             remove the data directory of the node that should move",
+             save the writes of the node that should move with `quorumlite backup DIR FILE`, and \
+             then move its data directory away",
             hex(mine),
             hex(theirs)
         ),

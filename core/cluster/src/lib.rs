@@ -42,6 +42,7 @@ pub mod recover;
 mod registry;
 mod replica;
 mod routing;
+mod supervisors;
 mod uplink;
 pub mod webhook;
 
@@ -53,8 +54,9 @@ pub use import_file::file_stamp;
 pub use lock_file::LockFile;
 pub use registry::{Registry, Slot};
 pub use routing::{
-    ExternalId, GroupedWrite, MAX_COMMAND_BYTES, MAX_STATEMENTS, RequestId, RequestIds, WaitLimits,
-    WriteGuard, check_size, group_from_proto, group_to_proto,
+    Caller, ExternalId, GroupedWrite, MAX_COMMAND_BYTES, MAX_STATEMENTS, RequestId, RequestIds,
+    WaitLimits, WriteGuard, check_size, group_from_proto, group_to_proto,
 };
+pub use supervisors::Activity;
 
 pub use self::core::ClusterCore;

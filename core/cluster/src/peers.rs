@@ -21,6 +21,7 @@ use crate::consensus::{Consensus, MemberEntry, codec};
 use crate::problem::{Problem, Vitals};
 use crate::proto::{BackupReport, LeaderOptions, Method};
 use crate::replica::Replica;
+use crate::supervisors::{self, Supervisors};
 use crate::{leader_options, proto};
 
 /// A member that does not answer a ping for so long is called unreachable.
@@ -53,6 +54,8 @@ pub(crate) struct PeerHealth {
     /// Its warning about disk space, if any.
     pub space_warning: Option<String>,
     pub backups: Option<BackupReport>,
+    /// See [`supervisors::application`].
+    pub application: Option<&'static str>,
 }
 
 /// Pings the other members and remembers their last responses.
@@ -73,6 +76,7 @@ pub struct Peers {
     suspended_client: Mutex<Weak<u32>>,
     /// The last known options of each member, including this node's.
     options: Mutex<BTreeMap<String, LeaderOptions>>,
+    pub supervisors: Supervisors,
     pub(crate) wake: Arc<Notify>,
     /// Changes after each poll.
     pub(crate) polled: watch::Sender<()>,
@@ -95,6 +99,7 @@ impl Peers {
             applied_at_poll: AtomicU64::new(0),
             suspended_client: Mutex::default(),
             options: Mutex::new(BTreeMap::from([(replica.node_id().to_owned(), options)])),
+            supervisors: Supervisors::default(),
             wake: Arc::default(),
             polled: watch::Sender::default(),
         })
@@ -159,7 +164,7 @@ impl Peers {
         let round_trip = env::since(begun);
         let halfway = before + round_trip.as_micros() as i64 / 2;
         let clock_offset_us = (pong.clock_us != 0).then(|| pong.clock_us.saturating_sub(halfway));
-        let vitals = Vitals::from_ping(&pong);
+        let (vitals, application) = (Vitals::from_ping(&pong), supervisors::application(&pong));
         let version = Some(pong.version).filter(|version| !version.is_empty());
         Some(PeerHealth {
             applied_index: pong.applied_index,
@@ -173,6 +178,7 @@ impl Peers {
             problem: vitals.problem(expected),
             space_warning: Some(pong.space_warning).filter(|warning| !warning.is_empty()),
             backups: pong.backups,
+            application,
         })
     }
 
@@ -239,6 +245,13 @@ impl Peers {
     /// Requests an early poll after a connection has closed or the members have changed.
     pub(crate) fn poll_soon(&self) {
         self.wake.notify_one();
+    }
+
+    /// Requests an early poll if a member that did not respond to the last one has connected.
+    pub(crate) fn note_connection(&self, node_id: &str) {
+        if self.health.lock().get(node_id).is_some_and(Option::is_none) {
+            self.poll_soon();
+        }
     }
 
     /// Pings a member at its latest address. A dial-out replica opens no connection for that.
@@ -326,6 +339,11 @@ impl Peers {
         let instance = self.replica.identity.instance();
         let clock_us = self.consensus.clock().now_us();
         let halted_index = self.consensus.database().blocked_index().unwrap_or(0);
+        let mut pong = self.supervisors.add_to(self.own_vitals().to_ping());
+        // Such a node may be unable to release its supervisor's lock, so the leader must.
+        if self.consensus.disk_hangs() {
+            pong.fences.clear();
+        }
         Ok(codec::encode(&proto::PingResponse {
             applied_index,
             digest: applied.digest,
@@ -346,7 +364,7 @@ impl Peers {
             http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),
             options: self.options(self.replica.node_id()),
             backups,
-            ..self.own_vitals().to_ping()
+            ..pong
         }))
     }
 

@@ -8,7 +8,7 @@
 use quorumlite_base::error::{Error, Result};
 
 /// The newest feature version that this build can apply.
-const NEWEST_FEATURE_VERSION: u32 = 11;
+const NEWEST_FEATURE_VERSION: u32 = 12;
 /// The oldest feature version that this build can apply. Raising it forces older members to upgrade
 /// through an intermediate release.
 const OLDEST_FEATURE_VERSION: u32 = 5;
@@ -26,6 +26,8 @@ pub const COMPATIBILITY_FEATURE_VERSION: u32 = 9;
 pub const DEVICES_FEATURE_VERSION: u32 = 10;
 /// Leases expire by elapsed time, and outbox writes that are voided for lack of space stay pending.
 pub(crate) const RESILIENCE_FEATURE_VERSION: u32 = 11;
+/// Adds the fences of writes and loads.
+pub const FENCING_FEATURE_VERSION: u32 = 12;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -53,6 +53,7 @@ pub use exec::directives::{
     last_insert_rowid_directive, location,
 };
 pub use exec::extensions::load_extension;
+pub use exec::fence::{self, Fence};
 pub use exec::foreign_keys::ASSERT_FOREIGN_KEYS;
 pub use exec::leases;
 pub use exec::maintenance::Maintenance;
@@ -63,7 +64,7 @@ pub use exec::tokens;
 pub use exec::with_callbacks::CallbackEffect;
 pub use feature_versions::{
     COMPATIBILITY_FEATURE_VERSION, DEVICES_FEATURE_VERSION, FEEDS_FEATURE_VERSION,
-    FIRST_FEATURE_VERSION, FeatureVersions, MAINTENANCE_FEATURE_VERSION,
+    FENCING_FEATURE_VERSION, FIRST_FEATURE_VERSION, FeatureVersions, MAINTENANCE_FEATURE_VERSION,
     WRITE_LOCK_FEATURE_VERSION,
 };
 pub use policy::catalog::journal_mode;

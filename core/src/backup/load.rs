@@ -66,8 +66,8 @@ pub(crate) fn load_file(
         cancel.unless(core.loader.check_free_space(DISK_COPIES * prepared.bytes)).await?;
         let mut load =
             Load { core: core.clone(), runtime: node.runtime().clone(), name, completed: false };
-        let end =
-            cancel.unless(load.send(&prepared, base, || node.deadline(options.timeout))).await?;
+        let chunks = cancel.unless(load.send(&prepared, || node.deadline(options.timeout))).await?;
+        let end = LoadAction::Install { chunks, base, fence: node.fence() };
 
         // Closing must not cancel the last step: it may already be in the log.
         let _in_flight = node.writes().token();
@@ -135,13 +135,8 @@ impl Load {
         self.core.loader.load_on_leader(&LoadStep { load: self.name, act }, deadline).await
     }
 
-    /// Sends all chunks, each with its own deadline, and returns the final step.
-    async fn send(
-        &self,
-        prepared: &Prepared,
-        base: Option<u64>,
-        deadline: impl Fn() -> Instant,
-    ) -> Result<LoadAction> {
+    /// Sends all chunks, each with its own deadline, and returns their number.
+    async fn send(&self, prepared: &Prepared, deadline: impl Fn() -> Instant) -> Result<u64> {
         let chunks = prepared.bytes.div_ceil(LOAD_CHUNK as u64);
         // The first chunk starts the load, so it must arrive first.
         self.step(prepared.next_chunk(0).await?, deadline()).await?;
@@ -151,7 +146,7 @@ impl Load {
                 self.step(chunk, deadline()).map_ok(drop)
             })
             .await?;
-        Ok(LoadAction::Install { chunks, base })
+        Ok(chunks)
     }
 }
 

@@ -7,6 +7,7 @@ mod no_op;
 mod open;
 mod options;
 mod read;
+mod supervisor;
 mod writes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -27,8 +28,10 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::memory_folder::Claim;
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::config::Config;
-use quorumlite_cluster::{ClusterCore, Slot};
+use quorumlite_cluster::{Caller, ClusterCore, ExternalId, Slot};
+use quorumlite_sqlite::Fence;
 pub(crate) use read::STREAM_IDLE;
+pub(crate) use supervisor::MOVE_PREFIX;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -49,6 +52,8 @@ struct Handle {
     serves_http: AtomicBool,
     /// Set if this handle runs the calls of another process.
     client_probe: OnceLock<Arc<ClientProbe>>,
+    /// Set if that process is part of the active instance of `quorumlite run`.
+    fence: OnceLock<Fence>,
     /// Holds the name of an in-memory node until `close` is called.
     memory: Mutex<Option<Arc<Claim>>>,
     /// The highest index that reads may have seen. Only other nodes can be behind it.
@@ -84,6 +89,7 @@ impl LocalNode {
                 is_weak,
                 serves_http: AtomicBool::new(false),
                 client_probe: OnceLock::new(),
+                fence: OnceLock::new(),
                 memory: Mutex::new(memory),
                 read_upper_bound: AtomicU64::new(0),
                 queue: Arc::default(),
@@ -124,6 +130,20 @@ impl LocalNode {
 
     pub(crate) fn client_probe(&self) -> Option<&Arc<ClientProbe>> {
         self.handle.client_probe.get()
+    }
+
+    /// Makes all writes of a new handle conditional on `fence`.
+    pub(crate) fn set_fence(&self, fence: Fence) {
+        _ = self.handle.fence.set(fence);
+    }
+
+    pub(crate) fn fence(&self) -> Option<Fence> {
+        self.handle.fence.get().copied()
+    }
+
+    /// Identifies a write of this handle.
+    pub(crate) fn caller(&self, id: Option<ExternalId>) -> Caller {
+        Caller { id, fence: self.fence() }
     }
 
     pub(crate) fn is_dial_out(&self) -> bool {

@@ -9,7 +9,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::Error;
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{ExecuteResult, Statement};
-use quorumlite_cluster::{ClusterCore, ExternalId, GroupedWrite, WaitLimits};
+use quorumlite_cluster::{Caller, ClusterCore, ExternalId, GroupedWrite, WaitLimits};
 use quorumlite_sqlite::{COMPATIBILITY_FEATURE_VERSION, CommandResult, Key, Maintenance, leases};
 
 use super::{LocalNode, WriteOptions};
@@ -52,7 +52,8 @@ impl LocalNode {
             return Ok(vec![unchanged; statements.len()]);
         }
         let started = env::now();
-        let result = core.writes.commit(&statements, &[], key.as_ref(), limits, id).await;
+        let result =
+            core.writes.commit(&statements, &[], key.as_ref(), limits, self.caller(id)).await;
         core.counters.write_latency.record(env::since(started));
         core.counters.wrote(&result);
         self.advance_to(log_index(&result));
@@ -113,15 +114,16 @@ impl LocalNode {
         (!result.as_ref().is_err_and(is_unused)).then_some(result)
     }
 
-    /// Writes an internal statement, which the metrics omit.
+    /// Writes an internal statement, which the metrics omit. It changes no user data, so it is not
+    /// fenced: a replaced instance can still release its locks and learn its writes' outcomes.
     async fn write_uncounted(
         &self,
         statement: Statement,
         deadline: Instant,
         id: Option<ExternalId>,
     ) -> CommandResult {
-        let writes = &self.handle.core.writes;
-        let result = writes.commit(&[statement].into(), &[], None, deadline.into(), id).await;
+        let (writes, caller) = (&self.handle.core.writes, Caller { id, fence: None });
+        let result = writes.commit(&[statement].into(), &[], None, deadline.into(), caller).await;
         self.advance_to(log_index(&result));
         result
     }

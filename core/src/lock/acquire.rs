@@ -19,7 +19,7 @@ use crate::protocol::{Claim, WaitUntilFree, to_micros};
 
 const DEFAULT_TTL: Duration = Duration::from_secs(15);
 const MIN_TTL: Duration = Duration::from_millis(100);
-const MAX_TTL: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const MAX_TTL: Duration = Duration::from_secs(24 * 3600);
 /// The cluster gets at least this long to respond, however short the timeout.
 const MIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The minimum delay between a waiter's requests, in case the leader's clock is slower.

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 pub struct Lock {
     pub(super) name: String,
     pub(super) token: u64,
+    pub(crate) holder: i64,
     pub(super) state: Arc<LeaseState>,
 }
 

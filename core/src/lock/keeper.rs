@@ -83,7 +83,8 @@ impl RenewalTask {
         };
         // These also fire if the runtime drops the task.
         let _ends = (state.ended.clone().drop_guard(), state.released.clone().drop_guard());
-        let lock = Lock { name: self.claim.name.clone(), token, state: state.clone() };
+        let Claim { name, holder, .. } = self.claim.clone();
+        let lock = Lock { name, token, holder, state: state.clone() };
         // If the caller is gone, the lock is dropped, which releases it.
         drop(sender.send(Ok(AcquireResult::Acquired(lock))));
         let kept = async {

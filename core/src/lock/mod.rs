@@ -9,7 +9,7 @@ mod keeper;
 mod watch;
 
 pub use acquire::LockOptions;
-pub(crate) use acquire::{Queues, lock, release_abandoned, try_lock, wait_until_free};
+pub(crate) use acquire::{MAX_TTL, Queues, lock, release_abandoned, try_lock, wait_until_free};
 pub use held::Lock;
 pub use watch::LockHolder;
 pub(crate) use watch::{check_name, lock_holder, next_lock_holder};

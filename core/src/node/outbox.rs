@@ -164,6 +164,11 @@ async fn run(node: &LocalNode, call: Call, timeout: Option<Duration>) -> Result<
     let (outbox, deadline) = (&node.core()?.outbox, node.deadline(timeout));
     let list = |records| Some(Body::OutboxRecords(OutboxRecords { records }));
     match call {
+        Call::Add(_) if node.fence().is_some() => Err(Error::config(
+            "CONFIG_OUTBOX",
+            "the one active instance of `quorumlite run` cannot use the outbox, which would send \
+             its writes after it has been replaced: write directly, or use --instances all",
+        )),
         Call::Add(record) => {
             let _in_flight = node.writes().token();
             let statements = statements_from_proto(record.statements)?;

@@ -6,6 +6,7 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{check_import_file, check_same_cluster};
 
+use super::instance::Instance;
 use super::takeover::{self, Succession};
 use crate::backend::Backend;
 use crate::local::LocalNode;
@@ -59,7 +60,7 @@ async fn compare(config: &Config, owner: &Owner) -> Result<()> {
     if differing.contains(&"join") || differing.contains(&"peers") {
         check_same_cluster(config, &owner.cluster_id).await?;
     }
-    if !differing.is_empty() && !config.client_only {
+    if !differing.is_empty() && !config.client_only && Instance::of(config.dir()).is_none() {
         tracing::warn!(
             options = differing.join(", "),
             owner = owner.pid,

@@ -2,12 +2,14 @@
 //! else connects to the process that has the lock.
 
 mod client;
+pub(crate) mod instance;
 mod start;
 mod takeover;
 
 use std::sync::Arc;
 use std::time::Instant;
 
+use instance::Instance;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -16,6 +18,7 @@ use quorumlite_base::host::memory_folder::{Claim, MemoryFolder};
 use quorumlite_base::host::{descriptors, fork};
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{LockFile, canonical};
+use quorumlite_sqlite::Fence;
 use takeover::{POLL_INTERVAL, RELEASE_WAIT, Succession, is_still_held};
 use tokio_util::sync::CancellationToken;
 
@@ -36,7 +39,8 @@ impl Node {
     /// Call it on a tokio runtime that lives as long as the node.
     ///
     /// The first process that opens a directory owns the node. Later ones are its clients, with the
-    /// same API, and one of them takes over when the owner exits (`docs/processes.md`).
+    /// same API, and one of them takes over when the owner exits (`docs/processes.md`). Under
+    /// `quorumlite run`, the directory of a redirected file opens without any further option.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -90,11 +94,12 @@ async fn open(config: Config, abandoned: CancellationToken) -> Result<Node> {
         close_obstructing(&config).await;
     }
     let deadline = env::now() + config.timeout;
-    let opening = Opening { config, memory, deadline, abandoned };
+    let fence = Instance::of(config.dir()).and_then(|instance| instance.fence);
+    let opening = Opening { config, memory, deadline, abandoned, fence };
     if opening.config.may_be_client() || opening.config.client_only {
         return opening.own_or_connect().await;
     }
-    let local = opening.try_own().await?;
+    let local = if fence.is_none() { opening.try_own().await? } else { None };
     local.map(Node::new).ok_or_else(|| LockFile::of(opening.config.dir()).in_use())
 }
 
@@ -104,12 +109,14 @@ struct Opening {
     memory: Option<Arc<Claim>>,
     deadline: Instant,
     abandoned: CancellationToken,
+    /// Only a client's writes are fenced, so a process with a fence never owns the node.
+    fence: Option<Fence>,
 }
 
 impl Opening {
     /// Returns `None` if another process has the lock.
     async fn try_own(&self) -> Result<Option<LocalNode>> {
-        let Opening { config, memory, deadline, abandoned } = self;
+        let Opening { config, memory, deadline, abandoned, .. } = self;
         let start =
             |directory, slot| boxed(start::start(config, directory, slot, *deadline, abandoned));
         LocalNode::open(config, memory.clone(), *deadline, start).await
@@ -120,13 +127,15 @@ impl Opening {
         let config = &self.config;
         let lock_file = LockFile::of(config.dir());
         let forked = FileId::at(config.dir()).ok().and_then(|id| fork::check_may_own(id).err());
-        let dialer = Dialer::new(config, forked.is_some())?;
+        let dialer = Dialer::new(config, forked.is_some(), self.fence)?;
         let mut succession = match forked {
             _ if config.client_only => Succession::Barred(not_running(config)),
+            _ if self.fence.is_some() => Succession::Barred(not_supervised(config)),
             Some(error) => Succession::Barred(error),
             None => Succession::Eligible,
         };
         let (mut host, mut retry_until, mut refusals) = (None, env::now(), 0);
+        let began = env::now();
         let mut deadline = self.deadline;
         loop {
             match &succession {
@@ -140,6 +149,9 @@ impl Opening {
                     Err(e) if is_still_held(&e) && env::now() < retry_until => {}
                     Err(e) => return Err(e),
                 },
+                // A supervisor may be about to take the node over.
+                Succession::Barred(_)
+                    if self.fence.is_some() && env::since(began) < RELEASE_WAIT => {}
                 Succession::Barred(error) if lock_file.is_free() => return Err(error.clone()),
                 _ => {}
             }
@@ -169,6 +181,15 @@ fn not_running(config: &Config) -> Error {
     Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
 }
 
+fn not_supervised(config: &Config) -> Error {
+    let message = format!(
+        "the `quorumlite run` that started this process no longer holds the node in {}: end this \
+         process",
+        config.dir().display()
+    );
+    Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
+}
+
 fn other_user() -> Error {
     let message = "this process cannot take over the node from a different user, who would lose access to \
          its socket and files: run it as that user";
@@ -177,8 +198,9 @@ fn other_user() -> Error {
 
 fn not_accepting(config: &Config) -> Error {
     let message = format!(
-        "{} has locked {} but accepts no connections: it is suspended, is still starting, is out \
-         of file descriptors, or cannot create a socket in that directory (see its log)",
+        "{} has locked {} but accepts no connections: it is suspended, is still starting, is in \
+         another network namespace, is out of file descriptors, or cannot create a socket in that \
+         directory (see its log)",
         LockFile::of(config.dir()).holder(),
         config.dir().display()
     );

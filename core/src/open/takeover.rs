@@ -13,6 +13,7 @@ use quorumlite_base::host::folder::{FileId, replaced};
 use quorumlite_cluster::config::{Config, Ports};
 use quorumlite_cluster::{StoredIdentity, hex};
 
+use super::instance::Instance;
 use super::start::start;
 use crate::local::LocalNode;
 use crate::protocol::Owner;
@@ -24,7 +25,8 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long an error is retried if [`is_still_held`] applies.
 pub(super) const RELEASE_WAIT: Duration = Duration::from_millis(500);
-/// How long a client that would serve fewer addresses leaves the lock to the others.
+/// How long a client that would serve fewer addresses, or is a command of `quorumlite run`, leaves
+/// the lock to the others.
 const YIELD_TIME: Duration = Duration::from_millis(200);
 /// How long a client that could not start the node leaves the lock to the others.
 const FAILURE_DELAY: Duration = Duration::from_secs(1);
@@ -77,7 +79,8 @@ impl Takeover {
         let mut ports =
             Ports { cluster: previous.cluster_port as u16, http: previous.http_port as u16 };
         let serves_less = (ports.cluster != 0 && self.config.listen.is_none())
-            || (ports.http != 0 && self.config.http.address.is_none());
+            || (ports.http != 0 && self.config.http.address.is_none())
+            || Instance::of(self.config.dir()).is_some();
         let began = env::now();
         let mut lock_at = if serves_less { began + YIELD_TIME } else { began };
         let mut retry_until = lock_at + RELEASE_WAIT;

@@ -19,6 +19,7 @@ use std::time::Duration;
 pub(crate) use frames::{
     FrameReader, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, frame, request_frame, write_all,
 };
+pub use messages::SupervisorView;
 pub(crate) use messages::*;
 pub(crate) use outbox::Outbox;
 pub(crate) use proxy::{CallbackChannel, proxies};

@@ -10,6 +10,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::LockFile;
 use quorumlite_cluster::config::Config;
+use quorumlite_sqlite::Fence;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -26,19 +27,25 @@ pub(crate) struct Dialer {
     consistency: Consistency,
     pub(super) write_state: WriteState,
     keeps_open: bool,
+    fence: Option<Fence>,
     /// Locked during promotion, because a reply of the old owner can be read at any time.
     position: Mutex<u64>,
     promoted: OnceLock<LocalNode>,
 }
 
 impl Dialer {
-    pub(crate) fn new(config: &Config, keeps_open: bool) -> Result<Arc<Dialer>> {
+    pub(crate) fn new(
+        config: &Config,
+        keeps_open: bool,
+        fence: Option<Fence>,
+    ) -> Result<Arc<Dialer>> {
         Ok(Arc::new(Dialer {
             dir: config.dir().to_owned(),
             timeout: config.timeout,
             consistency: config.consistency,
             write_state: WriteState::new()?,
             keeps_open,
+            fence,
             position: Mutex::new(0),
             promoted: OnceLock::new(),
         }))
@@ -54,6 +61,7 @@ impl Dialer {
             // The application may block the only thread of its runtime without being suspended.
             answers_pings: !env::Spawner::current().is_single_threaded(),
             keeps_open: self.keeps_open,
+            fence: self.fence,
             timeout_us: to_micros(self.timeout),
             consistency: self.consistency.as_str().to_owned(),
             position: self.position(),

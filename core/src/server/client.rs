@@ -69,6 +69,9 @@ impl Client {
         outbox: Arc<Outbox>,
         handover: Arc<Handover>,
     ) -> Client {
+        if let Some(fence) = hello.fence {
+            local.set_fence(fence);
+        }
         if hello.answers_pings {
             let (outbox, ping) = (outbox.clone(), frame(&Reply::from(reply::Body::Ping(Empty {}))));
             local.set_client_probe(ClientProbe::new(hello.pid, move || {

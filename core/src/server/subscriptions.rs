@@ -46,6 +46,7 @@ pub(super) async fn handle(
             release_abandoned(&node.backend, &name).await?;
             None
         }
+        Call::Supervise(report) => Some(Body::SupervisorView(local.answer_supervisor(report)?)),
         Call::Watch(OpenWatch { statement, resume }) => {
             let statement = statement_from_proto(statement.unwrap_or_default())?;
             let query = ServedQuery::open(local, &node.dispatcher, statement, resume).await?;

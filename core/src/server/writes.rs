@@ -32,7 +32,7 @@ pub(super) async fn handle(
             node.write_within(statements, key, deadline.into(), Some(id)).await
         }
         Call::Group(group) => {
-            let writes = decode_group(group.entries, resent)?;
+            let writes = decode_group(client, group.entries, resent)?;
             let results = node.core()?.send_group(&writes, deadline).await;
             results.iter().try_for_each(|result| check_handover(client, result))?;
             return Ok(reply::Body::Group(group_to_proto(results)).into());
@@ -67,11 +67,15 @@ fn decode_id(id: Option<RequestId>, resent: bool) -> Result<ExternalId> {
     Ok(ExternalId { resent, ..ExternalId::try_from(id.unwrap_or_default())? })
 }
 
-fn decode_group(entries: Vec<GroupEntry>, resent: bool) -> Result<Vec<GroupedWrite>> {
+fn decode_group(
+    client: &Client,
+    entries: Vec<GroupEntry>,
+    resent: bool,
+) -> Result<Vec<GroupedWrite>> {
     let mut writes = Vec::new();
     for GroupEntry { request_id, statement, key } in entries {
         writes.push(GroupedWrite {
-            id: Some(decode_id(request_id, resent)?),
+            caller: client.local.caller(Some(decode_id(request_id, resent)?)),
             statement: statement_from_proto(statement.unwrap_or_default())?,
             key: key.as_ref().map(key_from_proto).transpose()?,
         });

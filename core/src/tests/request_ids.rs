@@ -37,7 +37,8 @@ async fn an_applied_write_keeps_its_result_after_a_restart() {
     node.close().await.unwrap();
 
     let node = open(dir.path()).await;
-    let group = [GroupedWrite { statement: INSERT.into(), key: None, id: Some(RESENT) }];
+    let caller = node.local_for_test().caller(Some(RESENT));
+    let group = [GroupedWrite { statement: INSERT.into(), key: None, caller }];
     let mut repeats = node.core_for_test().send_group(&group, node.backend.deadline(None)).await;
     repeats.push(write(&node, INSERT, RESENT).await);
     repeats.push(resolve(&node).await.expect("the write was applied"));

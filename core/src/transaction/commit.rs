@@ -90,7 +90,8 @@ impl Inner {
         limits.deadline += STEP_TIME.mul_f64(used as f64);
         let (statements, steps) = into_steps(progress.take_record(), 0);
         let lock = progress.lock.as_mut().ok_or_else(over)?;
-        let committed = lock.commit(&statements, &steps, self.key, used, limits, id);
+        let committed =
+            lock.commit(&statements, &steps, self.key, used, limits, self.node.caller(id));
         progress.may_be_large |= steps.len() > MAX_INLINE_DROP;
         progress.pass_on();
         committed.await
@@ -106,8 +107,8 @@ impl Inner {
         let counts: Vec<_> = progress.recorded.iter().map(|r| r.counts.clone()).collect();
         let (statements, steps) = into_steps(progress.take_record(), read);
         let statements: Arc<[_]> = statements.into();
-        let result =
-            core.writes.commit(&statements, &steps, self.key.as_ref(), self.limits(), id).await;
+        let (key, caller) = (self.key.as_ref(), self.node.caller(id));
+        let result = core.writes.commit(&statements, &steps, key, self.limits(), caller).await;
         if bytes > BACKGROUND_DROP_BYTES {
             drop(blocking::run(move || drop(statements)));
         }

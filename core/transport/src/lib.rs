@@ -199,7 +199,8 @@ fn same_cluster(ours: Option<ClusterId>, peer: &Peer) -> Result<()> {
             "FORBIDDEN_CLUSTER",
             format!(
                 "node {:?} belongs to another cluster ({} here, {} there); check the addresses in \
-                 join, or start the node with an empty directory to move it to this cluster",
+                 join, or save that node's writes with `quorumlite backup DIR FILE`, and start it \
+                 with an empty directory to move it to this cluster",
                 peer.node_id,
                 hex(&ours),
                 hex(&theirs)

@@ -59,7 +59,7 @@ def add(paths: list[str]) -> None:
 def start_members() -> None:
     """Start the cluster members, whose votes are needed even if the application is idle."""
     for file in _files.values():
-        if _quorumlite.redirect_is_member(file.position):
+        if _quorumlite.redirect_must_start(file.path, file.position):
             file.start(is_connecting=False)
 
 

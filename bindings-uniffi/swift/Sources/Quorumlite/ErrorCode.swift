@@ -125,7 +125,8 @@ public enum ErrorCode {
     /// `quorumlite health --can-stop` found that no majority of the voters works without this
     /// node.
     public static let `noFailover` = "NO_FAILOVER"
-    /// `quorumlite health` found no running node, or one that cannot serve writes.
+    /// `quorumlite health` or `move` found no running node, or one that cannot serve writes or
+    /// start the application.
     public static let `unhealthy` = "UNHEALTHY"
     /// The command line tool cannot connect to the node or lost its connection: the process has
     /// ended or is suspended, or cannot create a socket in its directory.
@@ -346,7 +347,8 @@ public enum ErrorCode {
     public static let `configConsistency` = "CONFIG_CONSISTENCY"
     /// The role is unknown, or the first node of a cluster is a learner.
     public static let `configRole` = "CONFIG_ROLE"
-    /// An empty batch was added to the outbox, or a pending write was dismissed.
+    /// An empty batch was added to the outbox, a pending write was dismissed, or the active
+    /// instance of `quorumlite run` used the outbox.
     public static let `configOutbox` = "CONFIG_OUTBOX"
     /// An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it.
     public static let `configKey` = "CONFIG_KEY"
@@ -519,6 +521,9 @@ public enum ErrorCode {
     /// The peer belongs to another cluster, or this node bootstrapped a new cluster in an empty
     /// directory while its old cluster still expects it.
     public static let `forbiddenCluster` = "FORBIDDEN_CLUSTER"
+    /// This process belongs to an instance of the application that is no longer the active one.
+    /// Nothing was applied.
+    public static let `instanceReplaced` = "INSTANCE_REPLACED"
     /// The node was removed from the cluster while it was joining.
     public static let `forbiddenRemoved` = "FORBIDDEN_REMOVED"
     /// The nodes run incompatible builds, which could compute different rows, so they do not

@@ -614,6 +614,9 @@ public struct Status: Sendable, Hashable {
     public let databaseUsedBytes: UInt64
     /// The free space on the disk of the data directory in bytes, or `nil` if it is unknown.
     public let diskFreeBytes: UInt64?
+    /// The member on which `quorumlite run` runs the application's one active instance, or
+    /// `nil` if there is no such instance now.
+    public let activeNode: String?
 }
 
 extension Status {
@@ -671,6 +674,7 @@ extension Status {
         optionsWarning = native.optionsWarning
         databaseUsedBytes = native.databaseUsedBytes
         diskFreeBytes = native.diskFreeBytes
+        activeNode = native.activeNode
     }
 }
 
@@ -705,6 +709,9 @@ public struct Member: Sendable, Hashable {
     /// it is behind the others, or one of its client processes is suspended. `nil` if it has no
     /// such problem or did not respond.
     public let problem: String?
+    /// `active` if `quorumlite run` runs the application on the member, and `standby` if it
+    /// waits to do so. `nil` if the member has no supervising `run`, or did not respond.
+    public let application: String?
 }
 
 extension Member {
@@ -721,6 +728,7 @@ extension Member {
         snapshot = native.snapshot.map { SnapshotProgress($0) }
         httpUrl = native.httpUrl
         problem = native.problem
+        application = native.application
     }
 }
 

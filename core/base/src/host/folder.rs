@@ -174,7 +174,7 @@ pub fn replaced(path: &Path) -> Error {
         format!(
             "{} was removed, moved or replaced while the node was open. No more writes are \
              acknowledged: close the node, restore the data directory (or use its new path), and \
-             open it again. If data was removed, remove the whole directory and let the node join \
+             open it again. If data was removed, move the whole directory away and let the node join \
              its cluster again",
             path.display()
         ),

@@ -58,6 +58,11 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         let help = "Voters that can still fail before writes stop.";
         add("quorumlite_failures_tolerated", help, gauge(failures.into()));
     }
+    let own = status.members.iter().find(|member| member.node_id == status.node_id);
+    if let Some(application) = own.and_then(|member| member.application.as_deref()) {
+        let help = "1 if quorumlite run runs the application here, 0 on a standby.";
+        add("quorumlite_application_active", help, flag(application == "active"));
+    }
     let seconds = |us: u64| Value::Gauge(us as f64 / 1e6);
     if let Some(lag) = status.backup_lag_us {
         let healthy = flag(status.backup_error.is_none());

@@ -98,7 +98,7 @@ pub(super) fn vacant(directory: &DataDirectory) -> Result<Option<StoredIdentity>
         [&state, &log].into_iter().find(|folder| !stored.booting && files::exists(folder))
     {
         let message = format!(
-            "{} already exists: boot and restore need an empty directory, so remove its contents",
+            "{} already exists: boot and restore need an empty directory, so move its contents away",
             other.display()
         );
         return Err(Error::config("CONFIG_BOOT", message));

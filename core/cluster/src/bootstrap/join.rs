@@ -196,7 +196,7 @@ impl Bootstrap {
             let (address, e) = refusals.swap_remove(recovered);
             return Err(e.context(format!(
                 "the member at {address} has left this cluster: if recover_lost_quorum started a \
-                 new one there, remove this node's data directory and join the new one"
+                 new one there, move this node's data directory away and join the new one"
             )));
         }
         if voters - refusals.len() > voters / 2 {

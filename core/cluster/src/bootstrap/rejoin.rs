@@ -157,7 +157,7 @@ impl Rejoin {
                 if let Some(members) = listed {
                     let Some(role) = self.role_in(&members) else {
                         return Err(
-                            "it is no longer a member: remove its directory and join again",
+                            "it is no longer a member: move its directory away and join again",
                         );
                     };
                     if has_sound_majority(client, &members).await {

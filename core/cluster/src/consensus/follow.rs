@@ -170,7 +170,7 @@ pub(crate) fn other_history(index: u64) -> Error {
     let message = format!(
         "this replica has log entry {index}, which its cluster does not have; the members may \
          have been restored from older copies. Local reads still work. To follow the cluster \
-         again, remove this replica's directory"
+         again, move this replica's directory away"
     );
     Error::new(ErrorKind::Corruption, "CORRUPTION_HISTORY", message)
 }

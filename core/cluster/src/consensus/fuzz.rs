@@ -87,6 +87,7 @@ fn batch(random: &mut Random) -> proto::CommandBatch {
                     sequence: number(random),
                     ..Default::default()
                 }),
+                fence: (random.below(3) == 0).then(|| number(random) as i64),
                 key: (random.below(3) == 0)
                     .then(|| proto::Key { name: random.bytes(16), request: random.bytes(16) }),
             })

@@ -118,9 +118,10 @@ impl Leadership {
         let is_alive = match id == self.raft.node_id {
             true => self.has_majority(),
             false if self.client.is_suspended() => false,
-            false => {
-                self.since_contact().is_some_and(|since_contact| since_contact < LEADER_TIMEOUT)
-            }
+            // A leader that is cut off together with this node keeps sending heartbeats.
+            false => self.since_contact().is_some_and(|since_contact| {
+                since_contact.saturating_add(self.service.leader_quorum_age()) < LEADER_TIMEOUT
+            }),
         };
         is_alive.then(|| (id.as_str().to_owned(), address))
     }

@@ -112,6 +112,7 @@ fn stamp(
         locked,
         outbox,
         device: _,
+        fence: _,
     } = command;
     if locked.is_some() || steps.iter().any(|step| !step.repeats.is_empty()) {
         return Err(denied("holding the write lock"));
@@ -144,6 +145,7 @@ fn stamp(
         locked: None,
         outbox,
         device,
+        fence: None,
     })
 }
 

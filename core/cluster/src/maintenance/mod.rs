@@ -8,6 +8,7 @@ mod backup_writer;
 pub(super) mod backups;
 mod clock_warning;
 pub(super) mod engine_switch;
+pub(crate) mod fenced_locks;
 pub(super) mod load;
 pub(super) mod observer;
 mod repair;

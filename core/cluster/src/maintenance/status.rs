@@ -14,6 +14,7 @@ use quorumlite_base::metrics::{Counters, Exporter, Totals, samples, text};
 use quorumlite_base::role::Role;
 use quorumlite_base::status::{FeedInfo, Member, Status, VERSION};
 use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::fence::ACTIVE_LOCK;
 use quorumlite_transport::Local;
 use tracing::Instrument;
 
@@ -27,6 +28,7 @@ use crate::consensus::Consensus;
 use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::lease_arbiter::LeaseArbiter;
+use crate::supervisors::application;
 
 /// The interval of updates to the application's metrics recorder.
 const RECORD_INTERVAL: Duration = Duration::from_secs(2);
@@ -121,6 +123,7 @@ impl Reporter {
             backup_age_us: base_time.map(|time| self.backups.now().saturating_sub(time)),
             backup_lag_us: backups.as_ref().map(|report| report.lag_us),
             backup_error: backups.and_then(|report| report.error),
+            active_node: self.active_node(),
             options_warning: self.peers.options_warning(),
             database_used_bytes: usage.used,
             disk_free_bytes: usage.disk.map(|disk| disk.free),
@@ -159,6 +162,15 @@ impl Reporter {
             false => self.peers.answer(&member.node_id).is_some_and(|answer| answer.impaired),
         };
         member.reachable != Some(false) && !is_impaired
+    }
+
+    fn active_node(&self) -> Option<String> {
+        // A member that was made standalone may keep the lock, which nobody releases there.
+        if self.replica.address().is_none() && !self.replica.is_dial_out() {
+            return None;
+        }
+        let mut claims = self.consensus.database().lease_ages().claims(ACTIVE_LOCK);
+        claims.pop().map(|claim| claim.node_id)
     }
 
     fn failover_warning(&self, tolerance: &Tolerance) -> Option<String> {
@@ -214,11 +226,19 @@ impl Reporter {
         let lags = self.consensus.leadership.lags();
         let mut snapshots = self.consensus.transfers().in_progress();
         let applied_index = self.consensus.database().applied_index();
+        let active_node = self.active_node();
+        let own_application = application(&self.peers.supervisors.add_to(Default::default()));
         let known = self.consensus.membership.members().into_iter().map(|m| {
             let me = m.node_id == self.replica.node_id();
             let asked = answers.get(&m.node_id);
             let answer = asked.and_then(Option::as_ref);
+            let application = match () {
+                () if active_node.as_ref() == Some(&m.node_id) => Some("active"),
+                () if me => own_application,
+                () => answer.and_then(|a| a.application),
+            };
             Member {
+                application: application.map(str::to_owned),
                 reachable: if me { Some(true) } else { asked.map(Option::is_some) },
                 applied_index: if me {
                     Some(applied_index)

@@ -232,7 +232,7 @@ impl MembershipService {
                     "CORRUPTION_HISTORY",
                     format!(
                         "{:?} has applied entry {} of term {}, which the cluster does not have: \
-                         its data differs. Remove its directory and let it join again",
+                         its data differs. Move its directory away and let it join again",
                         request.node_id, end.index, end.term
                     ),
                 ))

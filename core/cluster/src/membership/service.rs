@@ -50,7 +50,8 @@ impl MembershipService {
             return Err(Error::config(
                 "CONFIG_LAST_VOTER",
                 "this is the last voter of the cluster and cannot be removed or become a learner: promote \
-                 another member first, or close it and remove its directory to delete the cluster",
+                 another member first. To give up the cluster, save its data with `quorumlite backup`, \
+                 and then remove its directory",
             ));
         }
         let answers =

@@ -112,7 +112,7 @@ impl Failover {
     }
 }
 
-fn is_refused(e: &Error) -> bool {
+pub(crate) fn is_refused(e: &Error) -> bool {
     let source = std::error::Error::source(e).and_then(|e| e.downcast_ref::<io::Error>());
     source.is_some_and(|e| e.kind() == io::ErrorKind::ConnectionRefused)
 }

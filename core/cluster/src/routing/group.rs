@@ -12,7 +12,7 @@ use quorumlite_transport::WireError;
 
 use super::deadline::{WaitLimits, deadline, deadline_exceeded};
 use super::leader::{Request, maybe_applied, replaced};
-use super::request_id::ExternalId;
+use super::request_id::{Caller, ExternalId};
 use super::writes::{Round, Writes, check_size};
 use crate::consensus::{MAX_COMMANDS, Proposed, codec};
 use crate::proto;
@@ -28,7 +28,7 @@ const MAX_MESSAGE: usize = 2000;
 pub struct GroupedWrite {
     pub statement: Statement,
     pub key: Option<Key>,
-    pub id: Option<ExternalId>,
+    pub caller: Caller,
 }
 
 impl Writes {
@@ -44,9 +44,10 @@ impl Writes {
             refusals.push(self.validate(statement, deadline).await.err());
         }
         let accepted = writes.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
-        let command = |(GroupedWrite { statement, key, id }, _): (&GroupedWrite, _)| {
+        let command = |(GroupedWrite { statement, key, caller }, _): (&GroupedWrite, _)| {
             let command = codec::statements_to_proto(std::slice::from_ref(statement), &[]);
-            (proto::Command { key: key.as_ref().map(codec::key_to_proto), ..command }, *id)
+            let key = key.as_ref().map(codec::key_to_proto);
+            (proto::Command { key, fence: caller.fence, ..command }, caller.id)
         };
         let commands = accepted.map(command).collect();
         let mut results = self.send_in_turn(commands, deadline).await.into_iter();

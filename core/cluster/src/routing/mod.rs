@@ -18,6 +18,6 @@ pub(super) mod writes;
 
 pub use deadline::WaitLimits;
 pub use group::{GroupedWrite, group_from_proto, group_to_proto};
-pub use request_id::{ExternalId, RequestId, RequestIds};
+pub use request_id::{Caller, ExternalId, RequestId, RequestIds};
 pub use write_lock::WriteGuard;
 pub use writes::{MAX_COMMAND_BYTES, MAX_STATEMENTS, check_size};

@@ -7,7 +7,7 @@ use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::{Key, Step};
+use quorumlite_sqlite::{Fence, Key, Step};
 
 use crate::consensus::{Proposed, codec};
 use crate::proto;
@@ -51,6 +51,14 @@ pub struct ExternalId {
     pub acked_below: u64,
     /// An earlier run of this node may have proposed the command.
     pub resent: bool,
+}
+
+/// The process on whose behalf this node writes. The default is the node's own.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Caller {
+    /// Without it, the node assigns one.
+    pub id: Option<ExternalId>,
+    pub fence: Option<Fence>,
 }
 
 impl RequestIds {
@@ -114,12 +122,14 @@ impl RequestId {
         statements: Arc<[Statement]>,
         steps: &[Step],
         key: Option<&Key>,
+        fence: Option<Fence>,
     ) -> Result<Proposed> {
         let rest = proto::Command {
             sequence: self.sequence,
             acked_below: self.acked_below,
             steps: steps.iter().map(codec::step_to_proto).collect(),
             key: key.map(codec::key_to_proto),
+            fence,
             ..Default::default()
         };
         Proposed::new(self.client, statements, rest)

@@ -28,7 +28,7 @@ use super::lease::{Lease, LeaseStatus, Lineage, Outgoing, Overlay, Pipeline};
 use super::lease_keeper;
 use super::lock_delays::LockDelays;
 use super::lock_queue::locked;
-use super::request_id::ExternalId;
+use super::request_id::{Caller, ExternalId};
 use super::writes::{Writes, with_key_advice};
 use crate::consensus::{codec, stopped_maybe_applied};
 use crate::proto;
@@ -289,11 +289,12 @@ impl WriteGuard {
         key: Option<Key>,
         used_steps: u64,
         limits: WaitLimits,
-        id: Option<ExternalId>,
+        Caller { id, fence }: Caller,
     ) -> Boxed<'static, Result<u64>> {
         let command = proto::Command {
             locked: Some(proto::Locked { used_steps, ..self.locked() }),
             key: key.as_ref().map(codec::key_to_proto),
+            fence,
             ..codec::statements_to_proto(statements, steps)
         };
         let versions = &mut self.lineage.versions;

@@ -11,14 +11,14 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_sqlite::leases::is_claim;
-use quorumlite_sqlite::{Key, Step, precheck_statements, too_complex};
+use quorumlite_sqlite::{Fence, Key, Step, precheck_statements, too_complex};
 use tokio::sync::{RwLockReadGuard, oneshot};
 
 use super::deadline::{WaitLimits, deadline, deadline_exceeded};
 use super::leader::{MAX_ATTEMPT, Request, Router, is_transient, maybe_applied, replaced};
 use super::lease_arbiter::{LeaseArbiter, REPLY_TIME};
 use super::lock_queue::is_locked;
-use super::request_id::{ExternalId, RequestId, RequestIds};
+use super::request_id::{Caller, RequestId, RequestIds};
 use crate::consensus::{Admission, Consensus, Proposed, codec, transfer_time};
 use crate::proto;
 use crate::proto::Method;
@@ -70,18 +70,18 @@ impl Writes {
         key: Option<&Key>,
         limits: WaitLimits,
     ) -> impl Future<Output = Result<Vec<ExecuteResult>>> {
-        self.commit(statements, &[], key, limits, None)
+        self.commit(statements, &[], key, limits, Caller::default())
     }
 
-    /// Like [`Writes::execute`], with the `steps` of an optimistic transaction, and the request ID
-    /// of a caller in another process.
+    /// Like [`Writes::execute`], with the `steps` of an optimistic transaction, and for a caller
+    /// that may be another process.
     pub async fn commit(
         &self,
         statements: &Arc<[Statement]>,
         steps: &[Step],
         key: Option<&Key>,
         mut limits: WaitLimits,
-        id: Option<ExternalId>,
+        Caller { id, fence }: Caller,
     ) -> Result<Vec<ExecuteResult>> {
         let bytes = statements.iter().map(Statement::size).sum::<usize>()
             + steps.iter().map(Step::size).sum::<usize>();
@@ -96,8 +96,8 @@ impl Writes {
             true => None,
             false => Some(self.arbiter.queue.share(&mut limits).await?),
         };
-        let write =
-            Write { request_id: self.request_ids.begin_with(id), statements, steps, key, bytes };
+        let request_id = self.request_ids.begin_with(id);
+        let write = Write { request_id, statements, steps, key, fence, bytes };
         let attempt = |round| boxed(self.attempt(&write, round));
         let results = self.within(limits, id.is_some_and(|id| id.resent), attempt).await;
         let results = results.map_err(|error| with_key_advice(error, key))?;
@@ -115,8 +115,8 @@ impl Writes {
     ) -> Result<Vec<ExecuteResult>> {
         self.replica.check_not_claimed()?;
         let (bytes, request_id) = (statement.size(), self.request_ids.begin());
-        let write =
-            Write { request_id, statements: &[statement].into(), steps: &[], key: None, bytes };
+        let statements = &[statement].into();
+        let write = Write { request_id, statements, steps: &[], key: None, fence: None, bytes };
         self.within(deadline.into(), false, |round| boxed(self.attempt(&write, round))).await
     }
 
@@ -180,11 +180,11 @@ impl Writes {
     }
 
     async fn propose(&self, write: &Write<'_>, deadline: Instant) -> Result<Vec<ExecuteResult>> {
-        let Write { request_id, statements, steps, key, bytes } = write;
+        let Write { request_id, statements, steps, key, fence, bytes } = write;
         let admission = self.admit(statements, deadline).await?;
         let permit = self.consensus.proposer.queue_permit(*bytes, admission).await;
         let proposed = {
-            let command = request_id.proposed(Arc::clone(statements), steps, *key)?;
+            let command = request_id.proposed(Arc::clone(statements), steps, *key, *fence)?;
             self.consensus.proposer.propose(command, permit)
         };
         proposed.await?
@@ -300,6 +300,7 @@ struct Write<'a> {
     statements: &'a Arc<[Statement]>,
     steps: &'a [Step],
     key: Option<&'a Key>,
+    fence: Option<Fence>,
     bytes: usize,
 }
 
@@ -308,6 +309,7 @@ impl Write<'_> {
         let key = self.key.map(codec::key_to_proto);
         self.request_id.identify(proto::Command {
             key,
+            fence: self.fence,
             ..codec::statements_to_proto(self.statements, self.steps)
         })
     }

@@ -18,6 +18,7 @@ use crate::apply::repair::Repairs;
 use crate::apply::step::Step;
 use crate::exec::cursor::StatementOutcome;
 use crate::exec::execute::reset_connection_state;
+use crate::exec::fence::Fence;
 use crate::exec::plain_dml::is_plain_dml;
 use crate::exec::{compile, directives, execute, foreign_keys, leases, tokens};
 use crate::feeds::capture::Capture;
@@ -58,6 +59,8 @@ pub struct Command {
     pub locked: Option<Box<Locked>>,
     /// The device that sent the command, as authenticated by a member.
     pub device: Option<Box<Device>>,
+    /// Present if the sender may write only while it is the application's active instance.
+    pub fence: Option<Fence>,
 }
 
 impl Command {

@@ -17,7 +17,7 @@ use crate::apply::writer::{Writer, connection, voided};
 use crate::exec::directives::{Directive, directive};
 use crate::exec::feed_pragmas::{FeedPragma, is_acknowledgement};
 use crate::exec::plain_dml::is_plain_dml;
-use crate::exec::{compile, leases, tokens};
+use crate::exec::{compile, fence, leases, tokens};
 use crate::feature_versions::{FEEDS_FEATURE_VERSION, RESILIENCE_FEATURE_VERSION};
 use crate::feeds::store::Origin;
 use crate::policy::analyze;
@@ -101,6 +101,10 @@ impl Writer {
                 self.dedup.record(index, &request_id, &answer, false);
             }
             return Ok(Outcome::Done(answer));
+        }
+        // After the stored results, which a replaced instance may still ask for.
+        if let Some(error) = fence::refusal(conn, command.fence)? {
+            return Ok(Outcome::Done(Err(error)));
         }
         if let Some(locked) = &command.locked
             && !matches!(verdict, Some(Verdict::Fails(_)))

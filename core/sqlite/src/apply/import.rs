@@ -372,6 +372,7 @@ fn validate_schema(
             key: None,
             outbox: None,
             device: None,
+            fence: None,
             locked: None,
         };
         let kind = EntryKind::Commands { timestamp_us: 1, commands: vec![command] };

@@ -21,6 +21,7 @@ use crate::apply::load_step::{
 };
 use crate::apply::writer::{Writer, connection, voided};
 use crate::exec::connection::prepare_to_check;
+use crate::exec::fence;
 use crate::feature_versions::MAINTENANCE_FEATURE_VERSION;
 use crate::feeds::operations::record_load;
 use crate::feeds::store::Origin;
@@ -161,7 +162,7 @@ impl Writer {
         let mut applied = Applied { position: Some(at), ..self.applied.clone() };
         applied.note_write(at.index, 0);
         let built = match step.act {
-            LoadAction::Install { chunks, base } => {
+            LoadAction::Install { chunks, base, .. } => {
                 let keeps_keys =
                     base.is_some() || applied.feature_version() < MAINTENANCE_FEATURE_VERSION;
                 self.build_loaded(image, &applied, step.load, chunks, keeps_keys, cancel)?
@@ -205,12 +206,15 @@ impl Writer {
 
     /// The result of a step that is refused or repeated; `None` if the file is to be replaced.
     fn known_result(&self, step: &LoadStep) -> Result<Option<CommandResult>> {
-        let LoadAction::Install { chunks, base } = step.act else {
+        let LoadAction::Install { chunks, base, fence } = step.act else {
             return self.known_vacuum_result(step.load);
         };
         let (conn, name) = (connection(&self.conn)?, step.load.cast_signed());
         if meta::integer(conn, LOADED)? == Some(name) {
             return Ok(Some(Ok(Vec::new())));
+        }
+        if let Some(error) = fence::refusal(conn, fence)? {
+            return Ok(Some(Err(error)));
         }
         if meta::integer(conn, IN_PROGRESS)? != Some(name) {
             return Ok(Some(Err(superseded())));
@@ -329,7 +333,7 @@ fn local_copy_corrupt() -> Error {
     Error::new(
         ErrorKind::Corruption,
         "CORRUPTION_DATABASE",
-        "this node's copy of the file being loaded was corrupted on disk. Remove this node's \
-         directory and let it join again",
+        "this node's copy of the file being loaded was corrupted on disk. Move this node's \
+         directory away and let it join again",
     )
 }

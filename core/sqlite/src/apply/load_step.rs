@@ -4,6 +4,7 @@ use bytes::Bytes;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::{Connection, params};
 
+use crate::exec::fence::Fence;
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
 use crate::state::meta;
@@ -46,6 +47,8 @@ pub enum LoadAction {
         /// The data version from which the file was derived; any other is a `Conflict`. Without it
         /// the content is unrelated, so the idempotency keys are dropped.
         base: Option<u64>,
+        /// See [`Command::fence`](crate::Command::fence).
+        fence: Option<Fence>,
     },
     /// Replaces the database with a compact copy of itself.
     Vacuum,

@@ -12,6 +12,7 @@
 //! the age on its wall clock. Below feature version 11, expiry uses log time.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::time::Instant;
 
 use quorumlite_base::env;
@@ -117,7 +118,7 @@ impl ClaimResult {
 pub struct Lease {
     /// The fencing token: the log index of the acquisition.
     pub token: u64,
-    holder: i64,
+    pub(super) holder: i64,
     /// Identifies the last renewal: its log index, or its log time below feature version 11.
     renewal: i64,
     /// The log time of the last renewal.
@@ -190,6 +191,13 @@ struct Seen {
     age_us: i64,
 }
 
+impl Seen {
+    fn age(&self) -> Age {
+        let elapsed_us = self.age_us.saturating_add(env::since(self.at).as_micros() as i64);
+        Age { renewal: self.lease.renewal, elapsed_us }
+    }
+}
+
 /// By lock name: the last renewal that this node has applied.
 #[derive(Default)]
 pub struct LeaseAges(Mutex<BTreeMap<String, Seen>>);
@@ -198,6 +206,16 @@ impl LeaseAges {
     /// The remaining time of a lease of the lock `name` on this node's clock, in microseconds.
     pub fn left_us(&self, name: &str, lease: &Lease) -> i64 {
         lease.left_us(self.age(name))
+    }
+
+    /// The claims on the locks whose names start with `prefix`, without those that have expired.
+    pub fn claims(&self, prefix: &str) -> Vec<Claim> {
+        let all = self.0.lock();
+        let matching = all.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        (matching.take_while(|(name, _)| name.starts_with(prefix)))
+            .filter(|(_, seen)| seen.lease.left_us(Some(seen.age())) > 0)
+            .map(|(name, seen)| seen.lease.clone().into_claim(name))
+            .collect()
     }
 
     /// If `statements` request a lock that has a holder, returns them with the age of its lease.
@@ -220,10 +238,7 @@ impl LeaseAges {
     }
 
     fn age(&self, name: &str) -> Option<Age> {
-        let all = self.0.lock();
-        let Seen { lease, at, age_us } = all.get(name)?;
-        let elapsed_us = age_us.saturating_add(env::since(*at).as_micros() as i64);
-        Some(Age { renewal: lease.renewal, elapsed_us })
+        self.0.lock().get(name).map(Seen::age)
     }
 
     /// Records the committed state of the lock `name` after a claim by `claimant`. Log time can

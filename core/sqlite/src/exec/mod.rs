@@ -11,6 +11,7 @@ pub(crate) mod directives;
 pub(crate) mod execute;
 pub(crate) mod extensions;
 pub(crate) mod feed_pragmas;
+pub mod fence;
 pub(crate) mod foreign_keys;
 pub mod leases;
 pub(crate) mod maintenance;

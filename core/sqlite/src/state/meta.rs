@@ -365,8 +365,8 @@ pub(crate) fn not_a_replica(reason: &str) -> Error {
         ErrorKind::Corruption,
         "NOT_A_REPLICA",
         format!(
-            "the database file is not a usable quorumlite replica: {reason}; remove this node's \
-             directory and let it join again"
+            "the database file is not a usable quorumlite replica: {reason}; move this node's \
+             directory away and let it join again"
         ),
     )
 }

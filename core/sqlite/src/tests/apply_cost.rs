@@ -165,6 +165,7 @@ fn run_ours(r: &mut Replica, load: &Workload, numbers: &mut impl Iterator<Item =
                             key: None,
                             outbox: None,
                             device: None,
+                            fence: None,
                             locked: None,
                         }
                     })

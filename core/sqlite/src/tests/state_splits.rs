@@ -177,7 +177,7 @@ prop_compose! {
             steps.insert(0, Step { act: StepKind::Savepoint, ..Step::default() });
             statements.insert(0, Statement::from(""));
         }
-        Command { client, sequence, acked_below, seed, statements: statements.into(), steps, key, outbox: None, device: None, locked: None }
+        Command { client, sequence, acked_below, seed, statements: statements.into(), steps, key, outbox: None, device: None, fence: None, locked: None }
     }
 }
 

@@ -154,6 +154,7 @@ pub(super) fn command(client: u128, sequence: u64, acked_below: u64, sql: &[&str
         key: None,
         outbox: None,
         device: None,
+        fence: None,
         locked: None,
     }
 }

@@ -71,7 +71,13 @@ fn a_load_with_a_base_needs_that_version_and_keeps_the_keys() {
         let bytes = lz4_flex::block::compress_prepend_size(&file).into();
         let act = LoadAction::Store { number: 0, crc: crc32c::crc32c(&file), bytes };
         next(r, EntryKind::Load(LoadStep { load, act })).unwrap();
-        next(r, EntryKind::Load(LoadStep { load, act: LoadAction::Install { chunks: 1, base } }))
+        next(
+            r,
+            EntryKind::Load(LoadStep {
+                load,
+                act: LoadAction::Install { chunks: 1, base, fence: None },
+            }),
+        )
     };
     r.execute(&["DELETE FROM t"]).unwrap();
     assert_eq!((code(&install(&mut r, 1, Some(stale))), r.count("t")), ("CONFLICT", 0));

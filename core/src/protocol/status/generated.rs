@@ -113,6 +113,8 @@ pub(crate) struct Status {
     pub database_used_bytes: u64,
     #[prost(uint64, optional, tag = "5808584")]
     pub disk_free_bytes: Option<u64>,
+    #[prost(string, optional, tag = "97245109")]
+    pub active_node: Option<String>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -171,6 +173,7 @@ impl From<quorumlite_base::status::Status> for Status {
             options_warning: from.options_warning,
             database_used_bytes: from.database_used_bytes,
             disk_free_bytes: from.disk_free_bytes,
+            active_node: from.active_node,
         }
     }
 }
@@ -201,6 +204,8 @@ pub(crate) struct Member {
     pub http_url: Option<String>,
     #[prost(string, optional, tag = "22312680")]
     pub problem: Option<String>,
+    #[prost(string, optional, tag = "57503969")]
+    pub application: Option<String>,
 }
 
 impl From<quorumlite_base::status::Member> for Member {
@@ -218,6 +223,7 @@ impl From<quorumlite_base::status::Member> for Member {
             snapshot: from.snapshot.map(Into::into),
             http_url: from.http_url,
             problem: from.problem,
+            application: from.application,
         }
     }
 }
@@ -381,6 +387,7 @@ impl From<Status> for quorumlite_base::status::Status {
             options_warning: from.options_warning,
             database_used_bytes: from.database_used_bytes,
             disk_free_bytes: from.disk_free_bytes,
+            active_node: from.active_node,
         }
     }
 }
@@ -400,6 +407,7 @@ impl From<Member> for quorumlite_base::status::Member {
             snapshot: from.snapshot.map(Into::into),
             http_url: from.http_url,
             problem: from.problem,
+            application: from.application,
         }
     }
 }

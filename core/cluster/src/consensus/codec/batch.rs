@@ -49,6 +49,7 @@ impl Proposed {
             outbox: command.outbox,
             locked: command.locked,
             device: command.device,
+            fence: command.fence,
             ..Default::default()
         };
         Ok(Proposed { command: decoded, rest: rest.encode_to_vec() })

@@ -38,6 +38,7 @@ pub(crate) fn command_of(
         key: command.key.as_ref().map(key_from_proto).transpose()?,
         outbox: command.outbox.map(outbox_from_proto),
         device: command.device.as_ref().map(device_from_proto).transpose()?,
+        fence: command.fence,
         client,
         sequence: command.sequence,
         acked_below: command.acked_below,

@@ -173,8 +173,8 @@ pub(crate) fn load_step_to_proto(step: &LoadStep) -> proto::LoadEntry {
         LoadAction::Store { number, crc, bytes } => {
             Act::Keep(proto::LoadChunk { number: *number, crc: *crc, bytes: bytes.clone() })
         }
-        LoadAction::Install { chunks, base } => {
-            Act::Install(proto::LoadEnd { chunks: *chunks, base: *base })
+        LoadAction::Install { chunks, base, fence } => {
+            Act::Install(proto::LoadEnd { chunks: *chunks, base: *base, fence: *fence })
         }
         LoadAction::Vacuum => Act::Vacuum(proto::LoadVacuum {}),
         LoadAction::Abandon => Act::Abandon(proto::LoadAbandoned {}),
@@ -195,7 +195,7 @@ pub(crate) fn load_step_from_proto(step: proto::LoadEntry) -> Result<LoadStep> {
             LoadAction::Store { number: part.number, crc: part.crc, bytes: part.bytes }
         }
         Act::Install(end) if (1..=MAX_CHUNKS).contains(&end.chunks) => {
-            LoadAction::Install { chunks: end.chunks, base: end.base }
+            LoadAction::Install { chunks: end.chunks, base: end.base, fence: end.fence }
         }
         Act::Install(_) => return Err(wrong()),
         Act::Vacuum(_) => LoadAction::Vacuum,

@@ -223,8 +223,8 @@ fn diverged(what: &str) -> Error {
         "CORRUPTION_HISTORY",
         format!(
             "this node has applied writes that its cluster does not have: {what}. Members may \
-             have been restored from older copies. To keep the cluster's data, remove this node's \
-             directory and let it join again; to keep this node's, start a new cluster with \
+             have been restored from older copies. To keep the cluster's data, move this node's \
+             directory away and let it join again; to keep this node's, start a new cluster with \
              recover_lost_quorum"
         ),
     )

@@ -158,7 +158,7 @@ pub(crate) fn mismatch(what: impl std::fmt::Display) -> Error {
         "CORRUPTION_STARTUP_CHECK",
         format!(
             "this node's log and database do not match: {what}. Part of the directory may have \
-             been copied or restored separately. To repair this node, remove its directory and \
+             been copied or restored separately. To repair this node, move its directory away and \
              let it join the cluster again"
         ),
     )

@@ -3,7 +3,7 @@
 //! A joining node answers none until the leader has removed any earlier member with its name.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -45,6 +45,8 @@ pub struct RaftService {
     contact: watch::Sender<Option<Instant>>,
     freshness: Arc<Freshness>,
     follower_clock: FollowerClock,
+    /// See [`RaftService::leader_quorum_age`], in milliseconds.
+    leader_quorum_age_ms: AtomicU64,
     history: Arc<History>,
     transfers: Transfers,
     /// What this build can apply.
@@ -89,6 +91,7 @@ impl RaftService {
             contact: watch::Sender::new(None),
             freshness,
             follower_clock: FollowerClock::new(),
+            leader_quorum_age_ms: AtomicU64::new(0),
             history,
             transfers,
             feature_versions,
@@ -112,6 +115,12 @@ impl RaftService {
     /// The progress of the current or last incoming snapshot.
     pub(crate) fn snapshot_progress(&self) -> Option<SnapshotProgress> {
         self.incoming.progress()
+    }
+
+    /// How long the leader had not heard from a majority when it sent its last message. It is zero
+    /// for a leader that has just been elected.
+    pub(crate) fn leader_quorum_age(&self) -> Duration {
+        Duration::from_millis(self.leader_quorum_age_ms.load(Ordering::Relaxed))
     }
 
     /// The time of the last message from a leader.
@@ -235,6 +244,10 @@ impl RaftService {
         let quorum_age = Duration::from_millis(request.quorum_age_ms.unwrap_or(0));
         let followed =
             self.follower_clock.sent(request.echo).and_then(|at| at.checked_sub(quorum_age));
+        if rpc.vote >= self.vote() {
+            let age_ms = request.quorum_age_ms.filter(|age| *age != u64::MAX).unwrap_or(0);
+            self.leader_quorum_age_ms.store(age_ms, Ordering::Relaxed);
+        }
         let response = match rpc.entries.is_empty() {
             true => self.heartbeat(rpc).await?,
             false => self.raft.append_entries(rpc).await.map_err(fatal)?,

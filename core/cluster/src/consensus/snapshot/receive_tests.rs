@@ -42,6 +42,7 @@ impl Source {
             key: None,
             outbox: None,
             device: None,
+            fence: None,
             locked: None,
         };
         let entry = Entry {

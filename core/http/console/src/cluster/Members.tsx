@@ -42,7 +42,13 @@ export function Members({ status }: { status: Status }) {
                   <ConsoleLink member={member} />
                 )}
               </th>
-              <td>{leads ? <strong>leader</strong> : member.role}</td>
+              <td>
+                {leads ? <strong>leader</strong> : member.role}{" "}
+                {member.application === "active" && (
+                  <Badge tone="good">Application runs here</Badge>
+                )}
+                {member.application === "standby" && <Badge tone="neutral">Standby</Badge>}
+              </td>
               <td>
                 {member.reachable === null ? (
                   <Badge tone="neutral">Unknown</Badge>

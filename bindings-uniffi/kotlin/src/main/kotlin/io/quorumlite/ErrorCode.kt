@@ -164,7 +164,10 @@ public object ErrorCode {
      * node.
      */
     public const val NO_FAILOVER: String = "NO_FAILOVER"
-    /** `quorumlite health` found no running node, or one that cannot serve writes. */
+    /**
+     * `quorumlite health` or `move` found no running node, or one that cannot serve writes or
+     * start the application.
+     */
     public const val UNHEALTHY: String = "UNHEALTHY"
     /**
      * The command line tool cannot connect to the node or lost its connection: the process has
@@ -460,7 +463,10 @@ public object ErrorCode {
     public const val CONFIG_CONSISTENCY: String = "CONFIG_CONSISTENCY"
     /** The role is unknown, or the first node of a cluster is a learner. */
     public const val CONFIG_ROLE: String = "CONFIG_ROLE"
-    /** An empty batch was added to the outbox, or a pending write was dismissed. */
+    /**
+     * An empty batch was added to the outbox, a pending write was dismissed, or the active
+     * instance of `quorumlite run` used the outbox.
+     */
     public const val CONFIG_OUTBOX: String = "CONFIG_OUTBOX"
     /** An idempotency key is empty or longer than 255 bytes, or an HTTP request cannot use it. */
     public const val CONFIG_KEY: String = "CONFIG_KEY"
@@ -690,6 +696,11 @@ public object ErrorCode {
      * directory while its old cluster still expects it.
      */
     public const val FORBIDDEN_CLUSTER: String = "FORBIDDEN_CLUSTER"
+    /**
+     * This process belongs to an instance of the application that is no longer the active one.
+     * Nothing was applied.
+     */
+    public const val INSTANCE_REPLACED: String = "INSTANCE_REPLACED"
     /** The node was removed from the cluster while it was joining. */
     public const val FORBIDDEN_REMOVED: String = "FORBIDDEN_REMOVED"
     /**

@@ -574,6 +574,11 @@ public data class Status(
     val databaseUsedBytes: Long,
     /** The free space on the disk of the data directory in bytes, or `null` if it is unknown. */
     val diskFreeBytes: Long?,
+    /**
+     * The member on which `quorumlite run` runs the application's one active instance, or
+     * `null` if there is no such instance now.
+     */
+    val activeNode: String?,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -630,6 +635,7 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     optionsWarning = optionsWarning,
     databaseUsedBytes = databaseUsedBytes.toLong(),
     diskFreeBytes = diskFreeBytes?.toLong(),
+    activeNode = activeNode,
 )
 
 /** A member of the cluster. */
@@ -671,6 +677,11 @@ public data class Member(
      * such problem or did not respond.
      */
     val problem: String?,
+    /**
+     * `active` if `quorumlite run` runs the application on the member, and `standby` if it
+     * waits to do so. `null` if the member has no supervising `run`, or did not respond.
+     */
+    val application: String?,
 )
 
 internal fun io.quorumlite.ffi.Member.toPublic() = Member(
@@ -686,6 +697,7 @@ internal fun io.quorumlite.ffi.Member.toPublic() = Member(
     snapshot = snapshot?.toPublic(),
     httpUrl = httpUrl,
     problem = problem,
+    application = application,
 )
 
 /**

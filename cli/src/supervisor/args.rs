@@ -1,0 +1,49 @@
+//! The arguments of `quorumlite run`.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+#[derive(Debug, clap::Args)]
+pub struct RunArgs {
+    /// An SQLite file of the application, in addition to those in QUORUMLITE_DATABASES. It need not
+    /// exist. May be repeated.
+    #[arg(long, value_name = "PATH")]
+    pub database: Vec<PathBuf>,
+    /// On how many machines of a cluster the command runs. It is started again whenever it ends.
+    /// The default is `one`.
+    #[arg(long, value_name = "COUNT")]
+    pub instances: Option<Instances>,
+    /// Run the command here and now, never again, and return its exit status. This is the default
+    /// without a cluster, and beside a `run` that supervises the same database.
+    #[arg(long, conflicts_with_all = ["instances", "on_active", "on_standby"])]
+    pub once: bool,
+    /// A shell command that must succeed before the command starts, such as a migration. It runs on
+    /// one machine at a time.
+    #[arg(long, value_name = "COMMAND")]
+    pub before: Option<String>,
+    /// A shell command that runs when this machine becomes active, before the command starts. It
+    /// can claim a floating address. If it fails, another machine takes over.
+    #[arg(long, value_name = "COMMAND")]
+    pub on_active: Option<String>,
+    /// A shell command that runs when this machine starts as a standby or stops being active.
+    #[arg(long, value_name = "COMMAND")]
+    pub on_standby: Option<String>,
+    /// The address at which to answer `GET /active` for load balancers, with 200 while the command
+    /// runs here and can write, and otherwise 503. It also serves `/metrics`. Neither needs
+    /// credentials.
+    #[cfg(feature = "http")]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub health: Option<String>,
+    /// The program and its arguments.
+    #[arg(required = true, trailing_var_arg = true)]
+    pub command: Vec<OsString>,
+}
+
+/// Where a supervised command runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Instances {
+    /// On one machine at a time. The others are standbys.
+    One,
+    /// On every machine. The application must support that.
+    All,
+}

@@ -1,0 +1,241 @@
+//! Runs one command with redirection, until it and its descendants have ended or must stop.
+
+use std::ffi::OsStr;
+use std::path::PathBuf;
+use std::process::{Command, ExitStatus};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use futures_util::FutureExt;
+use quorumlite::Result;
+use quorumlite::supervision::{Fence, Instance};
+
+use super::monitor::{Condition, Monitor};
+use super::nodes::Nodes;
+use super::process::{ProcessTree, Signals};
+use super::say;
+use crate::redirect::hooks::{self, Variables};
+use crate::redirect::{create_placeholder_for_data, invalid};
+
+/// How long a command may take to stop, when `run` is stopped or the application is moved.
+const STOP_TIME: Duration = Duration::from_secs(30);
+/// The same when the failover waits for it, and it can no longer do anything useful.
+const SHORT_STOP_TIME: Duration = Duration::from_secs(1);
+/// How long to wait for killed processes. One that waits for a hanging disk does not end.
+const KILL_TIME: Duration = Duration::from_secs(1);
+/// How long the command may run after the node has noticed that it has no majority, which takes
+/// 2 s. A shorter outage restarts nothing.
+const MAX_TIME_WITHOUT_MAJORITY: Duration = Duration::from_secs(9);
+/// How long it may run on a node with another fault, if a standby could take over.
+const MAX_TIME_WITH_FAULT: Duration = Duration::from_secs(1);
+/// When to say that background processes keep `run` from returning.
+const BACKGROUND_NOTICE: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Kind {
+    Before,
+    Application,
+}
+
+/// Why no process of the command is left.
+pub enum End {
+    /// It has ended by itself.
+    Exited(ExitStatus),
+    /// It could not start. `status` is the exit status for `run --once`.
+    Failed { reason: String, status: i32 },
+    /// `run` was told to stop before the command started, or while it supervised it.
+    Stopped(Option<ExitStatus>),
+    /// It was ended, so that another machine can run it.
+    Yielded(String),
+}
+
+/// The message and the exit status of a POSIX shell for a program that cannot start.
+pub fn cannot_run(program: &OsStr, error: &io::Error) -> (String, i32) {
+    match (error.kind(), program.display()) {
+        (io::ErrorKind::NotFound, name) => (format!("cannot run {name}: no such program"), 127),
+        (_, name) => (format!("cannot run {name}: {error}"), 126),
+    }
+}
+
+/// Runs `command` under the fences that `monitor` reports now.
+pub async fn run(
+    mut command: Command,
+    kind: Kind,
+    nodes: &Nodes,
+    monitor: &mut Monitor,
+    signals: &mut Signals,
+) -> End {
+    let fences = monitor.intent.borrow().fences.clone();
+    let (variables, folder) = match environment(nodes, &fences).await {
+        Ok(environment) => environment,
+        Err(error) => return End::Failed { reason: error.to_string(), status: 2 },
+    };
+    // The command would never see a Ctrl-C that was pressed before it existed.
+    let may_start = signals.stop_requested().now_or_never().is_none();
+    let end = match may_start.then(|| ProcessTree::spawn(command.envs(variables))) {
+        None => End::Stopped(None),
+        Some(Ok(tree)) => {
+            monitor.intent.send_modify(|it| it.is_serving = kind == Kind::Application);
+            let running = Running { tree, fences, kind, exited: None, end: None, kill_at: None };
+            running.wait(nodes, monitor, signals).await
+        }
+        Some(Err(error)) => {
+            let (reason, status) = cannot_run(command.get_program(), &error);
+            End::Failed { reason, status }
+        }
+    };
+    monitor.intent.send_modify(|intent| intent.is_serving = false);
+    // Elsewhere, descendants may be left, whose children would write to the plain file without it.
+    if cfg!(any(target_os = "linux", windows)) {
+        let removed = tokio::task::spawn_blocking(|| fs::remove_dir_all(folder));
+        _ = tokio::time::timeout(KILL_TIME, removed).await;
+    }
+    end
+}
+
+/// The variables for a command, and the folder that it needs while it runs.
+async fn environment(nodes: &Nodes, fences: &[Fence]) -> Result<(Variables, PathBuf)> {
+    let (mut fences, mut instances, mut files) = (fences.iter().copied(), Vec::new(), Vec::new());
+    for database in &nodes.databases {
+        create_placeholder_for_data(&database.file, &database.node).await?;
+        // A `run` within the active instance belongs to that instance.
+        let inherited = Instance::of(&database.dir).and_then(|instance| instance.fence);
+        let fence = database.is_member.then(|| fences.next()).flatten();
+        instances.push((database.dir.clone(), Instance { fence: inherited.or(fence) }));
+        files.push(database.file.clone());
+    }
+    let mut variables = hooks::listing(&files)?;
+    let instances = Instance::encode(&instances).map_err(|error| invalid(error.to_string()))?;
+    variables.push((Instance::VARIABLE, instances));
+    // Process IDs repeat between containers that share a cache.
+    let owner = format!("{} {:?}", std::process::id(), std::time::SystemTime::now());
+    hooks::with_startup_folder(&files, variables, &owner)
+}
+
+struct Running {
+    tree: ProcessTree,
+    fences: Vec<Fence>,
+    kind: Kind,
+    /// The command's own status, and when it ended. Its descendants may still run.
+    exited: Option<(ExitStatus, Instant)>,
+    /// Set once the processes have been told to stop, unless the command had ended by itself.
+    end: Option<End>,
+    kill_at: Option<Instant>,
+}
+
+impl Running {
+    async fn wait(mut self, nodes: &Nodes, monitor: &mut Monitor, signals: &mut Signals) -> End {
+        let is_supervised = nodes.instances.is_some();
+        let (mut is_terminated, mut has_noticed, mut has_killed) = (false, false, false);
+        loop {
+            tokio::select! {
+                exited = self.tree.next() => {
+                    let Some(status) = exited else { break };
+                    self.exited = Some((status, Instant::now()));
+                    if self.tree.watchdog_has_expired() && self.end.is_none() {
+                        let reason = "`run` was suspended, and may have been replaced";
+                        say(format!("standby: the command was killed, because {reason}")).await;
+                        self.end = Some(End::Yielded(reason.to_owned()));
+                    }
+                    // A daemon's parent succeeds. Any other descendants have lost their master.
+                    if self.kill_at.is_some() || is_terminated {
+                        self.terminate(STOP_TIME);
+                    } else if is_supervised && !status.success() {
+                        self.terminate(SHORT_STOP_TIME);
+                    }
+                }
+                signal = signals.next() => {
+                    self.tree.forward(signal, self.exited.is_some());
+                    is_terminated |= signal.is_termination();
+                    if is_supervised && signal.requests_stop() {
+                        self.end = Some(End::Stopped(None));
+                        self.kill_within(STOP_TIME);
+                        nodes.stop_supervising();
+                    }
+                }
+                now = monitor.next() => {
+                    if let Some((reason, stop_time)) = self.reason_to_yield(&now, is_supervised) {
+                        if self.end.is_none() {
+                            say(format!("standby: ending the command, because {reason}")).await;
+                            self.end = Some(End::Yielded(reason));
+                            self.tree.terminate();
+                        }
+                        self.kill_within(stop_time);
+                    }
+                    if !self.fences.is_empty() {
+                        self.tree.keep_alive();
+                    }
+                }
+            }
+            if let Some(kill_at) = self.kill_at {
+                monitor.intent.send_if_modified(|intent| std::mem::take(&mut intent.is_serving));
+                match Instant::now().checked_duration_since(kill_at) {
+                    Some(overdue) if overdue > KILL_TIME => break,
+                    Some(_) => {
+                        self.tree.kill();
+                        let is_stop = matches!(self.end, Some(End::Stopped(_)));
+                        if is_stop && !std::mem::replace(&mut has_killed, true) {
+                            say("warning: killing the command, which has not stopped in 30 s")
+                                .await;
+                        }
+                    }
+                    None => {}
+                }
+            } else if self.exited.is_some_and(|(_, at)| at.elapsed() > BACKGROUND_NOTICE)
+                && !std::mem::replace(&mut has_noticed, true)
+            {
+                say("the command has exited, and `run` stays for its background processes").await;
+            }
+        }
+        let status = self.exited.map(|(status, _)| status);
+        match (self.end, status) {
+            (Some(End::Stopped(_)), _) => End::Stopped(status),
+            (Some(end), _) => end,
+            (None, Some(status)) if is_terminated && self.kind == Kind::Before => {
+                End::Stopped(Some(status))
+            }
+            (None, Some(status)) => End::Exited(status),
+            (None, None) => {
+                End::Failed { reason: "the command was killed".to_owned(), status: 137 }
+            }
+        }
+    }
+
+    /// Why the command must stop on this machine, and how long it may take to do so.
+    fn reason_to_yield(&self, now: &Condition, is_supervised: bool) -> Option<(String, Duration)> {
+        if let Some(reason) = now.stopped.as_ref().filter(|_| is_supervised) {
+            return Some((format!("the node has stopped: {reason}"), SHORT_STOP_TIME));
+        } else if self.fences.is_empty() {
+            return None;
+        } else if now.is_replaced(&self.fences) {
+            let reason = "the cluster has not heard from this machine, and has replaced it";
+            return Some((reason.to_owned(), Duration::ZERO));
+        }
+        match (&now.outage, &now.move_target) {
+            (Some((_, since)), _)
+                if !now.has_leader && since.elapsed() > MAX_TIME_WITHOUT_MAJORITY =>
+            {
+                Some(("this machine cannot reach a majority".to_owned(), SHORT_STOP_TIME))
+            }
+            (Some((reason, since)), _)
+                if now.has_leader && now.has_standby && since.elapsed() > MAX_TIME_WITH_FAULT =>
+            {
+                Some((reason.clone(), Duration::ZERO))
+            }
+            (_, Some(target)) if *target != now.node_id && self.kind == Kind::Application => {
+                Some((format!("it is being moved to {target}"), STOP_TIME))
+            }
+            _ => None,
+        }
+    }
+
+    fn terminate(&mut self, stop_time: Duration) {
+        self.tree.terminate();
+        self.kill_within(stop_time);
+    }
+
+    fn kill_within(&mut self, time: Duration) {
+        let deadline = Instant::now() + time;
+        self.kill_at = Some(self.kill_at.map_or(deadline, |earlier| earlier.min(deadline)));
+    }
+}

@@ -1,0 +1,268 @@
+//! [`Supervisor`]: waits until this machine may run the command, and decides what follows its end.
+
+use std::process::{Command, ExitStatus};
+use std::time::{Duration, Instant};
+
+use quorumlite::supervision::{self, ACTIVE_LOCK, BEFORE_LOCK};
+use quorumlite::{Error, ErrorKind, Lock};
+use tokio::time::{sleep, timeout};
+
+use super::args::{Instances, RunArgs};
+use super::instance::{self, End, Kind};
+use super::monitor::{Condition, Monitor};
+use super::nodes::Nodes;
+use super::process::Signals;
+use super::say;
+use crate::failure::Failure;
+use crate::redirect::monitor::expect_connections;
+use crate::system::shell;
+
+/// The timeout for acquiring or releasing a lock. The leader releases one that is left behind.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The first and the longest pause before a command that has ended runs on this machine again.
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
+/// After a command has run for this long, its next pause is the first one again.
+const STABLE_TIME: Duration = Duration::from_secs(60);
+const HOOK_TIMEOUT: Duration = Duration::from_secs(30);
+const HOOK_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Runs the command of one `run`.
+pub struct Supervisor<'a> {
+    pub nodes: &'a Nodes,
+    pub args: &'a RunArgs,
+    pub monitor: Monitor,
+    pub signals: Signals,
+}
+
+/// The earlier attempts on this machine.
+struct Backoff {
+    /// The time before which the command does not run here, unless it is moved here.
+    until: Instant,
+    /// How many attempts in a row have ended early.
+    failures: u32,
+    has_hinted: bool,
+}
+
+impl Supervisor<'_> {
+    /// Returns the command's status, or `None` if `run` was stopped while no command was running.
+    pub async fn run(mut self) -> Result<Option<ExitStatus>, Failure> {
+        let Some(instances) = self.nodes.instances else {
+            return match self.run_here().await? {
+                End::Failed { reason, status } => {
+                    Failure::usage(reason).report(false);
+                    Err(Failure::Ended(status))
+                }
+                End::Exited(status) => Ok(Some(status)),
+                End::Stopped(None) => Err(Failure::Interrupted),
+                End::Stopped(status) => Ok(status),
+                End::Yielded(reason) => Err(unavailable("INSTANCE_REPLACED", reason)),
+            };
+        };
+        let mut backoff = Backoff { until: Instant::now(), failures: 0, has_hinted: false };
+        self.become_standby().await;
+        loop {
+            let lock = (instances == Instances::One).then_some(ACTIVE_LOCK);
+            let Some(locks) = self.wait_for_turn(lock, backoff.until).await? else {
+                return Ok(None);
+            };
+            let began = Instant::now();
+            let end = self.run_active(lock.is_some()).await;
+            if matches!(end, Ok(End::Stopped(_))) {
+                self.nodes.stop_supervising();
+            }
+            self.become_standby().await;
+            self.release(locks).await;
+            let reason = match end? {
+                End::Stopped(status) => return Ok(status),
+                End::Yielded(_) => continue,
+                End::Exited(status) if status.success() => "the command has ended".to_owned(),
+                End::Exited(status) => format!("the command has ended ({status})"),
+                End::Failed { reason, .. } => reason,
+            };
+            backoff.record(&reason, began.elapsed()).await;
+        }
+    }
+
+    async fn run_active(&mut self, is_alone: bool) -> Result<End, Failure> {
+        let node_id = self.monitor.condition.borrow().node_id.clone();
+        say(match is_alone {
+            true => format!("active: the command starts on {node_id}"),
+            false => format!("active: the command starts on {node_id}, as on the other machines"),
+        })
+        .await;
+        match run_hook("--on-active", &self.args.on_active).await {
+            Ok(()) => self.run_here().await,
+            Err(reason) => Ok(End::Failed { reason, status: 1 }),
+        }
+    }
+
+    async fn become_standby(&self) {
+        if let Err(reason) = run_hook("--on-standby", &self.args.on_standby).await {
+            say(format!("warning: {reason}")).await;
+        }
+    }
+
+    /// Runs `--before`, and then the command.
+    async fn run_here(&mut self) -> Result<End, Failure> {
+        if let Some(line) = &self.args.before {
+            // The active instance's lock already keeps the other machines out.
+            let needs_lock = self.monitor.intent.borrow().fences.is_empty();
+            let locks = match needs_lock {
+                true => self.wait_for_turn(Some(BEFORE_LOCK), Instant::now()).await?,
+                false => Some(Vec::new()),
+            };
+            let Some(locks) = locks else { return Ok(End::Stopped(None)) };
+            let end = self.run_command(shell(line), Kind::Before).await;
+            self.release(locks).await;
+            match end {
+                End::Exited(status) if status.success() => {}
+                End::Exited(status) => {
+                    let reason = format!("the --before command has failed ({status})");
+                    return Ok(End::Failed { reason, status: status.code().unwrap_or(1) });
+                }
+                end => return Ok(end),
+            }
+        }
+        let mut command = Command::new(&self.args.command[0]);
+        command.args(&self.args.command[1..]);
+        expect_connections(true);
+        let end = self.run_command(command, Kind::Application).await;
+        if self.nodes.instances.is_some() || !matches!(end, End::Exited(it) if it.success()) {
+            expect_connections(false);
+        }
+        Ok(end)
+    }
+
+    async fn run_command(&mut self, command: Command, kind: Kind) -> End {
+        instance::run(command, kind, self.nodes, &mut self.monitor, &mut self.signals).await
+    }
+
+    /// Waits until `not_before`, and acquires `lock` in every cluster. Returns `None` if `run` is
+    /// told to stop meanwhile.
+    async fn wait_for_turn(
+        &mut self,
+        lock: Option<&str>,
+        not_before: Instant,
+    ) -> Result<Option<Vec<Lock>>, Failure> {
+        let mut said = String::new();
+        loop {
+            let now = tokio::select! {
+                biased;
+                () = self.signals.stop_requested() => return Ok(None),
+                now = self.monitor.next() => now,
+            };
+            if let Some(reason) = now.stopped {
+                return Err(unavailable("NODE_STOPPED", reason));
+            }
+            let is_target = now.move_target.as_ref().map(|target| *target == now.node_id);
+            let is_due = Instant::now() >= not_before;
+            // This machine's own claim may be left from a `run` that was killed.
+            let may_be_free = now.active_node.as_ref().is_none_or(|id| *id == now.node_id);
+            let may_try = match lock {
+                None if is_due && may_be_free => return Ok(Some(Vec::new())),
+                None => false,
+                Some(BEFORE_LOCK) => true,
+                Some(_) => may_be_free && now.unfenced.is_empty() && is_target.unwrap_or(is_due),
+            };
+            if let Some(name) = lock.filter(|_| may_try && now.has_fences && now.outage.is_none())
+                && let Some(locks) = self.try_locks(name).await
+            {
+                return Ok(Some(locks));
+            }
+            if let Some(line) = waiting_line(lock, &now).filter(|line| *line != said) {
+                say(&line).await;
+                said = line;
+            }
+        }
+    }
+
+    /// Only the holder of the first cluster's lock asks for the others, so nobody gets a part.
+    async fn try_locks(&self, name: &str) -> Option<Vec<Lock>> {
+        let mut locks = Vec::new();
+        for database in self.nodes.members() {
+            match supervision::try_lock(&database.node, name, LOCK_TIMEOUT).await {
+                Ok(Some(lock)) => {
+                    let fence = supervision::fence(&lock);
+                    self.monitor.intent.send_modify(|intent| intent.fences.push(fence));
+                    locks.push(lock);
+                }
+                Ok(None) | Err(_) => {
+                    self.release(locks).await;
+                    return None;
+                }
+            }
+        }
+        Some(locks)
+    }
+
+    async fn release(&self, locks: Vec<Lock>) {
+        if locks.is_empty() {
+            return;
+        }
+        self.monitor.intent.send_modify(|intent| intent.fences.clear());
+        let released = futures_util::future::join_all(locks.iter().map(Lock::release));
+        _ = timeout(LOCK_TIMEOUT, released).await;
+    }
+}
+
+impl Backoff {
+    /// Records an attempt that has ended for `reason` after `ran`, and says what happens next.
+    async fn record(&mut self, reason: &str, ran: Duration) {
+        if ran >= STABLE_TIME {
+            (self.failures, self.has_hinted) = (0, false);
+        }
+        let pause = RETRY_PAUSES[1].min(RETRY_PAUSES[0] * (1 << self.failures.min(16)));
+        (self.until, self.failures) = (Instant::now() + pause, self.failures + 1);
+        let (ran, pause) = (ran.as_secs_f64(), pause.as_secs());
+        say(format!("standby: {reason} after {ran:.1} s; it may run here again in {pause} s"))
+            .await;
+        if self.failures > 1 && !std::mem::replace(&mut self.has_hinted, true) {
+            say(
+                "warning: the command keeps ending or failing to start, and is retried for as long as \
+                 `run` lives. The output above should say why. If it is meant to end, as a migration is, use --once",
+            )
+            .await;
+        }
+    }
+}
+
+/// Why this machine is waiting, if that is worth saying. Without a `lock`, it runs on all machines.
+fn waiting_line(lock: Option<&str>, now: &Condition) -> Option<String> {
+    const MIXED: &str = "give all machines the same --instances";
+    let other = now.active_node.as_ref().filter(|id| **id != now.node_id);
+    match lock {
+        _ if now.outage.is_some() => None,
+        None => other.map(|id| format!("standby: {id} runs the only instance: {MIXED}")),
+        _ if !now.has_fences => Some("standby: waiting until all members are upgraded".to_owned()),
+        Some(BEFORE_LOCK) => Some("waiting for another machine's --before command".to_owned()),
+        _ if now.unfenced.is_empty() => {
+            other.map(|id| format!("standby: the command runs on {id}"))
+        }
+        _ => Some(format!(
+            "standby: the command runs on {} with --instances all: {MIXED}",
+            now.unfenced.join(", ")
+        )),
+    }
+}
+
+/// Runs a hook to its end. It is not redirected, and may leave background processes behind.
+async fn run_hook(flag: &str, line: &Option<String>) -> Result<(), String> {
+    let Some(line) = line else { return Ok(()) };
+    let failed = |cause: &dyn std::fmt::Display| format!("the {flag} command has failed ({cause})");
+    let mut child = super::process::spawn(&mut shell(line)).map_err(|e| failed(&e))?;
+    let began = Instant::now();
+    while began.elapsed() < HOOK_TIMEOUT {
+        match child.try_wait().map_err(|e| failed(&e))? {
+            Some(status) if status.success() => return Ok(()),
+            Some(status) => return Err(failed(&status)),
+            None => sleep(HOOK_POLL_INTERVAL).await,
+        }
+    }
+    _ = child.kill();
+    tokio::task::spawn_blocking(move || child.wait());
+    Err(failed(&format_args!("it took longer than {} s", HOOK_TIMEOUT.as_secs())))
+}
+
+fn unavailable(code: &'static str, reason: String) -> Failure {
+    Error::new(ErrorKind::Unavailable, code, reason).into()
+}

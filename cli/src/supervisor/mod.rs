@@ -1,0 +1,83 @@
+//! `quorumlite run`: holds the nodes of an application's databases, and runs its command.
+//!
+//! [`nodes`] opens the nodes, and [`monitor`] checks them ten times a second. In a cluster,
+//! [`lifecycle`] waits until this machine may run the command, and [`instance`] runs it until it
+//! ends or must stop. Only the fence in the log keeps two instances from writing: everything here
+//! decides merely where and when the command runs.
+
+mod args;
+#[cfg(feature = "http")]
+mod health_route;
+mod instance;
+mod lifecycle;
+mod monitor;
+pub mod move_command;
+mod nodes;
+#[cfg_attr(windows, path = "windows.rs")]
+mod process;
+#[cfg(unix)]
+mod subreaper;
+mod supervisor_file;
+
+use std::io;
+use std::time::Duration;
+
+pub use args::RunArgs;
+use lifecycle::Supervisor;
+use monitor::Monitor;
+use nodes::Nodes;
+use process::{Signals, exit_code};
+
+use crate::failure::{Failure, print_without_blocking};
+use crate::redirect::{self, hooks};
+use crate::run::threads;
+
+/// How long opening may take before `run` says that it is waiting.
+const QUIET_OPEN: Duration = Duration::from_secs(3);
+
+/// Runs `quorumlite run`. It always ends with a [`Failure`], which carries the exit status.
+pub fn run(args: RunArgs, json: bool) -> Result<(), Failure> {
+    let files = hooks::list(&args.database)?;
+    hooks::monitor(&files)?;
+    // A mistyped command must not add a member to a cluster.
+    if args.before.is_none() && which::which(&args.command[0]).is_err() {
+        let exists = std::path::Path::new(&args.command[0]).is_file();
+        let kind = if exists { io::ErrorKind::PermissionDenied } else { io::ErrorKind::NotFound };
+        let (message, status) = instance::cannot_run(&args.command[0], &kind.into());
+        Failure::usage(message).report(json);
+        return Err(Failure::Ended(status));
+    }
+    let status = threads()?.block_on(async {
+        let mut signals = Signals::listen()?;
+        #[cfg(feature = "http")]
+        let listener = health_route::bind(args.health.as_deref()).await;
+        #[cfg(not(feature = "http"))]
+        let listener = Ok(());
+        let opening = Nodes::open(files, &args, listener.as_ref().err());
+        let waiting = async {
+            if tokio::time::timeout(QUIET_OPEN, signals.stop_requested()).await.is_err() {
+                say("starting the node: waiting for the other members, or copying data").await;
+                signals.stop_requested().await;
+            }
+        };
+        let nodes = tokio::select! {
+            nodes = opening => nodes?,
+            () = waiting => return Err(Failure::Interrupted),
+        };
+        let monitor = Monitor::start(&nodes);
+        #[cfg(feature = "http")]
+        if let Some(listener) = listener.ok().flatten().filter(|_| !nodes.is_beside_supervisor) {
+            health_route::serve(listener, &nodes, &monitor);
+        }
+        let ended = Supervisor { nodes: &nodes, args: &args, monitor, signals }.run().await;
+        nodes.close().await;
+        ended
+    });
+    redirect::finish();
+    Err(Failure::Ended(status?.map_or(0, exit_code)))
+}
+
+/// Tells the user what `run` is doing.
+async fn say(line: impl std::fmt::Display) {
+    print_without_blocking(format!("quorumlite: {line}")).await;
+}

@@ -1,0 +1,251 @@
+//! [`Monitor`]: the task that tells the nodes what `run` is doing, and checks whether they can serve.
+//!
+//! It runs beside the command's lifecycle, so that a slow hook or a slow stop does not make the
+//! leader think that this supervisor is gone.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorumlite::supervision::{self, Activity, FENCING_FEATURE_VERSION, Fence};
+use quorumlite::{Member, Role, Status};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::nodes::{Database, Nodes};
+use super::supervisor_file::SupervisorFile;
+
+/// The time between two checks.
+const TICK: Duration = Duration::from_millis(100);
+/// The timeout of each call in a check. Reports must follow each other within two seconds.
+const CALL_TIMEOUT: Duration = Duration::from_millis(900);
+/// A check that is older says nothing: this process may have been suspended.
+const MAX_AGE: Duration = Duration::from_millis(1500);
+/// A lifecycle that has not waited for a check for this long is blocked, since hooks have less
+/// time. It is then no longer reported, so that the leader releases its lock.
+const MAX_SILENCE: Duration = Duration::from_secs(40);
+/// A shorter outage, such as a leadership transfer, does not fail the health route.
+const IGNORED_OUTAGE: Duration = Duration::from_millis(300);
+/// The first and the longest pause between two attempts to move leadership to this machine.
+const TRANSFER_PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(600)];
+
+/// What the lifecycle is doing.
+#[derive(Clone, Default)]
+pub struct Intent {
+    /// The fence for each member database, while this `run` holds their locks.
+    pub fences: Vec<Fence>,
+    /// The command is running, and is not being stopped.
+    pub is_serving: bool,
+    /// When the lifecycle last waited for a check.
+    updated: Option<Instant>,
+}
+
+/// The result of the last check.
+#[derive(Clone)]
+pub struct Condition {
+    checked: Instant,
+    /// Why a node cannot serve writes, and since when.
+    pub outage: Option<(String, Instant)>,
+    /// Since the last outage or suspension, the nodes have caught up with a majority.
+    is_verified: bool,
+    /// The fence that has lost its lock, if one has.
+    pub replaced: Option<Fence>,
+    /// Why a node has stopped for good.
+    pub stopped: Option<String>,
+    /// False if a node cannot reach a majority, and its disk is not the reason.
+    pub has_leader: bool,
+    /// Whether all members run a version that has fences.
+    pub has_fences: bool,
+    /// This node's ID. It and the following fields describe the first member database.
+    pub node_id: String,
+    pub active_node: Option<String>,
+    pub move_target: Option<String>,
+    /// The other members that run the command without a lock.
+    pub unfenced: Vec<String>,
+    /// Another machine is waiting to run the command, and has no problem.
+    pub has_standby: bool,
+}
+
+/// A handle to the task, which ends when this is dropped.
+pub struct Monitor {
+    pub intent: watch::Sender<Intent>,
+    pub condition: watch::Receiver<Condition>,
+    _task: JoinSet<()>,
+}
+
+impl Monitor {
+    pub fn start(nodes: &Nodes) -> Monitor {
+        let intent = watch::Sender::new(Intent::default());
+        let (sender, condition) = watch::channel(Condition::unknown());
+        let mut checker = Checker {
+            databases: nodes.databases.clone(),
+            file: nodes.supervisor_file.clone(),
+            next_transfer: (Instant::now(), TRANSFER_PAUSES[0]),
+        };
+        let (mut task, mut current) = (JoinSet::new(), intent.subscribe());
+        task.spawn(async move {
+            loop {
+                let (intent, last) = (current.borrow_and_update().clone(), sender.borrow().clone());
+                sender.send_replace(checker.check(&intent, last).await);
+                _ = timeout(TICK, current.changed()).await;
+            }
+        });
+        Monitor { intent, condition, _task: task }
+    }
+
+    /// Waits for the next check.
+    pub async fn next(&mut self) -> Condition {
+        // Returning false keeps this from starting another check at once.
+        self.intent.send_if_modified(|intent| {
+            intent.updated = Some(Instant::now());
+            false
+        });
+        // The task runs as long as `self`.
+        _ = self.condition.changed().await;
+        self.condition.borrow_and_update().clone()
+    }
+}
+
+impl Condition {
+    fn unknown() -> Condition {
+        Condition {
+            checked: Instant::now(),
+            outage: None,
+            is_verified: false,
+            replaced: None,
+            stopped: None,
+            has_leader: true,
+            has_fences: true,
+            node_id: String::new(),
+            active_node: None,
+            move_target: None,
+            unfenced: Vec::new(),
+            has_standby: false,
+        }
+    }
+
+    /// Why this machine should get no requests, if it should not.
+    pub fn unfit(&self, intent: &Intent) -> Option<&str> {
+        match &self.outage {
+            Some((reason, since)) if since.elapsed() > IGNORED_OUTAGE => Some(reason),
+            _ if !intent.is_serving || self.is_replaced(&intent.fences) => Some("standby"),
+            _ if !self.is_verified || self.checked.elapsed() > MAX_AGE => Some("catching up"),
+            _ => None,
+        }
+    }
+
+    /// Whether one of `fences` has lost its lock.
+    pub fn is_replaced(&self, fences: &[Fence]) -> bool {
+        self.replaced.is_some_and(|fence| fences.contains(&fence))
+    }
+}
+
+struct Checker {
+    databases: Vec<Database>,
+    /// Present if this `run` supervises.
+    file: Option<Arc<SupervisorFile>>,
+    /// When leadership may be moved here next, and the pause after that.
+    next_transfer: (Instant, Duration),
+}
+
+impl Checker {
+    async fn check(&mut self, intent: &Intent, last: Condition) -> Condition {
+        let was_out = last.outage.as_ref().is_some_and(|it| it.1.elapsed() > IGNORED_OUTAGE);
+        let mut now = Condition::unknown();
+        now.is_verified = last.is_verified && !was_out && last.checked.elapsed() < MAX_AGE;
+        // This comes first, so that the locks below are current if it succeeds.
+        if !now.is_verified && last.outage.is_none() {
+            let members = self.databases.iter().filter(|database| database.is_member);
+            let all = members.map(|database| supervision::catch_up(&database.node, CALL_TIMEOUT));
+            now.is_verified = futures_util::future::try_join_all(all).await.is_ok();
+        }
+        let (mut reason, mut fences) = (None, intent.fences.iter().copied());
+        for database in self.databases.clone() {
+            let fence = database.is_member.then(|| fences.next()).flatten();
+            reason = self.check_node(&database, fence, intent, &mut now).await.or(reason);
+        }
+        // The previous supervisor may have had the file when this one started.
+        self.file.iter().for_each(|file| _ = file.try_lock());
+        if self.file.as_ref().is_some_and(|file| file.disk_hangs(intent.is_serving)) {
+            reason = Some("this machine's disk has not responded for more than 3 s".to_owned());
+            now.has_leader = true;
+        }
+        now.checked = Instant::now();
+        now.outage = reason.map(|reason| (reason, last.outage.map_or(now.checked, |it| it.1)));
+        now
+    }
+
+    /// Adds one node to `now`, and returns why it cannot serve, if it cannot.
+    async fn check_node(
+        &mut self,
+        Database { node, is_member, .. }: &Database,
+        fence: Option<Fence>,
+        intent: &Intent,
+        now: &mut Condition,
+    ) -> Option<String> {
+        let unlocked = if intent.is_serving { Activity::Unfenced } else { Activity::Standby };
+        let activity = fence.map(Activity::Fenced).or(self.file.is_some().then_some(unlocked));
+        let activity =
+            activity.filter(|_| intent.updated.is_none_or(|at| at.elapsed() < MAX_SILENCE));
+        let reported = timeout(CALL_TIMEOUT, supervision::report(node, activity)).await;
+        let (Ok(Ok(view)), Ok(status)) = (reported, node.status()) else {
+            now.has_leader = false;
+            return Some("the process that owns the node does not respond".to_owned());
+        };
+        if status.state == "stopped" {
+            now.stopped = status.not_serving.clone();
+        }
+        if *is_member {
+            now.replaced = now.replaced.or(fence.filter(|_| view.is_replaced));
+            now.has_leader &= status.leader_id.is_some();
+            now.has_fences &= status.cluster_feature_version >= FENCING_FEATURE_VERSION;
+            if now.node_id.is_empty() {
+                let is_other = |member: &&Member| member.node_id != status.node_id;
+                now.has_standby = status.members.iter().filter(is_other).any(is_standby);
+                // Nobody must wait for a target that has failed since the move began.
+                let has_failed =
+                    |member: &&Member| member.reachable == Some(false) || member.problem.is_some();
+                let mut failed = status.members.iter().filter(has_failed);
+                now.move_target = view.move_target.filter(|id| failed.all(|it| it.node_id != *id));
+                now.node_id = status.node_id.clone();
+                now.active_node = status.active_node.clone();
+                now.unfenced = (status.members.iter().filter(is_other))
+                    .filter(|member| member.application.as_deref() == Some("active"))
+                    .map(|member| member.node_id.clone())
+                    .filter(|id| Some(id) != status.active_node.as_ref())
+                    .collect();
+            }
+            self.attract_leadership(node, &status, fence.is_some() && intent.is_serving);
+        }
+        status.not_serving
+    }
+
+    /// A commit on the leader takes one round trip instead of two. The pauses grow, so that a
+    /// machine that keeps losing leadership does not keep disturbing the cluster.
+    fn attract_leadership(&mut self, node: &quorumlite::Node, status: &Status, is_active: bool) {
+        let (due, pause) = self.next_transfer;
+        if !is_active {
+            self.next_transfer.1 = TRANSFER_PAUSES[0];
+            self.next_transfer.0 = due.min(Instant::now());
+            return;
+        }
+        let is_slow =
+            |member: &Member| member.node_id == status.node_id && member.problem.is_some();
+        if status.state != "follower"
+            || status.role != Role::Voter
+            || status.not_serving.is_some()
+            || status.members.iter().any(is_slow)
+            || Instant::now() < due
+        {
+            return;
+        }
+        self.next_transfer = (Instant::now() + pause, TRANSFER_PAUSES[1].min(pause * 2));
+        let (node, node_id) = (node.clone(), status.node_id.clone());
+        tokio::spawn(async move { node.transfer_leadership(&node_id, Some(pause)).await });
+    }
+}
+
+/// Whether `member` could take the application over now.
+pub fn is_standby(member: &Member) -> bool {
+    member.application.as_deref() == Some("standby") && member.problem.is_none()
+}

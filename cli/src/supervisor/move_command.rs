@@ -1,0 +1,77 @@
+//! `quorumlite move`: makes the application run on another member.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use quorumlite::{Config, Error, ErrorKind, Node, supervision};
+use serde_json::json;
+
+use super::monitor::is_standby;
+use crate::connect::NodeConnection;
+use crate::failure::Failure;
+use crate::run::require_database;
+
+/// The old instance has half of this to stop.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Short, so that a target that gives up at once is noticed.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// A hook or a command that fails within this time fails the move.
+const START_TIME: Duration = Duration::from_secs(1);
+
+/// Moves the application to `member`, or else to any standby, and waits until it is active there.
+pub fn move_application(dir: &Path, member: Option<String>, json: bool) -> Result<(), Failure> {
+    require_database(dir)?;
+    let target = NodeConnection::open(Config::new(dir).client_only(true))?.once(async |node| {
+        let target = choose_target(node, member).await?;
+        let (request, began) = (supervision::request_move(node, &target).await?, Instant::now());
+        while node.status()?.active_node.as_ref() != Some(&target) {
+            if began.elapsed() > TIMEOUT {
+                let message =
+                    format!("{target} did not take over in time: see the output of its `run`");
+                return Err(Error::new(ErrorKind::Timeout, "TIMEOUT", message).into());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        // It would expire anyway.
+        _ = request.release().await;
+        tokio::time::sleep(START_TIME).await;
+        if node.status()?.active_node.as_ref() != Some(&target) {
+            let message =
+                format!("the application did not start on {target}: see the output of its `run`");
+            return Err(Error::new(ErrorKind::Unavailable, "UNHEALTHY", message).into());
+        }
+        Ok(target)
+    })?;
+    let text = match json {
+        true => json!({ "active_node": target }).to_string(),
+        false => format!("the application is now active on {target}"),
+    };
+    Ok(writeln!(io::stdout(), "{text}")?)
+}
+
+async fn choose_target(node: &Node, wanted: Option<String>) -> Result<String, Failure> {
+    let (members, status) = (node.members().await?, node.status()?);
+    if let Some(reason) = status.not_serving {
+        return Err(Error::new(ErrorKind::Unavailable, "UNHEALTHY", reason).into());
+    }
+    let Some(active) = status.active_node else {
+        let message = "there is no single active instance: the application must run under `quorumlite run` in a \
+                       cluster, with --instances one";
+        return Err(Failure::usage(message));
+    };
+    let standbys = members.into_iter().filter(is_standby).map(|member| member.node_id);
+    let standbys: Vec<_> = standbys.collect();
+    match (wanted, standbys.first()) {
+        (Some(id), _) if id == active || standbys.contains(&id) => Ok(id),
+        (None, Some(id)) => Ok(id.clone()),
+        (_, None) => Err(Failure::usage(
+            "no healthy standby is running: start `quorumlite run` on another member",
+        )),
+        (Some(id), _) => Err(Failure::usage(format!(
+            "{id} is not a healthy standby: choose one of {}",
+            standbys.join(", ")
+        ))),
+    }
+}

@@ -1,0 +1,86 @@
+//! The calls with which `quorumlite run` keeps one instance of an application active.
+//!
+//! The supervisor takes a lock with [`try_lock`], passes its [`fence`] to the application in an
+//! environment variable, and then confirms with [`report`] that it is alive. The leader releases
+//! the lock when those reports end.
+
+use std::time::Duration;
+
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::Result;
+pub use quorumlite_cluster::Activity;
+pub use quorumlite_sqlite::FENCING_FEATURE_VERSION;
+pub use quorumlite_sqlite::fence::{ACTIVE_LOCK, BEFORE_LOCK, Fence};
+
+use crate::backend::Route;
+use crate::local::{MOVE_PREFIX, ReadOptions};
+use crate::lock::{Lock, LockOptions, MAX_TTL, release_abandoned};
+use crate::node::Node;
+pub use crate::open::instance::Instance;
+pub use crate::protocol::SupervisorView as View;
+use crate::protocol::reply::Body;
+use crate::protocol::subscription_call::Call;
+use crate::protocol::{SupervisorReport, unexpected};
+
+/// How long a request to move outlives a command that is killed.
+const MOVE_TTL: Duration = Duration::from_secs(10);
+
+/// Acquires [`ACTIVE_LOCK`] or [`BEFORE_LOCK`] if it is free. Afterwards this node's replica has
+/// every write of the earlier holders. The cluster must be at [`FENCING_FEATURE_VERSION`].
+///
+/// # Errors
+/// As [`Node::try_lock`]; `Timeout` if this node cannot catch up within `timeout`.
+pub async fn try_lock(node: &Node, name: &str, timeout: Duration) -> Result<Option<Lock>> {
+    // A node that is far behind would hold the lock without being able to use it.
+    catch_up(node, timeout).await?;
+    if node.lock_holder(name).await?.is_some() {
+        return release_abandoned(&node.backend, name).await.map(|()| None);
+    }
+    let options = LockOptions { ttl: Some(MAX_TTL), timeout: Some(timeout) };
+    let Some(lock) = node.try_lock(name, options).await? else { return Ok(None) };
+    catch_up(node, timeout).await.map(|()| Some(lock))
+}
+
+/// Waits until this node has applied every committed entry, which needs a majority.
+///
+/// # Errors
+/// As [`Node::query`].
+pub async fn catch_up(node: &Node, timeout: Duration) -> Result<()> {
+    let (consistency, timeout) = (Some(Consistency::Linearizable), Some(timeout));
+    let options = ReadOptions { consistency, timeout, ..ReadOptions::default() };
+    node.query_with("SELECT 1".into(), options).await.map(drop)
+}
+
+/// The fence for the writes of the instance that holds `lock`.
+pub fn fence(lock: &Lock) -> Fence {
+    lock.holder
+}
+
+/// Asks the supervisors to run the application on `node_id`, until the result is dropped.
+///
+/// # Errors
+/// As [`Node::lock`].
+pub async fn request_move(node: &Node, node_id: &str) -> Result<Lock> {
+    let options = LockOptions { ttl: Some(MOVE_TTL), timeout: None };
+    node.lock(&format!("{MOVE_PREFIX}{node_id}"), options).await
+}
+
+/// Tells the node what its supervisor is doing. This uses neither the network nor the disk, and
+/// must be repeated at least once a second.
+///
+/// # Errors
+/// `Closed`; `Timeout` if the node's owner is another process and does not answer.
+pub async fn report(node: &Node, activity: Option<Activity>) -> Result<View> {
+    let report = SupervisorReport {
+        is_present: activity.is_some(),
+        runs_unfenced: activity == Some(Activity::Unfenced),
+        fence: if let Some(Activity::Fenced(fence)) = activity { Some(fence) } else { None },
+    };
+    match node.backend.route() {
+        Route::Local(node) => node.answer_supervisor(report),
+        Route::Remote(node) => match node.look_up(Call::Supervise(report)).await? {
+            Some(Body::SupervisorView(view)) => Ok(view),
+            _ => Err(unexpected()),
+        },
+    }
+}
