@@ -20,3 +20,19 @@ soak: weed ## Run a Django cluster under load and faults for an hour (WHEEL, SOA
 	$(SOAK)/venv/bin/pip install --quiet --disable-pip-version-check --requirement apps/soak/requirements.txt
 	cd $(SOAK) && MALLOC_ARENA_MAX=1 no_proxy='*' NO_PROXY='*' PYTHONPATH=$(CURDIR)/apps:$(CURDIR)/bindings-python/tests \
 		unshare --map-root-user --net --pid --kill-child --mount-proc $(SOAK)/venv/bin/python -m soak $(SOAK_FLAGS)
+
+DEPLOYMENT := $(TARGET)/deployment
+# Home Assistant needs Python 3.13.2 or later.
+DEPLOYMENT_PYTHON ?= python3.13
+
+$(DEPLOYMENT)/venv/installed: apps/deployment/requirements.txt
+	$(DEPLOYMENT_PYTHON) -m venv --clear $(@D)
+	$(@D)/bin/pip install --quiet --disable-pip-version-check --requirement $<
+	@touch $@
+
+# Tests the wheel from `make python-build`, or WHEEL (docs/testing.md).
+deployment-test: $(DEPLOYMENT)/venv/installed ## Run Home Assistant on three machines through 30 faults (WHEEL, DEPLOYMENT_FLAGS)
+	$(DEPLOYMENT)/venv/bin/pip install --quiet --no-index --force-reinstall $(or $(WHEEL),.venv/wheels/*.whl)
+	rm -rf $(DEPLOYMENT)/run && mkdir $(DEPLOYMENT)/run
+	cd $(DEPLOYMENT)/run && PATH="$$PATH:/usr/sbin" PYTHONPATH=$(CURDIR)/apps:$(CURDIR)/bindings-python/tests \
+		unshare --map-root-user --net --pid --kill-child --mount-proc $(DEPLOYMENT)/venv/bin/python -m deployment $(DEPLOYMENT_FLAGS)

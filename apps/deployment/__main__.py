@@ -1,0 +1,120 @@
+"""Follows the guide from one machine to three and back, with faults in between."""
+
+import argparse
+import secrets
+import shutil
+import sys
+from pathlib import Path
+
+from modes import CheckError, check, kill
+from soak.machines import request, spawn, wait_for
+
+from . import faults, tools
+from .client import Client
+from .machines import DATABASE, DIRECTORY, Machine, start_network
+
+MIGRATION = """import sqlite3
+with sqlite3.connect("config/home-assistant_v2.db") as db:
+    db.execute("CREATE INDEX states_by_value ON states(state)")
+print("created the index")
+"""
+
+
+def start_on_one_machine(first):
+    (first.disk / "config").mkdir()
+    shutil.copy(Path(__file__).with_name("configuration.yaml"), first.disk / "config")
+    first.start_on_sqlite()
+    client = Client(first.address, 8123)
+    client.confirm()
+    first.stop()
+    return client
+
+
+def grow(machines):
+    first, secret = machines[0], secrets.token_hex(32)
+    without_database = shutil.ignore_patterns("home-assistant_v2.db*")
+    for other in machines[1:]:
+        shutil.copytree(first.disk / "config", other.disk / "config", ignore=without_database)
+    for machine in machines:
+        (machine.disk / "secret").write_text(secret)
+        machine.start()
+
+
+def operate(machines, client):
+    """The guide's commands for a running cluster."""
+    active, (standby, _) = faults.settle(machines)
+    standby.shell(f"quorumlite status {DIRECTORY}")
+    client.confirm(tools.CADDY)
+    active.shell(f"quorumlite move {DIRECTORY} {standby.name}")
+    check(faults.settle(machines)[0] is standby, "the application has moved to another machine")
+    client.confirm(tools.CADDY)
+    check_proxies_ignore(active, client)
+
+    (active.disk / "migrate.py").write_text(MIGRATION)
+    active.shell("quorumlite run --once -- python migrate.py")
+    find = "SELECT name FROM sqlite_master WHERE name = 'states_by_value'"
+    found = standby.shell(f'quorumlite shell {DIRECTORY} "{find}"')
+    check("states_by_value" in found, "the migration has not been replicated")
+
+    for machine in machines:
+        machine.wait_until_it_can_stop()
+        machine.stop()
+        machine.start()
+        faults.settle(machines)
+        client.confirm()
+
+
+def check_proxies_ignore(standby, client):
+    """Without a decoy, a proxy could find the active machine by trying to connect to each."""
+    decoy = spawn("decoy", standby.inside([sys.executable, "-m", "http.server", "8123"]))
+    wait_for("the decoy", lambda: request(standby.address, 8123, "GET", "/"))
+    for proxy in [tools.CADDY, tools.HAPROXY] * 20:
+        client.write(proxy)
+    kill(decoy)
+
+
+def shrink(machines, client):
+    """Leaves no standby that could take over, but the majority that `eject` needs."""
+    kept, (voter, other) = faults.settle(machines)
+    voter.stop()
+    serve = voter.inside(["quorumlite", "serve", DIRECTORY])
+    voter.service = spawn(voter.name, serve, voter.environment | voter.variables)
+    other.wait_until_it_can_stop()
+    other.stop()
+    kept.stop()
+    kept.shell(f"quorumlite eject {DATABASE}")
+    voter.stop()
+    kept.start_on_sqlite()
+    client.server = kept.address, 8123
+    client.confirm()
+    kept.stop()
+    return kept.disk / DATABASE
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--faults", type=int, default=30, help="at least 6, one of each kind")
+    count = max(parser.parse_args().faults, len(faults.TARGETS))
+    tools.require_programs()
+    start_network()
+    tools.check_files()
+    machines = [Machine(number) for number in (1, 2, 3)]
+    client = start_on_one_machine(machines[0])
+    grow(machines)
+    tools.start_servers()
+    client.server = tools.HAPROXY
+    with client.load():
+        client.confirm()
+        tools.check_monitoring()
+        operate(machines, client)
+        faults.check_leader_change(machines, client)
+        faults.run(count, machines, client)
+    client.check_file(shrink(machines, client), least_instances=count + 3)
+
+
+if __name__ == "__main__":
+    sys.stdout.reconfigure(line_buffering=True)
+    try:
+        main()
+    except CheckError as error:
+        sys.exit(f"FAILED: {error}\nThe logs are in {Path.cwd()}")
