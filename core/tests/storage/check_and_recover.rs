@@ -264,7 +264,7 @@ async fn a_cluster_that_lost_its_majority_is_recovered_from_the_third() {
             .timeout(Duration::from_secs(20));
         let refused = Node::open(old).await.unwrap_err();
         assert_eq!(refused.code(), "FORBIDDEN_CLUSTER", "{refused:?}");
-        assert!(refused.message().contains("remove"), "{refused}");
+        assert!(refused.message().contains("directory away"), "{refused}");
     }
     for node in &nodes {
         node.close().await.unwrap();

@@ -278,14 +278,17 @@ impl Bootstrap {
     async fn wait_ready(&self, deadline: Instant) -> Result<()> {
         let before = self.consensus.database().applied_index();
         let mut ready = self.lead_and_catch_up(deadline).await;
-        if let Err(e) = &ready
-            && e.retryable()
-            && (e.code() == "NO_LEADER"
-                || !self.consensus.apply.is_applying()
-                || !self.consensus.database().applied().has_feature_version())
-        {
-            // A single node elects itself in milliseconds, so the process was suspended or starved.
-            ready = self.lead_and_catch_up(env::now() + GRACE).await;
+        // A single node elects itself in milliseconds, so the process was suspended or starved. The
+        // second attempt is for a long transaction that has ended just as the first timed out.
+        for _ in 0..2 {
+            if let Err(e) = &ready
+                && e.retryable()
+                && (e.code() == "NO_LEADER"
+                    || !self.consensus.apply.is_applying()
+                    || !self.consensus.database().applied().has_feature_version())
+            {
+                ready = self.lead_and_catch_up(env::now() + GRACE).await;
+            }
         }
         match ready {
             // This is the only voter, so the whole log will be committed.

@@ -59,8 +59,11 @@ async fn a_restored_or_new_cluster_does_not_overwrite_a_replica() {
     let copy = site.dir.path().join("copy");
     site.server.close().await.unwrap();
     copy_directory(site.config.dir(), &copy);
-    site.restart().await;
-    site.restart().await;
+    // Only the terms tell the histories apart. A restart takes one term, or two if Raft's own
+    // election overlaps the one that opening starts.
+    for _ in 0..3 {
+        site.restart().await;
+    }
     let phone = site.open_replica().await;
     insert(&phone).await;
 
