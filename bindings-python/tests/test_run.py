@@ -176,14 +176,17 @@ for write in [
 def test_migrations_take_turns_before_all_instances(machines: list[Machine]) -> None:
     migration = machines[0].folder.parent / "migrate.py"
     migration.write_text("""
-import sqlite3, time
+import os, sqlite3, time
 db = sqlite3.connect("app.db")
 if not db.execute("SELECT * FROM sqlite_schema").fetchall():
-    time.sleep(1)
+    while not os.path.exists("../proceed"):
+        time.sleep(0.01)
     db.execute("CREATE TABLE account(name)")
 """)
     for machine in machines:
         machine.start(IDLE, "--instances", "all", "--before", f"{sys.executable} {migration}")
+    eventually(lambda: sum("another machine's --before" in it.output() for it in machines) == 2)
+    migration.with_name("proceed").touch()
     for machine in machines:
         machine.wait_for("started")
         assert machine.is_active()
@@ -228,8 +231,12 @@ def test_a_joiner_that_runs_once_gets_no_vote(alone: Machine, machines: list[Mac
     alone.wait_for("started")
     for joiner in machines[1:]:
         joiner.variables |= {"QUORUMLITE_PEERS": "", "QUORUMLITE_JOIN": alone.address}
-        joiner.start("import time; time.sleep(2); raise SystemExit(3)", "--once")
-    assert [joiner.process.wait(HANG) for joiner in machines[1:]] == [3, 3]
+        joiner.start(IDLE, "--once")
+        joiner.wait_for("started")
+    for joiner in machines[1:]:
+        os.kill(command_pid(joiner), signal.SIGTERM)
+        assert joiner.process.wait(HANG) == -signal.SIGTERM
+    alone.query("CREATE TABLE t(v)")
     assert [member["role"] for member in alone.status()["members"]].count("voter") == 1
 
 
@@ -442,7 +449,8 @@ def test_an_instance_holds_the_locks_of_all_its_clusters(machines: list[Machine]
 
 @linux
 @pytest.mark.slow
-def test_an_idle_instance_moves_when_its_disk_hangs(machines: list[Machine]) -> None:
+@pytest.mark.parametrize("program", [IDLE, WRITER], ids=["idle", "writing"])
+def test_an_instance_moves_when_its_disk_hangs(machines: list[Machine], program: str) -> None:
     first = machines[0]
     image, disk = first.folder / "image", first.folder / "app.db.quorumlite"
     disk.mkdir()
@@ -450,7 +458,7 @@ def test_an_idle_instance_moves_when_its_disk_hangs(machines: list[Machine]) -> 
     if subprocess.run(mount, shell=True, check=False).returncode != 0:
         pytest.skip("needs root and loop devices")
     try:
-        start(machines, IDLE)
+        start(machines, program)
         eventually(lambda: first.call(*TOOL, "move", str(disk), first.name).returncode == 0)
         eventually(first.is_active)
         subprocess.run(["fsfreeze", "--freeze", disk], check=True)
