@@ -36,7 +36,6 @@ bench-growth: bench-build ## Measure how cost grows with data, callers, rows and
 
 bench-report: ## Write the results of make bench into docs/performance.md
 	$(PYTHON) benchmarks/report.py write docs benchmarks/results.json $(sort $(wildcard benchmarks/results-*.json))
-	$(PYTHON) benchmarks/readme_chart.py benchmarks/results.json >docs/images/benchmark.svg
 
 # Measures feeds, webhooks and live queries. Compares with the programs that RQLITED and PREVIOUS name.
 bench-changes: bench-build ## Measure feeds, webhooks and live queries
@@ -76,6 +75,12 @@ bench-orm: python-release ## Compare the CPU time of ORM calls and a vector sear
 bench-transactions: python-release $(TARGET)/slow_disk.so ## Compare transactions with sqlite3 and Debian's PostgreSQL
 	$(PIP) psycopg2-binary
 	$(BIN)/python benchmarks/transactions --dir $(TARGET) --slow-disk $(TARGET)/slow_disk.so $(BENCH_FLAGS)
+
+# The README's chart shows the delay of 2 ms.
+bench-network: python-release ## Compare web requests with sqlite3 and PostgreSQL across a network
+	$(PIP) psycopg2-binary
+	$(BIN)/python benchmarks/transactions/network.py --json benchmarks/network.json $(BENCH_FLAGS)
+	$(PYTHON) benchmarks/readme_chart.py benchmarks/network.json >docs/images/network.svg
 
 # Measures several processes on one node. Needs wrk and Debian's PostgreSQL. See BENCH_FLAGS=--help.
 bench-processes: python-release

@@ -7,6 +7,7 @@ from contextlib import closing
 
 import quorumlite
 from quorumlite import dbapi2
+from relay import Relay
 
 
 class Sqlite:
@@ -30,7 +31,7 @@ class Quorumlite:
     mark, key, error = "?", "INTEGER PRIMARY KEY", dbapi2.Error
 
     def __init__(self, path, options):
-        self.node = quorumlite.open(path, **options)
+        self.path, self.options, self.node = path, options, quorumlite.open(path, **options)
 
     def connect(self):
         return dbapi2.connect(self.node)
@@ -68,6 +69,8 @@ def serve(pipe, make, arguments):
 class Client:
     """A process that calls functions with its database, until `stack` closes."""
 
+    relay = None
+
     def __init__(self, stack, make, *arguments):
         # A new program, so that it loads the library in LD_PRELOAD.
         context = multiprocessing.get_context("spawn")
@@ -79,6 +82,12 @@ class Client:
         stack.callback(self.process.kill)
         theirs.close()
         self.result()
+
+    def kill(self):
+        """Kill the process. Its address then refuses connections, also through a relay."""
+        self.process.kill()
+        if self.relay:
+            self.relay.process.kill()
 
     def start(self, function, *arguments):
         self.pipe.send((function, arguments))
@@ -94,15 +103,22 @@ class Client:
         return self.result()
 
 
-def start_nodes(stack, folder, count):
-    """Start a standalone node or a cluster. The leader is last in the returned list."""
+def start_nodes(stack, folder, count, delay=0):
+    """Start a standalone node, or a cluster with a round trip of `delay` seconds between its nodes.
+
+    The leader is last in the returned list.
+    """
     if count == 1:
         return [Client(stack, Quorumlite, folder / "node", {})]
     nodes, addresses = [], []
     for i in range(count):
         with socket.create_server(("127.0.0.1", 0)) as probe:
-            address = f"127.0.0.1:{probe.getsockname()[1]}"
-        options = {"listen": address, "join": addresses[:1], "secret": "only for this benchmark"}
+            listen = probe.getsockname()
+            relay = Relay(stack, listen, delay) if delay else None
+        address = f"127.0.0.1:{(relay.address if relay else listen)[1]}"
+        options = {"listen": f"127.0.0.1:{listen[1]}", "advertise": address, "join": addresses[:1]}
+        options["secret"] = "only for this benchmark"
         nodes.append(Client(stack, Quorumlite, folder / f"n{i}", options))
+        nodes[-1].relay = relay
         addresses.append(address)
     return sorted(nodes, key=lambda node: node.call(Quorumlite.is_leader))

@@ -133,6 +133,9 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::optional(from, "token", convert::required_text)? {
         out = out.token(v);
     }
+    if let Some(v) = options::get(from, "read_leases", convert::boolean).map(Some)? {
+        out = out.read_leases(v);
+    }
     Ok(out)
 }
 
@@ -243,6 +246,7 @@ pub(crate) struct Status {
     pub database_used_bytes: u64,
     pub disk_free_bytes: Option<u64>,
     pub active_node: Option<String>,
+    pub local_read_percent: Option<u32>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -302,6 +306,7 @@ impl From<quorumlite::Status> for Status {
             database_used_bytes: from.database_used_bytes,
             disk_free_bytes: from.disk_free_bytes,
             active_node: from.active_node,
+            local_read_percent: from.local_read_percent,
         }
     }
 }
@@ -320,6 +325,7 @@ pub(crate) struct Member {
     pub http_url: Option<String>,
     pub problem: Option<String>,
     pub application: Option<String>,
+    pub has_read_lease: bool,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -338,6 +344,7 @@ impl From<quorumlite::Member> for Member {
             http_url: from.http_url,
             problem: from.problem,
             application: from.application,
+            has_read_lease: from.has_read_lease,
         }
     }
 }
@@ -574,6 +581,7 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("database_used_bytes", self.database_used_bytes)?;
         dict.set_item("disk_free_bytes", self.disk_free_bytes)?;
         dict.set_item("active_node", self.active_node)?;
+        dict.set_item("local_read_percent", self.local_read_percent)?;
         Ok(dict)
     }
 }
@@ -598,6 +606,7 @@ impl<'py> IntoPyObject<'py> for Member {
         dict.set_item("http_url", self.http_url)?;
         dict.set_item("problem", self.problem)?;
         dict.set_item("application", self.application)?;
+        dict.set_item("has_read_lease", self.has_read_lease)?;
         Ok(dict)
     }
 }

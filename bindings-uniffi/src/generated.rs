@@ -133,6 +133,7 @@ pub struct Config {
     pub max_database_bytes: Option<u64>,
     pub import_file: Option<String>,
     pub token: Option<String>,
+    pub read_leases: Option<bool>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -265,6 +266,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.token {
             out = out.token(v);
+        }
+        if let Some(v) = from.read_leases {
+            out = out.read_leases(v);
         }
         out.validate()?;
         Ok(out)
@@ -411,6 +415,7 @@ pub struct Status {
     pub database_used_bytes: u64,
     pub disk_free_bytes: Option<u64>,
     pub active_node: Option<String>,
+    pub local_read_percent: Option<u32>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -470,6 +475,7 @@ impl From<quorumlite::Status> for Status {
             database_used_bytes: from.database_used_bytes,
             disk_free_bytes: from.disk_free_bytes,
             active_node: from.active_node,
+            local_read_percent: from.local_read_percent,
         }
     }
 }
@@ -489,6 +495,7 @@ pub struct Member {
     pub http_url: Option<String>,
     pub problem: Option<String>,
     pub application: Option<String>,
+    pub has_read_lease: bool,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -507,6 +514,7 @@ impl From<quorumlite::Member> for Member {
             http_url: from.http_url,
             problem: from.problem,
             application: from.application,
+            has_read_lease: from.has_read_lease,
         }
     }
 }

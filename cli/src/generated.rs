@@ -138,6 +138,12 @@ pub struct Flags {
     /// fails with `CONFIG_IMPORT_DIFFERS`.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub import_file: Option<PathBuf>,
+    /// Turns off `read_leases`: Lets this member take a read lease while it reads at
+    /// `acknowledged`, so that those reads use no network. Writes on all nodes then wait until
+    /// this one has applied them. It is on by default; turn it off on a distant member whose
+    /// reads may be slow.
+    #[arg(long, hide_short_help = true)]
+    pub no_read_leases: bool,
 }
 
 impl Flags {
@@ -232,6 +238,9 @@ impl Flags {
         if let Some(v) = &self.import_file {
             out = out.import_file(v);
         }
+        if let Some(v) = self.no_read_leases.then_some(false) {
+            out = out.read_leases(v);
+        }
         out
     }
 }
@@ -292,6 +301,7 @@ pub struct Status {
     pub database_used_bytes: u64,
     pub disk_free_bytes: Option<u64>,
     pub active_node: Option<String>,
+    pub local_read_percent: Option<u32>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -351,6 +361,7 @@ impl From<quorumlite::Status> for Status {
             database_used_bytes: from.database_used_bytes,
             disk_free_bytes: from.disk_free_bytes,
             active_node: from.active_node,
+            local_read_percent: from.local_read_percent,
         }
     }
 }
@@ -370,6 +381,7 @@ pub struct Member {
     pub http_url: Option<String>,
     pub problem: Option<String>,
     pub application: Option<String>,
+    pub has_read_lease: bool,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -388,6 +400,7 @@ impl From<quorumlite::Member> for Member {
             http_url: from.http_url,
             problem: from.problem,
             application: from.application,
+            has_read_lease: from.has_read_lease,
         }
     }
 }

@@ -77,6 +77,9 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
             &format!("index {}, {} s behind; {full}", status.backup_index, seconds(lag)),
         )?;
     }
+    if let Some(percent) = status.local_read_percent.filter(|_| status.members.len() > 1) {
+        line("reads", &format!("{percent} % of those at acknowledged were local"))?;
+    }
     if let Some(holder) = &status.write_lock_holder {
         line("writer", &format!("{holder} holds the write lock"))?;
     }
@@ -123,7 +126,8 @@ pub fn write_members(members: &[Member], json: bool, out: &mut dyn Write) -> Res
         let (id, role) = (&member.node_id, member.role.as_str());
         let application = member.application.as_ref().map(|state| format!(", {state}"));
         let application = application.unwrap_or_default();
-        writeln!(out, "{id} {address} {role}{application}{answers}{applied}{http}")?;
+        let lease = if member.has_read_lease { ", read lease" } else { "" };
+        writeln!(out, "{id} {address} {role}{application}{answers}{applied}{lease}{http}")?;
         if let Some(problem) = &member.problem {
             writeln!(out, "  warning: {problem}")?;
         }

@@ -45,6 +45,7 @@ export const OPTIONS = {
     ["maxDatabaseBytes", "max_database_bytes", "bytes"],
     ["importFile", "import_file", "path"],
     ["token", "token", "text"],
+    ["readLeases", "read_leases", "bool"],
   ],
   Backups: [
     ["url", "url", "url"],

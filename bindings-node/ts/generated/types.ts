@@ -218,6 +218,12 @@ export interface NodeOptions {
    * `join` and the learner role, and excludes `listen`.
    */
   token?: string | undefined;
+  /**
+   * Lets this member take a read lease while it reads at `acknowledged`, so that those reads
+   * use no network. Writes on all nodes then wait until this one has applied them. It is on by
+   * default; turn it off on a distant member whose reads may be slow.
+   */
+  readLeases?: boolean | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */
@@ -459,6 +465,11 @@ export interface Status {
    * if there is no such instance now.
    */
   activeNode: string | null;
+  /**
+   * The percentage of this node's reads at `acknowledged` that used no network, since it
+   * opened. `null` before the first such read.
+   */
+  localReadPercent: number | null;
 }
 
 /** A member of the cluster. */
@@ -505,6 +516,11 @@ export interface Member {
    * to do so. `null` if the member has no supervising `run`, or did not respond.
    */
   application: string | null;
+  /**
+   * Whether the member holds a read lease, as of its last response. Its reads at `acknowledged`
+   * then use no network, and writes wait until it has applied them.
+   */
+  hasReadLease: boolean;
 }
 
 /**

@@ -169,6 +169,10 @@ class Options(TypedDict, total=False):
     token: str | None
     """A device's token from ``Node.issue_token``, in place of ``secret`` or certificates. It
     needs ``join`` and the learner role, and excludes ``listen``."""
+    read_leases: bool
+    """Lets this member take a read lease while it reads at ``acknowledged``, so that those
+    reads use no network. Writes on all nodes then wait until this one has applied them. It is
+    on by default; turn it off on a distant member whose reads may be slow."""
 
 
 _ARGUMENTS = """
@@ -277,7 +281,11 @@ _ARGUMENTS = """
             on every node, and the file may be missing or empty. If it holds other data than was
             imported, opening fails with ``CONFIG_IMPORT_DIFFERS``.
         token: A device's token from ``Node.issue_token``, in place of ``secret`` or
-            certificates. It needs ``join`` and the learner role, and excludes ``listen``."""
+            certificates. It needs ``join`` and the learner role, and excludes ``listen``.
+        read_leases: Lets this member take a read lease while it reads at ``acknowledged``, so
+            that those reads use no network. Writes on all nodes then wait until this one has
+            applied them. It is on by default; turn it off on a distant member whose reads may
+            be slow."""
 
 
 def expand_options(function: _F) -> _F:
@@ -328,6 +336,7 @@ def expand_options(function: _F) -> _F:
         max_database_bytes: int | None = None,
         import_file: Path | None = None,
         token: str | None = None,
+        read_leases: bool = True,
     ) -> Any:
         return function(
             dir,
@@ -373,6 +382,7 @@ def expand_options(function: _F) -> _F:
             max_database_bytes=max_database_bytes,
             import_file=import_file,
             token=token,
+            read_leases=read_leases,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__
@@ -610,6 +620,9 @@ class Status(Record, Ready):
     active_node: str | None
     """The member on which ``quorumlite run`` runs the application's one active instance, or
     ``None`` if there is no such instance now."""
+    local_read_percent: int | None
+    """The percentage of this node's reads at ``acknowledged`` that used no network, since it
+    opened. ``None`` before the first such read."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -668,6 +681,7 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["database_used_bytes"],
         fields["disk_free_bytes"],
         fields["active_node"],
+        fields["local_read_percent"],
     )
 
 
@@ -706,6 +720,9 @@ class Member(Record):
     application: str | None
     """``active`` if ``quorumlite run`` runs the application on the member, and ``standby`` if
     it waits to do so. ``None`` if the member has no supervising ``run``, or did not respond."""
+    has_read_lease: bool
+    """Whether the member holds a read lease, as of its last response. Its reads at
+    ``acknowledged`` then use no network, and writes wait until it has applied them."""
 
 
 def make_member(fields: dict[str, Any]) -> Member:
@@ -723,6 +740,7 @@ def make_member(fields: dict[str, Any]) -> Member:
         fields["http_url"],
         fields["problem"],
         fields["application"],
+        fields["has_read_lease"],
     )
 
 

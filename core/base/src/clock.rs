@@ -95,7 +95,27 @@ pub fn suspended_time() -> Duration {
     Duration::ZERO
 }
 
-#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
+/// The time since the machine booted, including suspension. All its processes read the same value.
+#[inline]
+pub fn time_since_boot() -> Duration {
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    return read(libc::CLOCK_BOOTTIME);
+    #[cfg(target_vendor = "apple")]
+    return read(libc::CLOCK_MONOTONIC_RAW);
+    #[cfg(all(
+        unix,
+        not(any(target_os = "linux", target_os = "android", target_vendor = "apple"))
+    ))]
+    return read(libc::CLOCK_MONOTONIC);
+    // This clock advances in steps of up to 16 ms.
+    #[cfg(windows)]
+    // SAFETY: the function has no preconditions.
+    Duration::from_millis(unsafe {
+        windows_sys::Win32::System::SystemInformation::GetTickCount64()
+    })
+}
+
+#[cfg(unix)]
 fn read(clock: libc::clockid_t) -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is writable; an unknown clock returns an error and leaves it unchanged.

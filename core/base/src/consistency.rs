@@ -19,7 +19,8 @@ pub enum Consistency {
     Strong,
     /// Sees every write acknowledged before the read began, and everything that a session read
     /// sees. Unlike a linearizable read, it does not wait for a write that the leader is still
-    /// applying.
+    /// applying. A member that keeps reading at this level gets a read lease, and then uses no
+    /// network.
     Acknowledged,
 }
 

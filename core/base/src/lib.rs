@@ -30,6 +30,7 @@ pub mod events;
 pub mod host;
 pub mod logging;
 pub mod metrics;
+pub mod read_lease;
 pub mod role;
 pub mod settings;
 pub mod statement;

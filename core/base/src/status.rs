@@ -144,6 +144,9 @@ pub struct Status {
     /// The member on which `quorumlite run` runs the application's one active instance, or `None`
     /// if there is no such instance now.
     pub active_node: Option<String>,
+    /// The percentage of this node's reads at `acknowledged` that used no network, since it opened.
+    /// `None` before the first such read.
+    pub local_read_percent: Option<u32>,
 }
 
 /// The definition and progress of a change feed.
@@ -231,6 +234,9 @@ pub struct Member {
     /// `active` if `quorumlite run` runs the application on the member, and `standby` if it waits to
     /// do so. `None` if the member has no supervising `run`, or did not respond.
     pub application: Option<String>,
+    /// Whether the member holds a read lease, as of its last response. Its reads at `acknowledged`
+    /// then use no network, and writes wait until it has applied them.
+    pub has_read_lease: bool,
 }
 
 impl Member {
@@ -251,6 +257,7 @@ impl Member {
             http_url: None,
             problem: None,
             application: None,
+            has_read_lease: false,
         }
     }
 }

@@ -389,6 +389,9 @@ pub struct AppendRequest {
     /// When it was sent; older nodes omit it.
     #[prost(message, optional, tag = "9")]
     pub echo: ::core::option::Option<TimestampEcho>,
+    /// For how long read leases may still be valid; see `consensus/read/leases.rs`.
+    #[prost(uint32, tag = "10")]
+    pub read_lease_horizon_ms: u32,
 }
 /// Returns a follower's timestamp to it; see `consensus/network/timestamps.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -438,6 +441,12 @@ pub struct VoteResponse {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
+    /// As in `AppendRequest`.
+    #[prost(uint32, tag = "4")]
+    pub read_lease_horizon_ms: u32,
+    /// The voter led in the term before the candidate's, and all read leases have ended.
+    #[prost(bool, tag = "5")]
+    pub read_leases_have_ended: bool,
 }
 /// The leader asks a voter to start an election at once (Raft thesis 3.10).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -707,6 +716,8 @@ pub enum Method {
     RenewLease = 24,
     ReleaseLease = 25,
     AnnounceHolder = 26,
+    ReadLease = 27,
+    Acknowledge = 28,
     Join = 32,
     RemoveMember = 33,
     TransferLeadership = 34,
@@ -751,6 +762,8 @@ impl Method {
             Self::RenewLease => "METHOD_RENEW_LEASE",
             Self::ReleaseLease => "METHOD_RELEASE_LEASE",
             Self::AnnounceHolder => "METHOD_ANNOUNCE_HOLDER",
+            Self::ReadLease => "METHOD_READ_LEASE",
+            Self::Acknowledge => "METHOD_ACKNOWLEDGE",
             Self::Join => "METHOD_JOIN",
             Self::RemoveMember => "METHOD_REMOVE_MEMBER",
             Self::TransferLeadership => "METHOD_TRANSFER_LEADERSHIP",
@@ -792,6 +805,8 @@ impl Method {
             "METHOD_RENEW_LEASE" => Some(Self::RenewLease),
             "METHOD_RELEASE_LEASE" => Some(Self::ReleaseLease),
             "METHOD_ANNOUNCE_HOLDER" => Some(Self::AnnounceHolder),
+            "METHOD_READ_LEASE" => Some(Self::ReadLease),
+            "METHOD_ACKNOWLEDGE" => Some(Self::Acknowledge),
             "METHOD_JOIN" => Some(Self::Join),
             "METHOD_REMOVE_MEMBER" => Some(Self::RemoveMember),
             "METHOD_TRANSFER_LEADERSHIP" => Some(Self::TransferLeadership),
@@ -832,6 +847,9 @@ pub struct ExecuteRequest {
     pub command: ::core::option::Option<Command>,
     #[prost(uint64, tag = "2")]
     pub timeout_ms: u64,
+    /// The ID of the sender's read lease, for which the leader need not wait; or 0.
+    #[prost(fixed64, tag = "4")]
+    pub read_lease: u64,
 }
 /// Independent writes forwarded to the leader, to be applied in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -843,12 +861,18 @@ pub struct GroupRequest {
     /// The lease on the write lock under which they are sent, if any.
     #[prost(message, optional, tag = "3")]
     pub lease: ::core::option::Option<Lease>,
+    /// As in `ExecuteRequest`.
+    #[prost(fixed64, tag = "4")]
+    pub read_lease: u64,
 }
 /// The results of those writes.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupResponse {
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<GroupResult>,
+    /// Only for writes under the write lock: the index to send in an `AcknowledgeRequest`, or 0.
+    #[prost(uint64, tag = "2")]
+    pub unacknowledged: u64,
 }
 /// The result or error of one write.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -970,6 +994,46 @@ pub struct ReadIndexResponse {
     /// Older leaders omit it; `index` applies then.
     #[prost(uint64, optional, tag = "2")]
     pub acknowledged: ::core::option::Option<u64>,
+}
+/// A request from the holder of a read lease to the leader.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadLeaseRequest {
+    #[prost(enumeration = "ReadLeaseAction", tag = "1")]
+    pub action: i32,
+    /// Chosen at random, and never used again after the release.
+    #[prost(fixed64, tag = "2")]
+    pub id: u64,
+    #[prost(string, tag = "3")]
+    pub node_id: ::prost::alloc::string::String,
+    /// The last log index that the holder has applied.
+    #[prost(uint64, tag = "4")]
+    pub applied: u64,
+    /// These two are as in `ReadIndexRequest`, and only in a renewal.
+    #[prost(uint64, tag = "5")]
+    pub term: u64,
+    #[prost(bytes = "vec", tag = "6")]
+    pub directory: ::prost::alloc::vec::Vec<u8>,
+}
+/// The answer to a renewal.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadLeaseResponse {
+    /// The term of the grant; 0 if the holder must release the lease.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// The log index that reads under the lease must include.
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+}
+/// Waits until the holders of read leases have applied a committed entry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcknowledgeRequest {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// As in `ExecuteRequest`.
+    #[prost(fixed64, tag = "2")]
+    pub read_lease: u64,
+    #[prost(uint64, tag = "3")]
+    pub timeout_ms: u64,
 }
 /// A node asks to become a member, or to have its address or role changed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1168,6 +1232,8 @@ pub struct PingResponse {
     pub has_supervisor: bool,
     #[prost(bool, tag = "44")]
     pub runs_unfenced: bool,
+    #[prost(bool, tag = "45")]
+    pub has_read_lease: bool,
 }
 /// The options that take effect while a node leads. Those that are not set are left out.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1239,4 +1305,36 @@ pub struct DigestResponse {
     /// The voided entries from `first` on, which the receiver may not know of yet.
     #[prost(uint64, repeated, tag = "3")]
     pub voided: ::prost::alloc::vec::Vec<u64>,
+}
+/// What the holder of a read lease asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ReadLeaseAction {
+    /// Only tells the leader what the holder has applied.
+    Report = 0,
+    /// Also the first request.
+    Renew = 1,
+    Release = 2,
+}
+impl ReadLeaseAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Report => "READ_LEASE_ACTION_REPORT",
+            Self::Renew => "READ_LEASE_ACTION_RENEW",
+            Self::Release => "READ_LEASE_ACTION_RELEASE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "READ_LEASE_ACTION_REPORT" => Some(Self::Report),
+            "READ_LEASE_ACTION_RENEW" => Some(Self::Renew),
+            "READ_LEASE_ACTION_RELEASE" => Some(Self::Release),
+            _ => None,
+        }
+    }
 }

@@ -55,6 +55,7 @@ pub struct Config {
     key: Option<PathBuf>,
     pub(crate) insecure: bool,
     pub(crate) announce: bool,
+    pub(crate) read_leases: bool,
     #[doc(hidden)]
     pub socket: bool,
     #[doc(hidden)]
@@ -408,6 +409,14 @@ impl Config {
         self.token = Some(Security::Token(token.into()));
         self
     }
+
+    /// Lets this member take a read lease while it reads at `acknowledged`, so that those reads use
+    /// no network. Writes on all nodes then wait until this one has applied them. It is on by
+    /// default; turn it off on a distant member whose reads may be slow.
+    pub fn read_leases(mut self, read_leases: bool) -> Self {
+        self.read_leases = read_leases;
+        self
+    }
 }
 
 impl Config {
@@ -435,6 +444,7 @@ impl Config {
             key: None,
             insecure: false,
             announce: false,
+            read_leases: true,
             socket: true,
             role: Role::Voter,
             keeps_role: false,

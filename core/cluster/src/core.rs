@@ -55,6 +55,7 @@ use crate::replica::Replica;
 use crate::routing::failover::Failover;
 use crate::routing::leader::Router;
 use crate::routing::lease_arbiter::LeaseArbiter;
+use crate::routing::read_lease::ReadLeaseKeeper;
 use crate::routing::reads::Reads;
 use crate::routing::request_id::RequestIds;
 use crate::routing::writes::Writes;
@@ -78,6 +79,7 @@ pub struct ClusterCore {
     pub counters: Arc<Counters>,
     pub backups: Arc<BackupService>,
     pub tokens: Tokens,
+    read_lease: Arc<ReadLeaseKeeper>,
     bootstrap: Arc<Bootstrap>,
     /// The dispatcher holds only a weak reference.
     _services: Arc<Services>,
@@ -233,9 +235,10 @@ impl ClusterCore {
         }
         let router = Router::new(&replica, &peers);
         let arbiter = LeaseArbiter::new(&replica, &peers);
-        let writes = Writes::new(&replica, &router, &arbiter, request_ids);
+        let read_lease = ReadLeaseKeeper::new(&replica);
+        let writes = Writes::new(&replica, &router, &arbiter, &read_lease, request_ids);
         let outbox = Outbox::new(&replica, &writes, events.clone(), config.dir());
-        let reads = Reads::new(&replica, &router);
+        let reads = Reads::new(&replica, &router, &read_lease);
         let membership = MembershipService::new(&replica, &peers, &router);
         let upgrade = VersionUpgrade::new(&replica, &peers, config.peers.clone());
         let loader = Loader::new(&replica, &peers, &router, &arbiter);
@@ -273,6 +276,7 @@ impl ClusterCore {
             peers: peers.clone(),
             writes: writes.clone(),
             reads: reads.clone(),
+            read_lease: read_lease.clone(),
             arbiter,
             membership: membership.clone(),
             backups: backups.clone(),
@@ -296,6 +300,7 @@ impl ClusterCore {
             reporter,
             counters,
             backups,
+            read_lease,
             bootstrap,
             _services: services,
             replica,
@@ -370,6 +375,9 @@ impl ClusterCore {
                         removal::start(&core.membership);
                         voter_manager::start(&core.membership);
                         feature_versions::start(&core.upgrade);
+                        if config.read_leases {
+                            core.read_lease.start(&core.client_tasks, &core.stop_clients);
+                        }
                     }
                     observer::start(&core.observer);
                     status::start(&core.reporter);
@@ -397,6 +405,7 @@ impl ClusterCore {
     /// Transfers leadership, and closes all sockets to other nodes until [`ClusterCore::resume`].
     pub async fn suspend(&self) {
         let _ordered = self.lifecycle.lock().await;
+        let _no_lease = self.read_lease.give_up().await;
         self.consensus.leadership.step_down().await;
         self.announcement.lock().take();
         // Both take effect at the first poll, so a cancelled call leaves no mixed state.
@@ -460,6 +469,7 @@ impl ClusterCore {
         self.stop_servers.cancel();
         self.server_tasks.close();
         self.server_tasks.wait().await;
+        let _no_lease = self.read_lease.give_up().await;
         if !self.replica.mark_closed() {
             return;
         }

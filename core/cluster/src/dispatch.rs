@@ -24,6 +24,7 @@ use crate::routing::deadline::{deadline, within};
 use crate::routing::failover::Failover;
 use crate::routing::leader::Router;
 use crate::routing::lease_arbiter::LeaseArbiter;
+use crate::routing::read_lease::ReadLeaseKeeper;
 use crate::routing::reads::Reads;
 use crate::routing::writes::Writes;
 
@@ -127,6 +128,10 @@ async fn answer(
         Method::ExecuteGroup => Box::pin(services.writes.handle_group(body)).await,
         Method::Query => Box::pin(services.reads.handle_query(body)).await,
         Method::ReadIndex => Box::pin(services.reads.handle_read_index(body)).await,
+        Method::ReadLease => {
+            let request = codec::decode(body, "a read lease")?;
+            Ok(codec::encode(&Box::pin(services.read_lease.handle(request)).await?))
+        }
         _ => Box::pin(services.handle_other(method, body)).await,
     }
 }
@@ -166,6 +171,7 @@ async fn answer_replica(
             Ok(answer)
         }
         Method::ReadIndex => Box::pin(services.reads.relay_read_index(body)).await,
+        Method::Acknowledge => Box::pin(services.writes.relay_acknowledge(body)).await,
         _ if !is_relayed(method) => Err(Error::new(
             ErrorKind::Forbidden,
             "FORBIDDEN_PROTOCOL",
@@ -192,6 +198,7 @@ pub(crate) struct Services {
     pub peers: Arc<Peers>,
     pub writes: Arc<Writes>,
     pub reads: Arc<Reads>,
+    pub read_lease: Arc<ReadLeaseKeeper>,
     pub arbiter: Arc<LeaseArbiter>,
     pub devices: Arc<DeviceAccess>,
     pub failover: Arc<Failover>,
@@ -211,6 +218,12 @@ impl Services {
                 let request: proto::CancelRequest = codec::decode(body, "a cancellation")?;
                 self.reads.forwarded_reads.cancel(request.read);
                 Ok(Bytes::new())
+            }
+            Method::Acknowledge => {
+                let request: proto::AcknowledgeRequest = codec::decode(body, "a write")?;
+                let deadline = deadline(request.timeout_ms);
+                let index = self.writes.handle_acknowledge(request, deadline).await?;
+                Ok(codec::encode(&proto::BarrierResponse { index }))
             }
             Method::RenewLease => {
                 Ok(codec::encode(&self.arbiter.renew(codec::decode(body, "a lease")?).await?))

@@ -55,7 +55,7 @@ pub use lock_file::LockFile;
 pub use registry::{Registry, Slot};
 pub use routing::{
     Caller, ExternalId, GroupedWrite, MAX_COMMAND_BYTES, MAX_STATEMENTS, RequestId, RequestIds,
-    WaitLimits, WriteGuard, check_size, group_from_proto, group_to_proto,
+    WaitLimits, WriteGuard, check_size, group_from_proto, group_to_proto, log_index,
 };
 pub use supervisors::Activity;
 

@@ -56,6 +56,7 @@ pub(crate) struct PeerHealth {
     pub backups: Option<BackupReport>,
     /// See [`supervisors::application`].
     pub application: Option<&'static str>,
+    pub has_read_lease: bool,
 }
 
 /// Pings the other members and remembers their last responses.
@@ -179,6 +180,7 @@ impl Peers {
             space_warning: Some(pong.space_warning).filter(|warning| !warning.is_empty()),
             backups: pong.backups,
             application,
+            has_read_lease: pong.has_read_lease,
         })
     }
 
@@ -364,6 +366,7 @@ impl Peers {
             http_url: self.http_url(self.replica.node_id()).unwrap_or_default(),
             options: self.options(self.replica.node_id()),
             backups,
+            has_read_lease: self.replica.read_lease.index().is_some(),
             ..pong
         }))
     }

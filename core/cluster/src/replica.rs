@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::read_lease::ReadLease;
 use quorumlite_base::sync::Mutex;
 use quorumlite_transport::{Client, Server};
 
@@ -33,6 +34,8 @@ pub struct Replica {
     /// The index that `session` reads wait for: the highest that any handle has written or read.
     /// Handles share it because connections to one SQLite file see each other's commits.
     pub session_index: Arc<AtomicU64>,
+    /// While it is valid, reads at `acknowledged` need not ask the leader.
+    pub read_lease: ReadLease,
     /// A random number that almost always distinguishes this run of the node from earlier ones.
     /// Never 0, which marks the locks of other processes.
     pub incarnation: u16,
@@ -61,6 +64,7 @@ impl Replica {
             runtime: env::Spawner::current(),
             replay_target: AtomicU64::new(0),
             session_index: Arc::default(),
+            read_lease: ReadLease::default(),
             removal: Mutex::default(),
             closed: AtomicBool::new(false),
             identity,

@@ -62,6 +62,16 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         NeverResume => injects(Fault::DiskFull),
         ReadIndexWithoutQuorum => can_fail_over && injects(Fault::Isolation),
         ForgetEarlierLeader => can_fail_over && injects(Fault::LaggingLeader),
+        ReadLeaseWithoutMargin => can_fail_over && plan.checks_read_leases && plan.drift > 100,
+        IgnoreReadLeases
+        | RepeatIgnoresReadLeases
+        | CommitIgnoresReadLeases
+        | AcknowledgeKeyLocally
+        | ReadLeaseWithoutQuorum
+        | IgnoreReadLeaseIndex
+        | IgnoreEarlierReadLeases
+        | ReadLeaseStartsAtGrant
+        | ReadLeaseIgnoresSuspension => can_fail_over && plan.checks_read_leases,
         KeepEarlyRead => runs(Workload::Registers) || runs(Workload::Counter),
         SkipReadSetCheck => runs(Workload::ListAppend),
         AcknowledgeDirtyRead => runs(Workload::Counter),

@@ -55,6 +55,8 @@ pub struct Plan {
     pub suspends: bool,
     /// After the other faults, one member is slow while all members write.
     pub sickness: Option<Sickness>,
+    /// After the other faults, [`Fault::ReadLease`] is injected several times.
+    pub checks_read_leases: bool,
 }
 
 impl Plan {
@@ -99,11 +101,14 @@ impl Plan {
             devices: pick(random, &[0, 0, 0, 0, 0, 1, 1, 2]),
             suspends: one_in(random, 6),
             sickness: one_in(random, 3).then(|| pick(random, Sickness::ALL)),
+            checks_read_leases: one_in(random, 4),
         };
         // A requested membership change can take effect at any later time. On slow links, too few
         // transactions commit to compare rates.
         let is_steady = voters >= 3 && plan.member_fault.is_none() && plan.latency.as_millis() < 20;
         plan.sickness = plan.sickness.filter(|_| is_steady);
+        // The builds of an upgrade are too old for leases, and the slowest links too slow.
+        plan.checks_read_leases &= !plan.is_upgraded && plan.latency.as_millis() <= 20;
         if plan.removes_leader {
             // A second member that only joins does not vote.
             plan.initial_peers = 2;
@@ -171,7 +176,7 @@ pub enum Fault {
     SlowLink,
     /// Connections are reset.
     Resets,
-    /// SIGSTOP.
+    /// SIGSTOP, or the machine is suspended.
     Pause,
     /// A wall clock jumps by up to 11 hours in either direction.
     ClockJump,
@@ -193,6 +198,8 @@ pub enum Fault {
     Transfer,
     /// Leadership is transferred to a node that is slow to apply.
     LaggingLeader,
+    /// The holder of a read lease is slow, cut off or stopped during a write.
+    ReadLease,
     /// A command takes seconds.
     LongStatement,
     /// Heavy writes force log purges.
@@ -225,6 +232,7 @@ impl Fault {
             DiskFailure,
             Transfer,
             LaggingLeader,
+            ReadLease,
             LongStatement,
             Purge,
             Snapshot,

@@ -65,6 +65,10 @@ impl Run {
             write_lock::check_commits();
             nemesis::interrupt_holder();
         }
+        for _ in (0..4).filter(|_| world.plan.checks_read_leases) {
+            nemesis::disturb_holder();
+            liveness::check();
+        }
         if let Some(sickness) = world.plan.sickness {
             std::thread::sleep(RECOVERY_TIME);
             liveness::check();

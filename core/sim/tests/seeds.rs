@@ -41,6 +41,7 @@ mod slow {
             "outbox-rejections",
             "suspensions",
             "sicknesses",
+            "read-leases",
         ] {
             assert!(report.contains(reached), "no seed has come to {reached}: {report}");
         }

@@ -8,7 +8,7 @@
 use quorumlite_base::error::{Error, Result};
 
 /// The newest feature version that this build can apply.
-const NEWEST_FEATURE_VERSION: u32 = 12;
+const NEWEST_FEATURE_VERSION: u32 = 13;
 /// The oldest feature version that this build can apply. Raising it forces older members to upgrade
 /// through an intermediate release.
 const OLDEST_FEATURE_VERSION: u32 = 5;
@@ -28,6 +28,8 @@ pub const DEVICES_FEATURE_VERSION: u32 = 10;
 pub(crate) const RESILIENCE_FEATURE_VERSION: u32 = 11;
 /// Adds the fences of writes and loads.
 pub const FENCING_FEATURE_VERSION: u32 = 12;
+/// Adds read leases, for which every possible leader must wait.
+pub const READ_LEASES_FEATURE_VERSION: u32 = 13;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -65,7 +65,7 @@ pub use exec::with_callbacks::CallbackEffect;
 pub use feature_versions::{
     COMPATIBILITY_FEATURE_VERSION, DEVICES_FEATURE_VERSION, FEEDS_FEATURE_VERSION,
     FENCING_FEATURE_VERSION, FIRST_FEATURE_VERSION, FeatureVersions, MAINTENANCE_FEATURE_VERSION,
-    WRITE_LOCK_FEATURE_VERSION,
+    READ_LEASES_FEATURE_VERSION, WRITE_LOCK_FEATURE_VERSION,
 };
 pub use policy::catalog::journal_mode;
 pub use policy::refusals::sqlite_error;

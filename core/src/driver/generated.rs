@@ -43,6 +43,7 @@ pub(super) const URL_OPTIONS: &[(&str, &str)] = &[
     ("max_database_bytes", "u64"),
     ("import_file", "path"),
     ("token", "text"),
+    ("read_leases", "bool"),
 ];
 
 /// Sets one of [`URL_OPTIONS`] to a value of its kind.
@@ -86,6 +87,7 @@ pub(super) fn set(config: Config, name: &str, value: UrlValue) -> Result<Config>
         ("max_database_bytes", UrlValue::Integer(v)) => config.max_database_bytes(v),
         ("import_file", UrlValue::Text(v)) => config.import_file(v),
         ("token", UrlValue::Text(v)) => config.token(v),
+        ("read_leases", UrlValue::Bool(v)) => config.read_leases(v),
         _ => config,
     })
 }

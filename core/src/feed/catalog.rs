@@ -63,7 +63,8 @@ pub(crate) async fn list(node: &Backend) -> Result<Vec<FeedInfo>> {
 
 /// Finds the feed `name`, even if another node has only just created it.
 pub(super) async fn find(node: &LocalNode, name: &str) -> Result<FeedState> {
-    catch_up(node, Consistency::Acknowledged).await?;
+    // At `acknowledged`, every consumer would take a read lease and so slow down all writes.
+    catch_up(node, Consistency::Linearizable).await?;
     let states = node.core()?.consensus.database().watch_feeds();
     let found = states.borrow().iter().find(|feed| feed.name == name).cloned();
     found.ok_or_else(|| feeds::unknown(name))

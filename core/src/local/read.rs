@@ -212,6 +212,7 @@ impl LocalNode {
         }
         if self.is_caught_up(core, read.consistency) {
             core.reads.check_staleness(read.consistency, options.max_staleness)?;
+            count_local_read(core, read.consistency);
             return Ok(read.deadline);
         }
         let deadline = read.deadline;
@@ -265,7 +266,10 @@ impl LocalNode {
                         >= core.replica.replay_target.load(Ordering::Acquire).max(self.position())
             }
             Consistency::Acknowledged | Consistency::Linearizable => {
-                core.consensus.leadership.is_single_node()
+                let is_leased = |index: u64| applied() >= index.max(self.position());
+                consistency == Consistency::Acknowledged
+                    && core.replica.read_lease.index().is_some_and(is_leased)
+                    || core.consensus.leadership.is_single_node()
                     || InjectedBug::ReadWithoutBarrier.is_active()
             }
             Consistency::Strong => false,
@@ -328,6 +332,7 @@ impl LocalNode {
             }
         };
         core.counters.read(&answer);
+        count_local_read(core, consistency);
         let (rows, index) = answer?;
         self.record_read(index);
         Ok(Some(rows))
@@ -399,5 +404,12 @@ impl LocalNode {
             };
             read.cancel.unless(work).await
         })
+    }
+}
+
+/// Counts a read that needed no barrier, which also keeps the read lease in use.
+fn count_local_read(core: &ClusterCore, consistency: Consistency) {
+    if consistency == Consistency::Acknowledged {
+        core.replica.read_lease.count_read(true);
     }
 }

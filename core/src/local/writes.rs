@@ -9,7 +9,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::Error;
 use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{ExecuteResult, Statement};
-use quorumlite_cluster::{Caller, ClusterCore, ExternalId, GroupedWrite, WaitLimits};
+use quorumlite_cluster::{Caller, ClusterCore, ExternalId, GroupedWrite, WaitLimits, log_index};
 use quorumlite_sqlite::{COMPATIBILITY_FEATURE_VERSION, CommandResult, Key, Maintenance, leases};
 
 use super::{LocalNode, WriteOptions};
@@ -146,13 +146,5 @@ impl GroupSender for Arc<ClusterCore> {
             }
             results
         })
-    }
-}
-
-/// The index that later reads must see, or 0. After an error they may look for the conflicting row.
-fn log_index(result: &CommandResult) -> u64 {
-    match result {
-        Ok(results) => results.last().map_or(0, |last| last.index),
-        Err(error) => error.index().unwrap_or(0),
     }
 }

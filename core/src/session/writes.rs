@@ -208,7 +208,15 @@ impl LocalSession {
         let [statement] = statements else { return false };
         let mut read = self.read_options(self.inner.closing.clone());
         read.consistency = Some(Consistency::Linearizable);
-        self.inner.node.is_no_op(statement, read).await
+        let node = &self.inner.node;
+        let Ok(core) = node.core() else { return false };
+        // The write that did the work may still be waiting for the holders of read leases.
+        node.is_no_op(statement, read).await
+            && core
+                .writes
+                .acknowledge(node.position_upper_bound(), node.deadline(None))
+                .await
+                .is_ok()
     }
 
     /// The settings for statements that may enter the log. While a member runs an older build,

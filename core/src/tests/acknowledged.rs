@@ -128,7 +128,15 @@ async fn without_a_majority_the_error_names_the_session_level() {
     let [leader, second, third] = cluster_with_table(&dir).await;
     second.close().await.unwrap();
     third.close().await.unwrap();
-    let error = count(&leader, Acknowledged, 200).await.unwrap_err();
+    let after_the_lease = async {
+        loop {
+            match count(&leader, Acknowledged, 200).await {
+                Ok(_) => sleep(Duration::from_millis(10)).await,
+                Err(error) => break error,
+            }
+        }
+    };
+    let error = timeout(TEST_TIMEOUT, after_the_lease).await.expect("the lease expires");
     assert!(error.message().contains("consistency=session"), "{error}");
     assert_eq!(count(&leader, Consistency::Session, 30_000).await.unwrap(), 0);
     leader.close().await.unwrap();

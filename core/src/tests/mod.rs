@@ -8,6 +8,7 @@ mod keys;
 mod live_queries;
 mod members;
 mod queue;
+mod read_leases;
 mod reads;
 mod request_ids;
 mod serializable;

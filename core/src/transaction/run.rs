@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use futures_util::FutureExt;
 use quorumlite_base::boxed::{Boxed, boxed};
@@ -214,13 +215,32 @@ impl Inner {
                         .map(|key| snapshot.settled(&key, command_time(&core), deadline, &cancel));
                     settled.transpose()?.flatten().map_or(Ok(snapshot), Err)
                 };
-                self.work(false, take).await?
+                match self.work(false, take).await {
+                    Err(error) if error.code() == "CONFIG_KEY_COMMITTED" => {
+                        return Err(boxed(self.acknowledge_key(error, deadline)).await);
+                    }
+                    snapshot => snapshot?,
+                }
             }
         };
         if !InjectedBug::ForgetTransactionReads.is_active() {
             self.node.record_read(snapshot.index());
         }
         Ok(Arc::new(snapshot))
+    }
+
+    /// Returns `committed` once every node's reads include the transaction with this key. The caller
+    /// treats that error as success, although the first attempt may still be waiting.
+    async fn acknowledge_key(&self, committed: Error, deadline: Instant) -> Error {
+        let acknowledged = async {
+            let core = self.node.core()?;
+            let index = core.consensus.database().visible_index();
+            match InjectedBug::AcknowledgeKeyLocally.is_active() {
+                true => Ok(()),
+                false => core.writes.acknowledge(index, deadline).await,
+            }
+        };
+        self.cancel.unless(acknowledged).await.err().unwrap_or(committed)
     }
 
     /// Whether the size of the database and of the WAL must not end the transaction.

@@ -5,6 +5,8 @@
 mod failover;
 #[cfg(unix)]
 mod hostile_network;
+#[cfg(unix)]
+mod read_leases;
 #[cfg(target_os = "linux")]
 mod slow_members;
 #[path = "../support/mod.rs"]

@@ -72,7 +72,7 @@ impl Process {
         process
     }
 
-    fn answer(&mut self) -> String {
+    pub fn answer(&mut self) -> String {
         let mut line = String::new();
         loop {
             line.clear();
@@ -88,8 +88,12 @@ impl Process {
         self.child.id()
     }
 
-    pub fn ask(&mut self, order: &str) -> String {
+    pub fn send(&mut self, order: &str) {
         writeln!(self.orders, "{order}").expect("the child lives");
+    }
+
+    pub fn ask(&mut self, order: &str) -> String {
+        self.send(order);
         self.answer()
     }
 

@@ -41,7 +41,8 @@ public enum Consistency: String, Sendable, Hashable, CaseIterable {
     case strong
     /// Sees every write acknowledged before the read began, and everything that a session read
     /// sees. Unlike a linearizable read, it does not wait for a write that the leader is still
-    /// applying.
+    /// applying. A member that keeps reading at this level gets a read lease, and then uses no
+    /// network.
     case acknowledged
 
     var native: QuorumliteFFI.Consistency {
@@ -230,6 +231,10 @@ public struct Config: Sendable, Hashable {
     /// A device's token from `Node.issueToken`, in place of `secret` or certificates. It needs
     /// `join` and the learner role, and excludes `listen`.
     public var token: String?
+    /// Lets this member take a read lease while it reads at `acknowledged`, so that those reads
+    /// use no network. Writes on all nodes then wait until this one has applied them. It is on
+    /// by default; turn it off on a distant member whose reads may be slow.
+    public var readLeases: Bool
 
     public init(
         directory: String,
@@ -274,7 +279,8 @@ public struct Config: Sendable, Hashable {
         acceptedSecrets: [String] = [],
         maxDatabaseBytes: UInt64? = nil,
         importFile: String? = nil,
-        token: String? = nil
+        token: String? = nil,
+        readLeases: Bool = true
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -319,6 +325,7 @@ public struct Config: Sendable, Hashable {
         self.maxDatabaseBytes = maxDatabaseBytes
         self.importFile = importFile
         self.token = token
+        self.readLeases = readLeases
     }
 
     var native: QuorumliteFFI.Config {
@@ -365,7 +372,8 @@ public struct Config: Sendable, Hashable {
             acceptedSecrets: acceptedSecrets,
             maxDatabaseBytes: maxDatabaseBytes,
             importFile: importFile,
-            token: token
+            token: token,
+            readLeases: readLeases
         )
     }
 }
@@ -617,6 +625,9 @@ public struct Status: Sendable, Hashable {
     /// The member on which `quorumlite run` runs the application's one active instance, or
     /// `nil` if there is no such instance now.
     public let activeNode: String?
+    /// The percentage of this node's reads at `acknowledged` that used no network, since it
+    /// opened. `nil` before the first such read.
+    public let localReadPercent: UInt32?
 }
 
 extension Status {
@@ -675,6 +686,7 @@ extension Status {
         databaseUsedBytes = native.databaseUsedBytes
         diskFreeBytes = native.diskFreeBytes
         activeNode = native.activeNode
+        localReadPercent = native.localReadPercent
     }
 }
 
@@ -712,6 +724,9 @@ public struct Member: Sendable, Hashable {
     /// `active` if `quorumlite run` runs the application on the member, and `standby` if it
     /// waits to do so. `nil` if the member has no supervising `run`, or did not respond.
     public let application: String?
+    /// Whether the member holds a read lease, as of its last response. Its reads at
+    /// `acknowledged` then use no network, and writes wait until it has applied them.
+    public let hasReadLease: Bool
 }
 
 extension Member {
@@ -729,6 +744,7 @@ extension Member {
         httpUrl = native.httpUrl
         problem = native.problem
         application = native.application
+        hasReadLease = native.hasReadLease
     }
 }
 

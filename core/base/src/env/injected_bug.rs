@@ -56,6 +56,26 @@ bugs! {
     KeepEarlyRead,
     /// A new leader's read index omits writes that earlier leaders acknowledged.
     ForgetEarlierLeader,
+    /// A write is acknowledged before the holders of read leases have applied it.
+    IgnoreReadLeases,
+    /// The same, only for the repeated result of a request ID or a key.
+    RepeatIgnoresReadLeases,
+    /// The same, only for commits under the write lock.
+    CommitIgnoresReadLeases,
+    /// A node reports that a key has committed as soon as it has applied that itself.
+    AcknowledgeKeyLocally,
+    /// The leader grants a read lease without confirming its leadership.
+    ReadLeaseWithoutQuorum,
+    /// A read under a lease need not include the index of its grant.
+    IgnoreReadLeaseIndex,
+    /// A new leader does not wait for the read leases of earlier terms.
+    IgnoreEarlierReadLeases,
+    /// A read lease runs from the arrival of its grant, not from its request.
+    ReadLeaseStartsAtGrant,
+    /// A read lease has no margin for clock drift.
+    ReadLeaseWithoutMargin,
+    /// A read lease does not expire while its machine is suspended.
+    ReadLeaseIgnoresSuspension,
     /// A read does not wait for what its session has seen.
     ForgetSession,
     /// There is no deduplication table.

@@ -29,5 +29,5 @@ pub use tasks::{Spawner, spawn, spawn_tracked};
 
 pub use crate::clock::{
     Elapsed, FOREVER, block_for, coalesced_delay, interval, now, since, sleep, sleep_until,
-    suspended_time, timeout, timeout_at, wall_clock,
+    suspended_time, time_since_boot, timeout, timeout_at, wall_clock,
 };

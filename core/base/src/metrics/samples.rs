@@ -17,6 +17,8 @@ pub struct Totals<'a> {
     pub snapshots_installed: u64,
     pub repairs: u64,
     pub scrub_failures: u64,
+    pub local_reads: u64,
+    pub remote_reads: u64,
     pub log_syncs: Buckets,
 }
 
@@ -63,6 +65,8 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         let help = "1 if quorumlite run runs the application here, 0 on a standby.";
         add("quorumlite_application_active", help, flag(application == "active"));
     }
+    let has_lease = flag(own.is_some_and(|member| member.has_read_lease));
+    add("quorumlite_read_lease", "1 if this node holds a read lease.", has_lease);
     let seconds = |us: u64| Value::Gauge(us as f64 / 1e6);
     if let Some(lag) = status.backup_lag_us {
         let healthy = flag(status.backup_error.is_none());
@@ -136,6 +140,16 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         Value::Histogram(calls.write_latency.buckets()),
     );
     add("quorumlite_reads_total", "Reads that were answered.", counter(&calls.reads));
+    add(
+        "quorumlite_local_reads_total",
+        "Reads at the level acknowledged that used no network.",
+        Value::Counter(totals.local_reads),
+    );
+    add(
+        "quorumlite_remote_reads_total",
+        "Reads at the level acknowledged that had to ask other nodes.",
+        Value::Counter(totals.remote_reads),
+    );
     add(
         "quorumlite_read_errors_total",
         "Reads that ended with an error.",

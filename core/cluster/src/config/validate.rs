@@ -311,6 +311,7 @@ impl Config {
             ("advertise", digest(&self.advertise)),
             ("insecure", digest(&self.insecure)),
             ("announce", digest(&self.announce)),
+            ("read_leases", digest(&self.read_leases)),
             ("role", digest(&self.role)),
             ("failure_domain", digest(&self.failure_domain)),
             ("max_database_bytes", digest(&self.max_database_bytes)),

@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 
+use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use quorumlite_base::error::{Error, ErrorKind};
@@ -29,6 +30,16 @@ impl Deref for RaftHandle {
 }
 
 impl RaftHandle {
+    /// The term in which this node leads, or else `NOT_LEADER`.
+    pub(crate) fn leading_term(&self) -> Result<u64, Error> {
+        let metrics = self.server_metrics();
+        let metrics = metrics.borrow_watched();
+        match metrics.state {
+            ServerState::Leader => Ok(metrics.vote.leader_id.term),
+            _ => Err(not_leader(metrics.current_leader.clone().filter(|id| *id != metrics.id))),
+        }
+    }
+
     pub(super) fn current_metrics(&self) -> Metrics {
         self.metrics().borrow_watched().clone()
     }

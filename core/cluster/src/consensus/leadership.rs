@@ -25,6 +25,7 @@ use super::handle::{RaftHandle, not_leader};
 use super::member::{DirectoryId, MemberInfo};
 use super::network::addresses::Addresses;
 use super::network::service::RaftService;
+use super::read::leases::ReadLeases;
 use super::storage::state_machine::Raft;
 use super::timing::LEADER_TIMEOUT;
 use super::types::{Membership, Metrics, NodeId, TypeConfig, Vote};
@@ -34,6 +35,8 @@ const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(1);
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the target of a transfer may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a transfer waits for the read leases to be given up. The next leader waits for the rest.
+const RECALL_TIMEOUT: Duration = Duration::from_millis(250);
 /// A voter that has been unresponsive for this long is not a transfer target.
 const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
 /// A paused node campaigns only after this long without a leader. It may have the longest log, or
@@ -47,6 +50,7 @@ pub struct Leadership {
     pub(super) addresses: Addresses,
     pub(super) database: Database,
     pub(super) service: Arc<RaftService>,
+    pub(super) read_leases: Arc<ReadLeases>,
     /// The members that should not lead, as of their last ping, and why.
     pub(super) unfit: Mutex<BTreeMap<NodeId, &'static str>>,
     /// Only on a dial-out replica: the leader and term that its member has reported.
@@ -147,8 +151,18 @@ impl Leadership {
     /// Transfers leadership, if this node has it, to spare the others an election timeout. Returns
     /// when another node leads or all attempts have failed.
     pub(crate) async fn step_down(&self) {
-        let unfit = self.unfit.lock().keys().cloned().collect();
+        let unfit: Vec<_> = self.unfit.lock().keys().cloned().collect();
+        if successor(&self.raft, &self.client, &unfit).is_some() {
+            self.recall_read_leases().await;
+        }
         step_down_avoiding(&self.raft, &self.client, unfit).await;
+    }
+
+    /// Spares the next leader the wait for this one's read leases. Writes continue meanwhile.
+    async fn recall_read_leases(&self) {
+        if let Ok(term) = self.leading_term() {
+            _ = env::timeout(RECALL_TIMEOUT, self.read_leases.recall(term)).await;
+        }
     }
 
     /// Records why a member should not lead, if it should not, so that transfers avoid it.
@@ -215,6 +229,11 @@ impl Leadership {
         Err(not_leader(last.filter(|id| *id != self.raft.node_id)))
     }
 
+    /// The term in which this node leads. Fails as [`Leadership::check_leader`].
+    pub(crate) fn leading_term(&self) -> Result<u64> {
+        self.raft.leading_term()
+    }
+
     /// Transfers leadership to the voter `to`. Leader only.
     ///
     /// # Errors
@@ -258,6 +277,7 @@ impl Leadership {
                 ),
             ));
         }
+        self.recall_read_leases().await;
         self.raft.trigger().transfer_leader(id).await.map_err(|e| self.raft.stopped(&e))
     }
 

@@ -21,6 +21,7 @@ use super::codec;
 use super::handle::RaftHandle;
 use super::member::{MemberEntry, MemberInfo};
 use super::network::addresses::Addresses;
+use super::read::leases::ReadLeases;
 use super::storage::state_machine::Raft;
 use super::types::{LogId, Membership, Metrics, NodeId, SharedInfo, TypeConfig, members, term_of};
 
@@ -121,6 +122,7 @@ pub struct RaftMembership {
     pub(super) raft: RaftHandle,
     pub(super) addresses: Addresses,
     pub(super) database: Database,
+    pub(super) read_leases: Arc<ReadLeases>,
     /// Serializes changes of the membership and of the feature version.
     pub(super) change_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -220,7 +222,12 @@ impl RaftMembership {
             complete_change(&self.raft).await.map_err(|e| self.raft.write_error(e))?;
             return Ok(None);
         }
-        let retain = !changes.iter().any(|change| matches!(change, MemberChange::Remove(_)));
+        let removed = changes.iter().filter(|it| matches!(it, MemberChange::Remove(_))).count();
+        let retain = removed == 0;
+        if !retain && seen.membership.nodes().count() <= removed + 1 {
+            // A lone member does not wait for read leases after a restart.
+            self.read_leases.recall(self.raft.leading_term()?).await;
+        }
         let changes = changes.into_iter().flat_map(|change| change.into_raft(&seen.membership));
         let changes = ChangeMembers::Batch(changes.collect());
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: seen.at };

@@ -35,6 +35,7 @@ use super::propose::control::ControlEntries;
 use super::propose::proposer::Proposer;
 use super::read::freshness::Freshness;
 use super::read::index::ReadIndex;
+use super::read::leases::ReadLeases;
 use super::snapshot::progress::Transfers;
 use super::snapshot::receive::SnapshotReceiver;
 use super::start::{start_failed, start_raft};
@@ -42,6 +43,7 @@ use super::storage::export::LogExport;
 use super::storage::log_store::LogStore;
 use super::storage::shutdown::{ShutdownTimer, release};
 use super::storage::state_machine::{ApplyThread, StateMachine, TRANSACTION_ENTRIES};
+use super::timing::READ_LEASE_WAIT;
 use super::types::NodeId;
 use super::{heartbeats, leadership, membership};
 
@@ -67,6 +69,7 @@ pub struct Consensus {
     pub proposer: Proposer,
     pub(crate) control: ControlEntries,
     pub reads: ReadIndex,
+    pub(crate) read_leases: Arc<ReadLeases>,
     pub apply: ApplyHandle,
     pub service: Arc<RaftService>,
     pub(crate) export: LogExport,
@@ -90,6 +93,7 @@ impl Consensus {
         events: Events,
     ) -> Result<Consensus> {
         let span = tracing::info_span!("consensus", node = node_id);
+        let started = env::now();
         let disk_share = Space::at(dir).map_or(u64::MAX, |disk| (disk.total / 8).max(1 << 20));
         let max_log_bytes = options.max_log_bytes.min(disk_share);
         // Disk use exceeds the log by two segments: a partly purged one and a preallocated one.
@@ -144,6 +148,7 @@ impl Consensus {
 
         let node_id = NodeId::from(node_id);
         let freshness = Arc::<Freshness>::default();
+        let read_leases = Arc::<ReadLeases>::default();
         let history = Arc::new(History::new(log.clone(), database.clone(), dir));
         let transfers = Transfers::new(events);
         let network = Network {
@@ -151,7 +156,8 @@ impl Consensus {
             addresses: addresses.clone(),
             database: database.clone(),
             freshness: freshness.clone(),
-            history: history.clone(),
+            read_leases: read_leases.clone(),
+            history,
             transfers: transfers.clone(),
             retention: retention.clone(),
         };
@@ -163,7 +169,7 @@ impl Consensus {
         let stopped = |e: &dyn std::fmt::Display| failure.get().unwrap_or_else(|| start_failed(e));
         let state = log_store.get_log_state().await.map_err(|e| stopped(&e))?;
         let fresh = state.last_log_id.is_none() && log.vote().is_none();
-        let starting = start_raft(node_id.clone(), network, log_store, machine);
+        let starting = start_raft(node_id.clone(), network.clone(), log_store, machine);
         let raft = match tasks.scope(starting.instrument(span.clone())).await {
             Ok(raft) => raft,
             Err(e) => {
@@ -173,6 +179,11 @@ impl Consensus {
                 return Err(e);
             }
         };
+        // The previous process may have known of read leases. It does not matter if this node is the
+        // only member, because the last removal has recalled them.
+        if raft.metrics().borrow_watched().membership_config.nodes().count() > 1 {
+            read_leases.extend_horizon(READ_LEASE_WAIT.saturating_sub(env::since(started)));
+        }
         log.wait_for_space(true);
         let clock = Clock::ahead_by(options.pretended_clock_us);
         let seed = env::random::u64().map_err(|e| start_failed(&e))?;
@@ -198,15 +209,7 @@ impl Consensus {
         let change_lock = Arc::<tokio::sync::Mutex<()>>::default();
         env::spawn(membership::complete_changes(raft.clone(), change_lock.clone()));
         let raft = RaftHandle { inner: raft, node_id, directory_id, failure: failure.clone() };
-        let service = Arc::new(RaftService::new(
-            raft.clone(),
-            incoming,
-            database.clone(),
-            freshness.clone(),
-            history,
-            transfers.clone(),
-            feature_versions,
-        ));
+        let service = Arc::new(RaftService::new(raft.clone(), incoming, network, feature_versions));
         if !options.is_dial_out {
             env::spawn(leadership::follow_membership(
                 raft.inner.clone(),
@@ -229,6 +232,7 @@ impl Consensus {
                 addresses: addresses.clone(),
                 database: database.clone(),
                 service: service.clone(),
+                read_leases: read_leases.clone(),
                 unfit: Mutex::default(),
                 reported: options.is_dial_out.then(Mutex::default),
             },
@@ -236,6 +240,7 @@ impl Consensus {
                 raft: raft.clone(),
                 addresses,
                 database: database.clone(),
+                read_leases: read_leases.clone(),
                 change_lock,
             },
             control: ControlEntries {
@@ -243,6 +248,7 @@ impl Consensus {
                 log: log.clone(),
                 database: database.clone(),
                 clock: clock.clone(),
+                read_leases: read_leases.clone(),
             },
             reads: ReadIndex {
                 raft: raft.clone(),
@@ -261,6 +267,7 @@ impl Consensus {
             database,
             clock,
             proposer,
+            read_leases,
             apply,
             service,
             is_probing: Arc::default(),

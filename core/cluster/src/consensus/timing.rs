@@ -26,6 +26,14 @@ pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// detect dead connections sooner.
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long a node may use a read lease, from the moment at which it sent its request. Writes pause
+/// for about this long if a holder or the leader fails.
+pub(crate) const READ_LEASE_TIME: Duration = Duration::from_millis(500);
+
+/// How long the other nodes respect a read lease. The difference allows for clocks whose rates differ
+/// by 11 %, and for Windows' coarse clock.
+pub(crate) const READ_LEASE_WAIT: Duration = Duration::from_millis(575);
+
 /// The slowest supported link in bytes per second: 64 kbit/s less TCP and TLS overhead. On a slower
 /// link a large append would time out and restart forever.
 const MIN_BANDWIDTH: u64 = 7000;

@@ -48,19 +48,22 @@ pub(super) fn authorize(
             let proto::BarrierRequest { timeout_ms } = decode(body, "a read")?;
             Ok(encode(&proto::BarrierRequest { timeout_ms }))
         }
+        // The member reads only the index and the timeout, and does not pass the request on.
+        Method::Acknowledge => Ok(body),
         Method::Execute | Method::ExecuteGroup if rights != Rights::Write => Err(read_only_token()),
         Method::Execute => {
-            let proto::ExecuteRequest { command, timeout_ms } = decode_writes(body)?;
+            let proto::ExecuteRequest { command, timeout_ms, read_lease: _ } = decode_writes(body)?;
             let command = command.map(stamp).transpose()?;
-            Ok(encode(&proto::ExecuteRequest { command, timeout_ms }))
+            Ok(encode(&proto::ExecuteRequest { command, timeout_ms, read_lease: 0 }))
         }
         Method::ExecuteGroup => {
-            let proto::GroupRequest { commands, timeout_ms, lease: None } = decode_writes(body)?
+            let proto::GroupRequest { commands, timeout_ms, lease: None, read_lease: _ } =
+                decode_writes(body)?
             else {
                 return Err(denied("holding the write lock"));
             };
             let commands = commands.into_iter().map(stamp).collect::<Result<_>>()?;
-            Ok(encode(&proto::GroupRequest { commands, timeout_ms, lease: None }))
+            Ok(encode(&proto::GroupRequest { commands, timeout_ms, lease: None, read_lease: 0 }))
         }
         Method::ReserveWrites
         | Method::RenewLease
@@ -88,6 +91,7 @@ pub(super) fn authorize(
         | Method::SnapshotEnd
         | Method::SnapshotPages
         | Method::Ping
+        | Method::ReadLease
         | Method::ReplicaHash
         | Method::Hold
         | Method::Digests

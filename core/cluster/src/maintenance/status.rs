@@ -93,7 +93,9 @@ impl Reporter {
                 && !problems.get(id).is_some_and(|problem| problem.slows_replication())
         });
         let is_dial_out = self.replica.is_dial_out();
+        let (local, remote) = self.replica.read_lease.reads();
         Status {
+            local_read_percent: (100 * local).checked_div(local + remote).map(|share| share as u32),
             failures_tolerated: (!is_dial_out).then(|| tolerance.failures()),
             failover_warning: self.failover_warning(&tolerance),
             can_stop: is_dial_out || tolerance.can_stop(self.replica.node_id()),
@@ -239,6 +241,10 @@ impl Reporter {
             };
             Member {
                 application: application.map(str::to_owned),
+                has_read_lease: match me {
+                    true => self.replica.read_lease.index().is_some(),
+                    false => answer.is_some_and(|a| a.has_read_lease),
+                },
                 reachable: if me { Some(true) } else { asked.map(Option::is_some) },
                 applied_index: if me {
                     Some(applied_index)
@@ -300,7 +306,10 @@ impl Reporter {
     fn counted(&self) -> Totals<'_> {
         let traffic = self.replica.identity.traffic();
         let transfers = self.consensus.transfers();
+        let (local_reads, remote_reads) = self.replica.read_lease.reads();
         Totals {
+            local_reads,
+            remote_reads,
             counters: &self.counters,
             sent_bytes: traffic.sent(),
             received_bytes: traffic.received(),

@@ -10,6 +10,7 @@ use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{CommandResult, Key, precheck_statements, result_dropped};
 use quorumlite_transport::WireError;
 
+use super::acknowledge::exempt;
 use super::deadline::{WaitLimits, deadline, deadline_exceeded};
 use super::leader::{Request, maybe_applied, replaced};
 use super::request_id::{Caller, ExternalId};
@@ -23,6 +24,15 @@ const MAX_RESULTS: usize = 16 << 20;
 
 /// Error messages are truncated to this many characters, because a group may have many.
 const MAX_MESSAGE: usize = 2000;
+
+/// The results of a group, one for each command.
+#[derive(Default)]
+pub(super) struct GroupResults {
+    pub results: Vec<CommandResult>,
+    /// Only under the write lock: the index for [`Writes::acknowledge_applied`], or 0 if the results
+    /// are already acknowledged.
+    pub unacknowledged: u64,
+}
 
 /// One of several writes.
 pub struct GroupedWrite {
@@ -63,7 +73,7 @@ impl Writes {
     ) -> Vec<CommandResult> {
         let mut limits = deadline.into();
         match self.arbiter.queue.share(&mut limits).await {
-            Ok(_turn) => self.send_group(commands, None, limits).await,
+            Ok(_turn) => self.send_group(commands, None, limits).await.results,
             Err(error) => vec![Err(error); commands.len()],
         }
     }
@@ -81,19 +91,23 @@ impl Writes {
         commands: Vec<(proto::Command, Option<ExternalId>)>,
         lease: Option<proto::Lease>,
         limits: WaitLimits,
-    ) -> Vec<CommandResult> {
+    ) -> GroupResults {
         if commands.is_empty() {
-            return Vec::new();
+            return GroupResults::default();
         }
         let resent = commands.iter().any(|(_, id)| id.is_some_and(|id| id.resent));
         let ids: Vec<_> = commands.iter().map(|(_, id)| self.request_ids.begin_with(*id)).collect();
         let commands =
             ids.iter().zip(commands).map(|(id, (command, _))| id.identify(command)).collect();
-        let group = proto::GroupRequest { commands, lease, timeout_ms: 0 };
+        let read_lease = self.read_lease.id();
+        let group = proto::GroupRequest { commands, lease, timeout_ms: 0, read_lease };
         let attempt = |round| boxed(self.attempt_group(&group, round));
         match self.within(limits, resent, attempt).await {
-            Ok(results) if results.len() == ids.len() => results,
-            failed => vec![Err(failed.err().unwrap_or_else(missing_result)); ids.len()],
+            Ok(answer) if answer.results.len() == ids.len() => answer,
+            failed => {
+                let results = vec![Err(failed.err().unwrap_or_else(missing_result)); ids.len()];
+                GroupResults { results, unacknowledged: 0 }
+            }
         }
     }
 
@@ -101,7 +115,7 @@ impl Writes {
         &self,
         group: &proto::GroupRequest,
         round: Round,
-    ) -> Result<Vec<CommandResult>> {
+    ) -> Result<GroupResults> {
         let mut body = group.encode_to_vec();
         let bytes = body.len();
         let (Round { deadline, mut unknown, .. }, timeout) = (round, round.timeout(bytes));
@@ -111,13 +125,18 @@ impl Writes {
         let local = || async {
             let commands = group.commands.iter().cloned().map(Proposed::from_proto);
             let commands = commands.collect::<Result<_>>()?;
-            self.propose_group(commands, bytes, group.lease.as_ref(), deadline).await
+            self.propose_group(commands, bytes, group.lease.as_ref(), 0, deadline).await
         };
-        let decode = |body| group_from_proto(codec::decode(body, "the results of writes")?);
+        let decode = |body| {
+            let response: proto::GroupResponse = codec::decode(body, "the results of writes")?;
+            let unacknowledged = response.unacknowledged;
+            Ok(GroupResults { results: group_from_proto(response)?, unacknowledged })
+        };
         let request = Request { timeout, ..Request::new(Method::ExecuteGroup, body.into()) };
-        let mut results =
+        let mut answer =
             self.router.track_attempts(&mut unknown, deadline, request, local, decode).await?;
-        for result in results.iter_mut().filter(|_| unknown) {
+        self.require(&answer.results);
+        for result in answer.results.iter_mut().filter(|_| unknown) {
             // This leader's preflight refused the write, but an earlier attempt may have proposed it.
             if let Err(refusal) = result
                 && refusal.index().is_none()
@@ -125,7 +144,7 @@ impl Writes {
                 *refusal = maybe_applied(refusal.message());
             }
         }
-        Ok(results)
+        Ok(answer)
     }
 
     async fn propose_group(
@@ -133,18 +152,28 @@ impl Writes {
         commands: Vec<Proposed>,
         bytes: usize,
         lease: Option<&proto::Lease>,
+        read_lease: u64,
         deadline: Instant,
-    ) -> Result<Vec<CommandResult>> {
+    ) -> Result<GroupResults> {
         let (proposer, admission) =
             (&self.consensus.proposer, self.arbiter.admit(lease, deadline).await?);
         let permit = proposer.queue_permit(bytes, admission).await;
-        Ok(proposer.propose_together(commands.into(), permit).await?.into_vec())
+        let (results, commit) = proposer.propose_together(commands.into(), permit).await?;
+        let mut unacknowledged = 0;
+        if lease.is_none() {
+            self.wait_for_holders(&results, commit, read_lease).await;
+        } else if !self.consensus.read_leases.may_acknowledge(commit, exempt(&results, read_lease))
+        {
+            unacknowledged = commit.index;
+        }
+        Ok(GroupResults { results: results.into_vec(), unacknowledged })
     }
 
     /// Executes writes of another node.
     pub(crate) async fn handle_group(&self, body: Bytes) -> Result<Bytes> {
         let bytes = body.len();
-        let proto::GroupRequest { commands, timeout_ms, lease } = codec::decode(body, "writes")?;
+        let proto::GroupRequest { commands, timeout_ms, lease, read_lease } =
+            codec::decode(body, "writes")?;
         if commands.len() > MAX_COMMANDS {
             return Err(codec::malformed("writes"));
         }
@@ -163,16 +192,18 @@ impl Writes {
                 Err(e) => refusals.push(Some(e)),
             }
         }
-        let mut results = Vec::new().into_iter();
+        let mut answer = GroupResults::default();
         if !accepted.is_empty() {
             let (me, at) = ((self.replica.node_id(), ""), deadline(timeout_ms));
-            let proposed = self.propose_group(accepted, bytes, lease.as_ref(), at);
+            let proposed = self.propose_group(accepted, bytes, lease.as_ref(), read_lease, at);
             let proposed =
                 self.router.unless_replaced(me, Method::ExecuteGroup, at, proposed).await;
-            results = proposed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??.into_iter();
+            answer = proposed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??;
         }
+        let (mut results, unacknowledged) = (answer.results.into_iter(), answer.unacknowledged);
         let next = |refusal: Option<Error>| refusal.map(Err).or_else(|| results.next());
-        Ok(codec::encode(&group_to_proto(refusals.into_iter().map_while(next))))
+        let response = group_to_proto(refusals.into_iter().map_while(next));
+        Ok(codec::encode(&proto::GroupResponse { unacknowledged, ..response }))
     }
 }
 
@@ -180,7 +211,7 @@ impl Writes {
 pub fn group_to_proto(results: impl IntoIterator<Item = CommandResult>) -> proto::GroupResponse {
     let mut left = MAX_RESULTS;
     let results = results.into_iter().map(|result| result_to_proto(result, &mut left)).collect();
-    proto::GroupResponse { results }
+    proto::GroupResponse { results, unacknowledged: 0 }
 }
 
 pub fn group_from_proto(response: proto::GroupResponse) -> Result<Vec<CommandResult>> {

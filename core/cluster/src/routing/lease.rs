@@ -45,6 +45,8 @@ pub(super) struct LeaseState {
     pub ready: OnceLock<Instant>,
     /// The lock was used since the keeper last looked.
     pub was_used: AtomicBool,
+    /// The number of answered groups whose callers still wait for the holders of read leases.
+    pub unacknowledged: watch::Sender<usize>,
     /// Tells the keeper that a recalled lease may have become idle.
     pub may_be_idle: Notify,
 }

@@ -10,11 +10,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::env;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, Result};
 use tokio::sync::mpsc;
 
+use super::group::GroupResults;
 use super::leader::Request;
 use super::lease::{LEASE_TIME, Lease, LeaseState, Outgoing, Pipeline, RENEW_INTERVAL};
+use super::lock_queue::Waiter;
 use super::reads::read_error;
 use super::writes::Writes;
 use crate::consensus::{MAX_BYTES, MAX_COMMANDS, codec};
@@ -77,8 +80,10 @@ impl Keeper {
             replies.push(outgoing.reply);
         }
         let lease = self.lease.to_proto(self.writes.replica.node_id());
-        let results = self.writes.send_group(commands, Some(lease), limits).await;
+        let GroupResults { results, unacknowledged } =
+            self.writes.send_group(commands, Some(lease), limits).await;
         self.lease.was_used.store(true, Ordering::Relaxed);
+        let mut answers = Vec::with_capacity(replies.len());
         for (reply, result) in replies.into_iter().zip(results) {
             let index = result.map(|results| results.last().map_or(0, |result| result.index));
             self.lease.pipeline.send_modify(|pipeline| {
@@ -88,8 +93,20 @@ impl Keeper {
                     Err(_) => _ = pipeline.first_failure.get_or_insert(pipeline.answered),
                 }
             });
-            _ = reply.send(index);
+            answers.push((reply, index));
         }
+        let answer = || answers.into_iter().for_each(|(reply, index)| _ = reply.send(index));
+        if unacknowledged == 0 || InjectedBug::CommitIgnoresReadLeases.is_active() {
+            return answer();
+        }
+        // The next group and the release of the lock do not wait for the holders of read leases.
+        let (writes, lease) = (self.writes.clone(), self.lease.clone());
+        self.writes.replica.runtime.spawn(async move {
+            let _waiter = Waiter::new(&lease.unacknowledged);
+            writes.acknowledge_applied(unacknowledged).await;
+            lease.was_used.store(true, Ordering::Relaxed);
+            answer();
+        });
     }
 
     /// Renews the lease, and gives it up if the holder may be waiting for a disk that hangs. The
@@ -168,14 +185,16 @@ impl Keeper {
     }
 
     async fn retire_when_idle(&self) {
-        let LeaseState { status, pipeline, was_used, may_be_idle, .. } = &*self.lease;
+        let LeaseState { status, pipeline, was_used, unacknowledged, may_be_idle, .. } =
+            &*self.lease;
         let mut tick = std::pin::pin!(env::sleep(LINGER));
         loop {
             let is_unused = tokio::select! {
                 biased;
                 () = &mut tick => {
                     tick.set(env::sleep(LINGER));
-                    !was_used.swap(false, Ordering::Relaxed)
+                    // A caller that has no answer yet cannot have begun its next transaction.
+                    !was_used.swap(false, Ordering::Relaxed) && *unacknowledged.borrow() == 0
                 }
                 () = may_be_idle.notified() => false,
             };

@@ -19,6 +19,7 @@ use quorumlite_sqlite::{Permit, ReadKind, Readers, limit_results};
 use super::deadline::{deadline, remaining_ms, within};
 use super::forwarded_reads::ForwardedReads;
 use super::leader::{Request, Router};
+use super::read_lease::ReadLeaseKeeper;
 use crate::consensus::codec::{directory_from_proto, directory_to_proto};
 use crate::consensus::{Consensus, FollowerAck, ReadBarrier, ReadIndexes, codec};
 use crate::proto;
@@ -37,11 +38,16 @@ pub struct Reads {
     router: Arc<Router>,
     replica: Arc<Replica>,
     barrier: ReadBarrier<ReadIndexes>,
+    read_lease: Arc<ReadLeaseKeeper>,
     pub(crate) forwarded_reads: Arc<ForwardedReads>,
 }
 
 impl Reads {
-    pub(crate) fn new(replica: &Arc<Replica>, router: &Arc<Router>) -> Arc<Self> {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        router: &Arc<Router>,
+        read_lease: &Arc<ReadLeaseKeeper>,
+    ) -> Arc<Self> {
         Arc::new_cyclic(|weak: &Weak<Self>| {
             let weak = weak.clone();
             let barrier = ReadBarrier::start(move || {
@@ -56,6 +62,7 @@ impl Reads {
                 router: router.clone(),
                 replica: replica.clone(),
                 barrier,
+                read_lease: read_lease.clone(),
                 forwarded_reads: Arc::default(),
             }
         })
@@ -222,7 +229,7 @@ impl Reads {
             .on_leader(false, deadline, request, local, |body| {
                 let response: proto::ReadIndexResponse = codec::decode(body, "a read index")?;
                 let acknowledged = response.acknowledged.unwrap_or(response.index);
-                Ok(ReadIndexes { committed: response.index, acknowledged })
+                Ok(ReadIndexes { committed: response.index, acknowledged, term: 0 })
             })
             .await
             .map_err(read_error)
@@ -241,12 +248,19 @@ impl Reads {
     /// The index that a read at `level`, `Acknowledged` or `Linearizable`, must wait for.
     pub async fn shared_read_index(&self, level: Consistency, deadline: Instant) -> Result<u64> {
         let session = self.replica.session_index.load(Ordering::Acquire);
-        let indexes = self.shared_round(deadline).await;
         if level != Consistency::Acknowledged {
-            return Ok(indexes?.committed);
+            return Ok(self.shared_round(deadline).await?.committed);
         }
-        match indexes {
-            Ok(indexes) => Ok(indexes.acknowledged.max(session)),
+        let (leased, asked) = (self.replica.read_lease.index(), env::now());
+        self.replica.read_lease.count_read(leased.is_some());
+        if let Some(index) = leased {
+            return self.replica.check_running().map(|()| index.max(session));
+        }
+        match self.shared_round(deadline).await {
+            Ok(ReadIndexes { acknowledged, .. }) => {
+                self.read_lease.request(acknowledged, env::since(asked));
+                Ok(acknowledged.max(session))
+            }
             Err(e) if self.replica.stopped().is_some() => Err(e),
             Err(e) => Err(e.with_advice(
                 "to read this node's possibly stale data without a majority, use consistency=session",
@@ -332,15 +346,8 @@ impl Reads {
         let request: proto::ReadIndexRequest = codec::decode(body, "a read")?;
         let follower_ack = directory_from_proto(&request.directory)?
             .map(|directory| FollowerAck { term: request.term, directory });
-        let index = async {
-            if let Some(follower_ack) = follower_ack
-                && let Some(index) = self.consensus.reads.read_index_from_ack(follower_ack).await
-            {
-                return Ok(index);
-            }
-            self.consensus.reads.read_indexes().await
-        };
-        let ReadIndexes { committed, acknowledged } = within(request.timeout_ms, index).await?;
+        let confirmed = within(request.timeout_ms, self.consensus.reads.confirm(follower_ack));
+        let ReadIndexes { committed, acknowledged, .. } = confirmed.await?;
         Ok(codec::encode(&proto::ReadIndexResponse {
             index: committed,
             acknowledged: Some(acknowledged),

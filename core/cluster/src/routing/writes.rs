@@ -1,6 +1,7 @@
 //! [`Writes`]: exactly-once execution of writes.
 
 use std::pin::pin;
+use std::slice::from_ref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,7 @@ use super::deadline::{WaitLimits, deadline, deadline_exceeded};
 use super::leader::{MAX_ATTEMPT, Request, Router, is_transient, maybe_applied, replaced};
 use super::lease_arbiter::{LeaseArbiter, REPLY_TIME};
 use super::lock_queue::is_locked;
+use super::read_lease::ReadLeaseKeeper;
 use super::request_id::{Caller, RequestId, RequestIds};
 use crate::consensus::{Admission, Consensus, Proposed, codec, transfer_time};
 use crate::proto;
@@ -40,6 +42,7 @@ pub struct Writes {
     pub(super) router: Arc<Router>,
     pub(super) replica: Arc<Replica>,
     pub(crate) arbiter: Arc<LeaseArbiter>,
+    pub(super) read_lease: Arc<ReadLeaseKeeper>,
     pub(super) request_ids: Arc<RequestIds>,
 }
 
@@ -48,6 +51,7 @@ impl Writes {
         replica: &Arc<Replica>,
         router: &Arc<Router>,
         arbiter: &Arc<LeaseArbiter>,
+        read_lease: &Arc<ReadLeaseKeeper>,
         request_ids: Arc<RequestIds>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -55,6 +59,7 @@ impl Writes {
             router: router.clone(),
             replica: replica.clone(),
             arbiter: arbiter.clone(),
+            read_lease: read_lease.clone(),
             request_ids,
         })
     }
@@ -176,7 +181,9 @@ impl Writes {
                     }
                 };
         }
-        self.forward(write, Round { unknown, ..round }).await
+        let result = self.forward(write, Round { unknown, ..round }).await;
+        self.require(from_ref(&result));
+        result
     }
 
     async fn propose(&self, write: &Write<'_>, deadline: Instant) -> Result<Vec<ExecuteResult>> {
@@ -187,7 +194,9 @@ impl Writes {
             let command = request_id.proposed(Arc::clone(statements), steps, *key, *fence)?;
             self.consensus.proposer.propose(command, permit)
         };
-        proposed.await?
+        let (result, commit) = proposed.await?;
+        self.wait_for_holders(from_ref(&result), commit, 0).await;
+        result
     }
 
     /// Named locks must be renewed while a transaction holds the write lock.
@@ -242,6 +251,7 @@ impl Writes {
         let body = codec::encode(&proto::ExecuteRequest {
             command: Some(write.command()),
             timeout_ms: timeout.as_millis() as u64,
+            read_lease: self.read_lease.id(),
         });
         let (request, local) =
             (Request { timeout, ..Request::new(Method::Execute, body) }, move || {
@@ -264,12 +274,14 @@ impl Writes {
             let admission =
                 self.admit(&command.command.statements, deadline(request.timeout_ms)).await?;
             let permit = self.consensus.proposer.queue_permit(bytes, admission).await;
-            self.consensus.proposer.propose(command, permit).await
+            let (result, commit) = self.consensus.proposer.propose(command, permit).await?;
+            self.wait_for_holders(from_ref(&result), commit, request.read_lease).await;
+            result
         };
         let (me, at) = ((self.replica.node_id(), ""), deadline(request.timeout_ms));
         let proposed =
             self.router.unless_replaced(me, Method::Execute, at, std::pin::pin!(proposed)).await;
-        let results = proposed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())???;
+        let results = proposed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??;
         Ok(codec::encode(&codec::results_to_proto(&results)))
     }
 }

@@ -56,6 +56,7 @@ pub struct Status {
     pub database_used_bytes: u64,
     pub disk_free_bytes: Option<u64>,
     pub active_node: Option<String>,
+    pub local_read_percent: Option<u32>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -115,6 +116,7 @@ impl From<quorumlite::Status> for Status {
             database_used_bytes: from.database_used_bytes,
             disk_free_bytes: from.disk_free_bytes,
             active_node: from.active_node,
+            local_read_percent: from.local_read_percent,
         }
     }
 }
@@ -134,6 +136,7 @@ pub struct Member {
     pub http_url: Option<String>,
     pub problem: Option<String>,
     pub application: Option<String>,
+    pub has_read_lease: bool,
 }
 
 impl From<quorumlite::Member> for Member {
@@ -152,6 +155,7 @@ impl From<quorumlite::Member> for Member {
             http_url: from.http_url,
             problem: from.problem,
             application: from.application,
+            has_read_lease: from.has_read_lease,
         }
     }
 }

@@ -36,7 +36,7 @@ pub async fn ready(State(state): State<AppState>, flags: Flags) -> Result<&'stat
 }
 
 /// Waits, up to the flag `timeout`, until the replica has every acknowledged write. Fails without
-/// a quorum.
+/// a quorum, once the node's read lease has expired.
 pub async fn catch_up(node: &Node, flags: &Flags) -> Result<(), ApiError> {
     let options = ReadOptions {
         consistency: Some(Consistency::Acknowledged),

@@ -99,6 +99,7 @@ unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_i
         libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => clocks.wall(now),
         // Computing takes no time. Negative clocks are those of other threads.
         libc::CLOCK_THREAD_CPUTIME_ID | libc::CLOCK_PROCESS_CPUTIME_ID | ..0 => Duration::ZERO,
+        libc::CLOCK_BOOTTIME => clocks.since_boot(now),
         _ => clocks.monotonic(now),
     };
     let shown = timespec { tv_sec: shown.as_secs() as _, tv_nsec: shown.subsec_nanos().into() };

@@ -15,19 +15,26 @@ pub struct Clocks {
     pub rate: u32,
     /// How far the wall clock was set ahead, in milliseconds.
     pub ahead_ms: i64,
+    /// The simulated time for which the machine has been suspended.
+    pub asleep: Duration,
 }
 
 impl Clocks {
-    pub const TRUE: Clocks = Clocks { rate: MILLION as u32, ahead_ms: 0 };
+    pub const TRUE: Clocks = Clocks { rate: MILLION as u32, ahead_ms: 0, asleep: Duration::ZERO };
 
     /// The monotonic clock's reading at simulated time `now`.
     pub fn monotonic(&self, now: Duration) -> Duration {
+        self.since_boot(now - self.asleep)
+    }
+
+    /// The same for the clock that also runs during a suspension.
+    pub fn since_boot(&self, now: Duration) -> Duration {
         UPTIME + Duration::from_nanos((now.as_nanos() * u128::from(self.rate) / MILLION) as u64)
     }
 
     /// The wall clock's reading at simulated time `now`, since the Unix epoch.
     pub fn wall(&self, now: Duration) -> Duration {
-        let (unset, by) = (EPOCH + self.monotonic(now), self.ahead_ms.unsigned_abs());
+        let (unset, by) = (EPOCH + self.since_boot(now), self.ahead_ms.unsigned_abs());
         match self.ahead_ms {
             0.. => unset + Duration::from_millis(by),
             _ => unset - Duration::from_millis(by),

@@ -15,6 +15,6 @@ mod scheduler;
 
 pub use heap::heap_bytes;
 pub use scheduler::{
-    Process, fingerprint, jump_wall_clock, kill, now, pause, resume, settle, spawn, start,
-    this_process, with_random,
+    Process, count_as_sleep, fingerprint, is_paused, jump_wall_clock, kill, now, pause, resume,
+    settle, spawn, start, this_process, with_random,
 };

@@ -121,7 +121,7 @@ pub fn fingerprint() -> (u64, u64) {
 /// Starts a process whose clocks count `rate` microseconds a second, and whose wall clock is `ahead_ms` ahead.
 pub fn spawn(rate: u32, ahead_ms: i64, main: impl FnOnce() + Send + 'static) -> Process {
     let process = kernel(|kernel| {
-        kernel.clocks.push(Clocks { rate, ahead_ms });
+        kernel.clocks.push(Clocks { rate, ahead_ms, asleep: Duration::ZERO });
         Process(kernel.clocks.len() - 1)
     });
     STARTS.set(Some(process));
@@ -148,6 +148,24 @@ pub fn pause(process: Process) {
 /// Ends [`pause`].
 pub fn resume(process: Process) {
     kernel(|kernel| kernel.paused.retain(|paused| *paused != process));
+}
+
+/// Makes the last `time` of a [`pause`] a suspension of the machine, during which the monotonic
+/// clock and its timers stood still.
+pub fn count_as_sleep(process: Process, time: Duration) {
+    kernel(|kernel| {
+        kernel.clocks[process.0].asleep += time;
+        for live in kernel.threads.iter_mut().filter(|live| live.thread.process == process) {
+            if let State::Waiting(_, Some(due)) = &mut live.state {
+                *due += time;
+            }
+        }
+    });
+}
+
+/// Whether `process` is paused.
+pub fn is_paused(process: Process) -> bool {
+    kernel(|kernel| kernel.paused.contains(&process))
 }
 
 /// No thread of `process` ever runs again. To be called right after [`settle`].

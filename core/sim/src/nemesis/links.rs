@@ -67,9 +67,13 @@ pub fn partition() {
 pub fn one_way() {
     let machine = victim();
     match rng::one_in(2) {
-        true => cut(format!("{} cannot send", name(machine)), wait, |from, _| from == machine),
+        true => mute_during(machine, wait),
         false => cut(format!("{} cannot receive", name(machine)), wait, |_, to| to == machine),
     }
+}
+
+pub fn mute_during(machine: usize, meanwhile: impl FnOnce()) {
+    cut(format!("{} cannot send", name(machine)), meanwhile, |from, _| from == machine);
 }
 
 pub fn bridge() {

@@ -6,6 +6,7 @@ mod devices;
 mod links;
 mod members;
 mod processes;
+mod read_leases;
 mod scenarios;
 mod sickness;
 mod snapshots;
@@ -15,6 +16,7 @@ use std::thread::{scope, sleep};
 use std::time::Duration;
 
 pub use processes::blackout;
+pub use read_leases::disturb_holder;
 pub use scenarios::interrupt_holder;
 
 use crate::identity::name;
@@ -35,6 +37,9 @@ impl Fault {
             Fault::Duplicates => links::duplicate(),
             Fault::SlowLink => links::slow_down(),
             Fault::Resets => links::reset(),
+            Fault::Pause if rng::one_in(3) => {
+                processes::sleep_during(victim(), || sleep(fault_duration()))
+            }
             Fault::Pause => processes::pause_during(victim(), || sleep(fault_duration())),
             Fault::ClockJump => processes::jump_clock(),
             Fault::Close => processes::close(),
@@ -47,6 +52,7 @@ impl Fault {
             Fault::DiskFailure => processes::fail_disk(),
             Fault::Transfer => members::transfer_to(members::any_machine()),
             Fault::LaggingLeader => scenarios::elect_lagging_node(),
+            Fault::ReadLease => disturb_holder(),
             Fault::LongStatement => snapshots::long_statement(),
             Fault::Purge => snapshots::purge(),
             Fault::Snapshot => snapshots::snapshot(),

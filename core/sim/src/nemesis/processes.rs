@@ -75,11 +75,26 @@ pub fn close() {
 }
 
 pub fn pause_during(machine: usize, meanwhile: impl FnOnce()) {
+    stop_during(machine, false, meanwhile);
+}
+
+/// Suspends the whole machine, as closing a laptop does.
+pub fn sleep_during(machine: usize, meanwhile: impl FnOnce()) {
+    stop_during(machine, true, meanwhile);
+}
+
+fn stop_during(machine: usize, is_asleep: bool, meanwhile: impl FnOnce()) {
     kernel::settle();
-    let Some(process) = process_of(machine) else { return };
+    let Some(process) = process_of(machine).filter(|process| !kernel::is_paused(*process)) else {
+        return;
+    };
     kernel::pause(process);
-    note!("FAULT {} is paused", name(machine));
+    let start = kernel::now();
+    note!("FAULT {} is {}", name(machine), if is_asleep { "asleep" } else { "paused" });
     meanwhile();
+    if is_asleep {
+        kernel::count_as_sleep(process, kernel::now() - start);
+    }
     kernel::resume(process);
     note!("REPAIRED {} resumes", name(machine));
 }

@@ -25,11 +25,11 @@ const SLOW_ROUND_TRIP: Duration = Duration::from_millis(560);
 /// How long a replaced leader may answer `weak` reads: its 2 s timeout, and a margin.
 const WEAK_READ_LIMIT: Duration = Duration::from_secs(3);
 
-fn other_than(machine: usize) -> Option<usize> {
+pub(super) fn other_than(machine: usize) -> Option<usize> {
     rng::order(world().plan.machines).into_iter().find(|other| *other != machine)
 }
 
-fn increment(machine: usize) -> Option<i64> {
+pub(super) fn increment(machine: usize) -> Option<i64> {
     world().call(machine, TIMEOUT * 2, move |node| async move {
         let client = Client::new(machine, node);
         workloads::create_schema(&client).await?;
@@ -37,7 +37,7 @@ fn increment(machine: usize) -> Option<i64> {
     })?
 }
 
-fn read(machine: usize, level: Consistency) {
+pub(super) fn read(machine: usize, level: Consistency) {
     world().call(machine, TIMEOUT * 2, move |node| async move {
         let client = Client::new(machine, node);
         workloads::create_schema(&client).await?;

@@ -20,6 +20,7 @@ pub const SCHEMA: &[&str] = &[
 ];
 
 const READ: &str = "SELECT n FROM counter";
+pub const INCREMENT: &str = "UPDATE counter SET n = n + 1 RETURNING n";
 
 pub(super) async fn step(client: &Client) -> Option<()> {
     match rng::below(10) {
@@ -37,7 +38,7 @@ pub(super) async fn step(client: &Client) -> Option<()> {
 /// Increments the counter with a single write, and returns its new value. The table must exist.
 pub async fn increment(client: &Client) -> Option<i64> {
     let floor = client.seen.floor();
-    let result = client.write("UPDATE counter SET n = n + 1 RETURNING n").await.ok()?;
+    let result = client.write(INCREMENT).await.ok()?;
     let count = client::numbers(&result.rows)[0];
     client.seen.check(floor + 1, count);
     histories().increments.acknowledge(count);
@@ -149,6 +150,11 @@ async fn read_in_session(
     };
     let result = client.call(format!("{READ} in a session ({begin:?})"), work).await.ok()?;
     Some(client::numbers(result.rows())[0])
+}
+
+/// The highest value that an acknowledged increment has written.
+pub fn last_acknowledged() -> i64 {
+    histories().increments.latest()
 }
 
 /// The counter, if `node` answers at `level` without contacting another node.

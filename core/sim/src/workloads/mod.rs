@@ -19,7 +19,7 @@ mod set;
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, Mutex, MutexGuard};
 
-pub use client::Client;
+pub use client::{Client, numbers};
 use quorumlite::{Consistency, Node, Statement};
 use tokio::task::JoinSet;
 use tokio::time::sleep;

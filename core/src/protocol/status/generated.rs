@@ -115,6 +115,8 @@ pub(crate) struct Status {
     pub disk_free_bytes: Option<u64>,
     #[prost(string, optional, tag = "97245109")]
     pub active_node: Option<String>,
+    #[prost(uint32, optional, tag = "64973896")]
+    pub local_read_percent: Option<u32>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -174,6 +176,7 @@ impl From<quorumlite_base::status::Status> for Status {
             database_used_bytes: from.database_used_bytes,
             disk_free_bytes: from.disk_free_bytes,
             active_node: from.active_node,
+            local_read_percent: from.local_read_percent,
         }
     }
 }
@@ -206,6 +209,8 @@ pub(crate) struct Member {
     pub problem: Option<String>,
     #[prost(string, optional, tag = "57503969")]
     pub application: Option<String>,
+    #[prost(bool, tag = "94245106")]
+    pub has_read_lease: bool,
 }
 
 impl From<quorumlite_base::status::Member> for Member {
@@ -224,6 +229,7 @@ impl From<quorumlite_base::status::Member> for Member {
             http_url: from.http_url,
             problem: from.problem,
             application: from.application,
+            has_read_lease: from.has_read_lease,
         }
     }
 }
@@ -388,6 +394,7 @@ impl From<Status> for quorumlite_base::status::Status {
             database_used_bytes: from.database_used_bytes,
             disk_free_bytes: from.disk_free_bytes,
             active_node: from.active_node,
+            local_read_percent: from.local_read_percent,
         }
     }
 }
@@ -408,6 +415,7 @@ impl From<Member> for quorumlite_base::status::Member {
             http_url: from.http_url,
             problem: from.problem,
             application: from.application,
+            has_read_lease: from.has_read_lease,
         }
     }
 }

@@ -143,8 +143,12 @@ async fn fields_for_members_and_implausible_ones_are_refused() {
     let of_a_member = proto::Command { outbox, ..insert() };
     assert_eq!(device.execute(of_a_member).await, "OUTBOX_MAYBE_APPLIED");
     let lease = Some(proto::Lease::default());
-    let group =
-        codec::encode(&proto::GroupRequest { commands: vec![insert()], timeout_ms: 30_000, lease });
+    let group = codec::encode(&proto::GroupRequest {
+        commands: vec![insert()],
+        timeout_ms: 30_000,
+        lease,
+        read_lease: 0,
+    });
     assert_eq!(code(device.call(Method::ExecuteGroup as u32, group).await), "FORBIDDEN_RIGHTS");
     assert_eq!(rows(&node).await, 0);
     node.close().await.unwrap();

@@ -63,7 +63,8 @@ impl Caller {
 
     /// Returns the error code, or "ok".
     async fn execute(&self, command: proto::Command) -> String {
-        let request = proto::ExecuteRequest { command: Some(command), timeout_ms: 30_000 };
+        let request =
+            proto::ExecuteRequest { command: Some(command), timeout_ms: 30_000, read_lease: 0 };
         code(self.call(Method::Execute as u32, codec::encode(&request)).await)
     }
 

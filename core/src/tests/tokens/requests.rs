@@ -17,12 +17,12 @@ use crate::tests::{TEST_TIMEOUT, close, cluster, member};
 fn required(method: Method) -> Option<Rights> {
     use Method::*;
     match method {
-        Follow | PinImage | FetchPages | ReadIndex => Some(Rights::Read),
+        Follow | PinImage | FetchPages | ReadIndex | Acknowledge => Some(Rights::Read),
         Execute | ExecuteGroup => Some(Rights::Write),
         Append | Vote | Transfer | Ping | Digests | ReplicaHash | RequestPages | Hold => None,
         SnapshotBegin | SnapshotChunk | SnapshotEnd | SnapshotPages => None,
         Query | CancelQuery | LogBarrier | Load | VoidCommand | ResetClock => None,
-        ReserveWrites | RenewLease | ReleaseLease | AnnounceHolder => None,
+        ReserveWrites | RenewLease | ReleaseLease | AnnounceHolder | ReadLease => None,
         Join | JoinVia | RemoveMember | TransferLeadership | ListMembers => None,
         Promote | Demote | KeepVoters => None,
     }
@@ -33,9 +33,11 @@ async fn body(method: Option<Method>, writer: &Caller) -> Bytes {
     let (write, timeout_ms) = (command(&["INSERT INTO t VALUES (1)".into()]), 30_000);
     match method {
         Some(Method::ReadIndex) => codec::encode(&proto::BarrierRequest { timeout_ms }),
-        Some(Method::Execute | Method::ExecuteGroup) => {
-            codec::encode(&proto::ExecuteRequest { command: Some(write), timeout_ms })
-        }
+        Some(Method::Execute | Method::ExecuteGroup) => codec::encode(&proto::ExecuteRequest {
+            command: Some(write),
+            timeout_ms,
+            read_lease: 0,
+        }),
         Some(Method::FetchPages) => {
             let pinned = writer.call(Method::PinImage as u32, Bytes::new()).await.unwrap();
             let proto::PinImageResponse { image, .. } = codec::decode(pinned, "").unwrap();

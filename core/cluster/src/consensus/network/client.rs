@@ -28,6 +28,7 @@ use crate::consensus::codec::directory_to_proto;
 use crate::consensus::integrity::history::History;
 use crate::consensus::member::DirectoryId;
 use crate::consensus::read::freshness::Freshness;
+use crate::consensus::read::leases::ReadLeases;
 use crate::consensus::snapshot::data::{Snapshot, SnapshotData};
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::retention::LogRetention;
@@ -56,6 +57,7 @@ pub(crate) struct Network {
     pub addresses: Addresses,
     pub database: Database,
     pub(crate) freshness: Arc<Freshness>,
+    pub(crate) read_leases: Arc<ReadLeases>,
     pub history: Arc<History>,
     pub(crate) transfers: Transfers,
     pub(crate) retention: LogRetention,
@@ -68,6 +70,7 @@ impl Network {
             addresses: self.addresses.clone(),
             database: self.database.clone(),
             freshness: self.freshness.clone(),
+            read_leases: self.read_leases.clone(),
             history: self.history.clone(),
             transfers: self.transfers.clone(),
             retention: self.retention.clone(),
@@ -102,6 +105,7 @@ pub(crate) struct PeerNetwork {
     addresses: Addresses,
     database: Database,
     freshness: Arc<Freshness>,
+    read_leases: Arc<ReadLeases>,
     history: Arc<History>,
     transfers: Transfers,
     retention: LogRetention,
@@ -163,6 +167,12 @@ impl PeerNetwork {
             directory: directory_to_proto(self.directory),
         };
         let response: proto::VoteResponse = self.call(Method::Vote, &request, RPC_TIMEOUT).await?;
+        // Before Raft counts the vote, and so before this node can acknowledge a write.
+        self.read_leases
+            .extend_horizon(Duration::from_millis(response.read_lease_horizon_ms.into()));
+        if response.read_leases_have_ended {
+            self.read_leases.note_ended_before(rpc.vote.leader_id.term);
+        }
         let vote = codec::vote_from_proto(response.vote)
             .map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
         let last_log_id = response.last_log_id.as_ref().map(codec::log_id_from_proto);
@@ -278,6 +288,7 @@ where
                 .collect(),
             quorum_age_ms: Some(milliseconds(self.network.freshness.quorum_age())),
             echo: Some(self.network.echo.to_proto()),
+            read_lease_horizon_ms: self.network.read_leases.horizon_ms(),
             prev_checksum,
             directory: directory_to_proto(self.network.directory),
             earlier_feature_versions_upto: match rpc.entries[..] {

@@ -18,15 +18,17 @@ use quorumlite_base::status::SnapshotProgress;
 use quorumlite_sqlite::{Database, FeatureVersions};
 use tokio::sync::watch;
 
+use super::client::Network;
 use super::timestamps::FollowerClock;
 use crate::consensus::handle::RaftHandle;
 use crate::consensus::integrity::history::History;
 use crate::consensus::member::DirectoryId;
 use crate::consensus::propose::space::check_append;
 use crate::consensus::read::freshness::Freshness;
+use crate::consensus::read::leases::ReadLeases;
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::receive::SnapshotReceiver;
-use crate::consensus::timing::{APPEND_TIMEOUT, LEADER_TIMEOUT};
+use crate::consensus::timing::{APPEND_TIMEOUT, LEADER_TIMEOUT, READ_LEASE_WAIT};
 use crate::consensus::types::{Entry, NodeId, TypeConfig, Vote};
 use crate::consensus::{codec, types};
 use crate::proto;
@@ -44,6 +46,7 @@ pub struct RaftService {
     /// The time of the last message from a leader. Watchers are notified only after a long silence.
     contact: watch::Sender<Option<Instant>>,
     freshness: Arc<Freshness>,
+    read_leases: Arc<ReadLeases>,
     follower_clock: FollowerClock,
     /// See [`RaftService::leader_quorum_age`], in milliseconds.
     leader_quorum_age_ms: AtomicU64,
@@ -77,12 +80,10 @@ impl RaftService {
     pub(in crate::consensus) fn new(
         raft: RaftHandle,
         incoming: SnapshotReceiver,
-        database: Database,
-        freshness: Arc<Freshness>,
-        history: Arc<History>,
-        transfers: Transfers,
+        network: Network,
         feature_versions: FeatureVersions,
     ) -> Self {
+        let Network { database, freshness, read_leases, history, transfers, .. } = network;
         RaftService {
             raft,
             incoming,
@@ -90,6 +91,7 @@ impl RaftService {
             admitted: Arc::default(),
             contact: watch::Sender::new(None),
             freshness,
+            read_leases,
             follower_clock: FollowerClock::new(),
             leader_quorum_age_ms: AtomicU64::new(0),
             history,
@@ -202,6 +204,9 @@ impl RaftService {
         let request: proto::AppendRequest = codec::decode(body, "an append")?;
         check_recipient(&request.directory, self.raft.directory_id)?;
         self.check_entries_supported(&request)?;
+        // Before Raft answers, because the leader may grant a lease on that answer.
+        self.read_leases
+            .extend_horizon(Duration::from_millis(request.read_lease_horizon_ms.into()));
         // Record these before the entries can be applied.
         let voided = request.entries.iter().filter(|e| e.voided).map(|e| e.index);
         self.database.hint_voided(voided);
@@ -301,6 +306,7 @@ impl RaftService {
         };
         rpc.leadership_transfer_from =
             request.leadership_transfer.then(|| self.vote()).filter(is_previous);
+        let previous_term = rpc.vote.leader_id.term.saturating_sub(1);
         let response = if request.pre_vote {
             self.raft.pre_vote(rpc).await
         } else {
@@ -311,6 +317,10 @@ impl RaftService {
             vote: Some(codec::vote_to_proto(&response.vote)),
             granted: response.vote_granted,
             last_log_id: response.last_log_id.as_ref().map(codec::log_id_to_proto),
+            read_lease_horizon_ms: self.read_leases.horizon_ms(),
+            read_leases_have_ended: response.vote_granted
+                && !request.pre_vote
+                && self.read_leases.have_ended(previous_term),
         }))
     }
 
@@ -371,6 +381,8 @@ impl RaftService {
             self.incoming.deliver(id, arrived.snapshot)?;
             return self.snapshot_response(self.vote());
         }
+        // Raft counts the answer as a confirmation of the leader, like that of an append.
+        self.read_leases.extend_horizon(READ_LEASE_WAIT);
         let response =
             self.raft.install_full_snapshot(arrived.vote, arrived.snapshot).await.map_err(fatal)?;
         self.incoming.remove_seed();

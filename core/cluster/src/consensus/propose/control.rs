@@ -1,5 +1,6 @@
 //! [`ControlEntries`]: barriers, void decisions, clock resets, replica checks and loads.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ServerState;
@@ -7,7 +8,7 @@ use openraft::impls::ProgressResponder;
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, Result};
 use quorumlite_log::Log;
-use quorumlite_sqlite::{Database, Hold, LoadStep};
+use quorumlite_sqlite::{Database, Hold, LoadAction, LoadStep};
 
 use super::proposer::skipped;
 use crate::consensus::clock::Clock;
@@ -15,8 +16,9 @@ use crate::consensus::codec;
 use crate::consensus::codec::ProposedBatch;
 use crate::consensus::handle::RaftHandle;
 use crate::consensus::integrity::startup_check;
+use crate::consensus::read::leases::{Commit, ReadLeases};
 use crate::consensus::timing::HEARTBEAT;
-use crate::consensus::types::{EntryData, NodeId, Payload, TypeConfig};
+use crate::consensus::types::{EntryData, NodeId, Payload, TypeConfig, term_of};
 
 /// The timeout for applying a decision.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,6 +29,7 @@ pub(crate) struct ControlEntries {
     pub(in crate::consensus) log: Log,
     pub(in crate::consensus) database: Database,
     pub(in crate::consensus) clock: Clock,
+    pub(in crate::consensus) read_leases: Arc<ReadLeases>,
 }
 
 impl ControlEntries {
@@ -145,8 +148,12 @@ impl ControlEntries {
     pub(crate) async fn load(&self, step: &LoadStep) -> Result<u64> {
         let mut entry = codec::load_step_to_proto(step);
         entry.timestamp_us = self.clock.stamp_us(self.database.applied().timestamp_us);
-        let entry = codec::load_to_entry(&entry);
+        let (entry, begun) = (codec::load_to_entry(&entry), env::now());
         let response = self.raft.client_write(entry).await.map_err(|e| self.raft.write_error(e))?;
+        if matches!(step.act, LoadAction::Install { .. } | LoadAction::Vacuum) {
+            let (term, index) = (term_of(&response.log_id), response.log_id.index);
+            self.read_leases.wait(Commit { term, index, took: Some(env::since(begun)) }, 0).await;
+        }
         match response.data.into_iter().next() {
             Some(result) => result.map(|_| response.log_id.index),
             // The entry is behind a halt, or an image skipped it.

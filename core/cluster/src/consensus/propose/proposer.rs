@@ -28,8 +28,9 @@ use crate::consensus::codec;
 use crate::consensus::codec::{Proposed, ProposedBatch};
 use crate::consensus::failure::{Failure, stopped_maybe_applied};
 use crate::consensus::handle::not_leader;
+use crate::consensus::read::leases::Commit;
 use crate::consensus::storage::state_machine::Raft;
-use crate::consensus::types::TypeConfig;
+use crate::consensus::types::{TypeConfig, term_of};
 
 /// Commands in one log entry.
 pub const MAX_COMMANDS: usize = 512;
@@ -44,13 +45,16 @@ const UNIT: usize = 1024;
 /// A vector optimized for one element.
 pub(crate) type InlineVec<T> = smallvec::SmallVec<[T; 1]>;
 
+/// The results of commands, which must not reach a caller before the read leases allow it.
+type Answer = (InlineVec<CommandResult>, Commit);
+
 struct Proposal {
     /// These share one entry, in this order.
     commands: InlineVec<Proposed>,
     queue_permit: QueuePermit,
     /// The outer error says that this node does not lead or has stopped, the inner ones are the commands'
     /// own results.
-    reply: oneshot::Sender<Result<InlineVec<CommandResult>>>,
+    reply: oneshot::Sender<Result<Answer>>,
 }
 
 /// Capacity in the proposal queue.
@@ -137,7 +141,7 @@ impl Proposer {
         &self,
         commands: InlineVec<Proposed>,
         queue_permit: QueuePermit,
-    ) -> impl Future<Output = Result<InlineVec<CommandResult>>> {
+    ) -> impl Future<Output = Result<Answer>> {
         let (reply, result) = oneshot::channel();
         // Send eagerly: holding the commands would enlarge every enclosing future, and each write
         // copies those.
@@ -158,9 +162,10 @@ impl Proposer {
         &self,
         command: Proposed,
         queue_permit: QueuePermit,
-    ) -> impl Future<Output = Result<CommandResult>> {
-        self.propose_together([command].into(), queue_permit).map(|results| {
-            results?.pop().ok_or_else(|| codec::malformed("the results of an entry"))
+    ) -> impl Future<Output = Result<(CommandResult, Commit)>> {
+        self.propose_together([command].into(), queue_permit).map(|answer| {
+            let (mut results, commit) = answer?;
+            Ok((results.pop().ok_or_else(|| codec::malformed("the results of an entry"))?, commit))
         })
     }
 
@@ -173,7 +178,7 @@ impl Proposer {
         &self,
         commands: InlineVec<Proposed>,
         queue_permit: QueuePermit,
-    ) -> impl Future<Output = Result<InlineVec<CommandResult>>> {
+    ) -> impl Future<Output = Result<Answer>> {
         let proposed = match self.failure.get().or_else(|| Some(self.database.halted()?.error())) {
             Some(e) => Err(e),
             None => {
@@ -348,11 +353,11 @@ impl ProposerTask {
         }
         queue_permits.iter_mut().for_each(|permit| permit.units = None);
         let (flight, log) = (self.pacing.begin(slot), self.log.clone());
-        let space = self.space.clone();
+        let (space, begun) = (self.space.clone(), env::now());
         let answer = async move {
             let outcome = match result.await {
                 Ok(Ok(response)) if response.data.is_empty() => Err(skipped()),
-                Ok(Ok(response)) => Ok(response.data),
+                Ok(Ok(response)) => Ok((response.data, response.log_id)),
                 Ok(Err(e)) => Err(not_written(&e)),
                 // The state machine has stopped without an answer.
                 Err(_) => Err(lost()),
@@ -361,10 +366,12 @@ impl ProposerTask {
             drop(queue_permits);
             flight.end(replies.len(), log.last_sync());
             match outcome {
-                Ok(results) => {
+                Ok((results, id)) => {
+                    let took = Some(env::since(begun));
+                    let commit = Commit { term: term_of(&id), index: id.index, took };
                     let mut results = results.into_iter();
                     for (reply, count) in replies {
-                        let _ = reply.send(Ok(results.by_ref().take(count).collect()));
+                        let _ = reply.send(Ok((results.by_ref().take(count).collect(), commit)));
                     }
                 }
                 Err(e) => {

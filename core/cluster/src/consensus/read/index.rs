@@ -32,6 +32,8 @@ pub struct ReadIndexes {
     pub committed: u64,
     /// Covers every write whose caller has received a result.
     pub acknowledged: u64,
+    /// The confirmed term. Only the leader itself knows it; elsewhere it is 0.
+    pub term: u64,
 }
 
 /// A follower's confirmation of its term, made after a read started there.
@@ -79,6 +81,16 @@ impl ReadIndex {
             .then_some(FollowerAck { term, directory: self.raft.directory_id })
     }
 
+    /// Confirms this node's leadership, with `follower_ack` if that is enough.
+    pub(crate) async fn confirm(&self, follower_ack: Option<FollowerAck>) -> Result<ReadIndexes> {
+        if let Some(follower_ack) = follower_ack
+            && let Some(indexes) = self.read_index_from_ack(follower_ack).await
+        {
+            return Ok(indexes);
+        }
+        self.read_indexes().await
+    }
+
     /// The read indexes, without a heartbeat round. `None` if the acknowledgement is
     /// insufficient.
     pub async fn read_index_from_ack(&self, follower_ack: FollowerAck) -> Option<ReadIndexes> {
@@ -104,7 +116,7 @@ impl ReadIndex {
     pub(crate) async fn read_indexes(&self) -> Result<ReadIndexes> {
         if InjectedBug::ReadIndexWithoutQuorum.is_active() {
             let committed = self.raft.current_metrics().local_committed.map_or(0, |id| id.index);
-            return Ok(ReadIndexes { committed, acknowledged: committed });
+            return Ok(ReadIndexes { committed, acknowledged: committed, term: 0 });
         }
         let fresh = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(RPC_TIMEOUT);
         match self.raft.get_read_log_id(fresh).await {
@@ -133,7 +145,7 @@ impl ReadIndex {
             applied.term == types::term_of(read) || InjectedBug::ForgetEarlierLeader.is_active()
         });
         let acknowledged = applied.map_or(read.index, |applied| applied.index.min(read.index));
-        ReadIndexes { committed: read.index, acknowledged }
+        ReadIndexes { committed: read.index, acknowledged, term: types::term_of(read) }
     }
 
     /// Records that nothing beyond `index` was committed at `at`.

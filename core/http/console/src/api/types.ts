@@ -78,6 +78,7 @@ export interface Member {
   round_trip_us: number | null;
   version: string | null;
   problem: string | null;
+  has_read_lease: boolean;
   application: "active" | "standby" | null;
 }
 

@@ -27,6 +27,14 @@ export function ClusterPage() {
           measure={(increase, seconds) => increase("reads_total") / seconds}
         />
         <Chart
+          title="Local share of acknowledged reads"
+          unit="%"
+          measure={(increase) =>
+            (100 * increase("local_reads_total")) /
+            (increase("local_reads_total") + increase("remote_reads_total"))
+          }
+        />
+        <Chart
           title="Mean write latency"
           unit="ms"
           measure={(increase) =>

@@ -47,7 +47,8 @@ export function Members({ status }: { status: Status }) {
                 {member.application === "active" && (
                   <Badge tone="good">Application runs here</Badge>
                 )}
-                {member.application === "standby" && <Badge tone="neutral">Standby</Badge>}
+                {member.application === "standby" && <Badge tone="neutral">Standby</Badge>}{" "}
+                {member.has_read_lease && <Badge tone="neutral">Read lease</Badge>}
               </td>
               <td>
                 {member.reachable === null ? (

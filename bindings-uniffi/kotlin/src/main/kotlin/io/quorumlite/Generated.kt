@@ -34,7 +34,8 @@ public enum class Consistency {
     /**
      * Sees every write acknowledged before the read began, and everything that a session read
      * sees. Unlike a linearizable read, it does not wait for a write that the leader is still
-     * applying.
+     * applying. A member that keeps reading at this level gets a read lease, and then uses no
+     * network.
      */
     ACKNOWLEDGED,
 }
@@ -259,12 +260,18 @@ public data class Config(
      * `join` and the learner role, and excludes `listen`.
      */
     val token: String? = null,
+    /**
+     * Lets this member take a read lease while it reads at `acknowledged`, so that those reads
+     * use no network. Writes on all nodes then wait until this one has applied them. It is on
+     * by default; turn it off on a distant member whose reads may be slow.
+     */
+    val readLeases: Boolean = true,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }})"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, boot=$boot, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases)"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -311,6 +318,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     maxDatabaseBytes = maxDatabaseBytes?.let { bytes(it, "maxDatabaseBytes") },
     importFile = importFile?.let { path(it, "importFile") },
     token = token?.let { text(it, "token") },
+    readLeases = readLeases,
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */
@@ -579,6 +587,11 @@ public data class Status(
      * `null` if there is no such instance now.
      */
     val activeNode: String?,
+    /**
+     * The percentage of this node's reads at `acknowledged` that used no network, since it
+     * opened. `null` before the first such read.
+     */
+    val localReadPercent: Int?,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -636,6 +649,7 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     databaseUsedBytes = databaseUsedBytes.toLong(),
     diskFreeBytes = diskFreeBytes?.toLong(),
     activeNode = activeNode,
+    localReadPercent = localReadPercent?.toInt(),
 )
 
 /** A member of the cluster. */
@@ -682,6 +696,11 @@ public data class Member(
      * waits to do so. `null` if the member has no supervising `run`, or did not respond.
      */
     val application: String?,
+    /**
+     * Whether the member holds a read lease, as of its last response. Its reads at
+     * `acknowledged` then use no network, and writes wait until it has applied them.
+     */
+    val hasReadLease: Boolean,
 )
 
 internal fun io.quorumlite.ffi.Member.toPublic() = Member(
@@ -698,6 +717,7 @@ internal fun io.quorumlite.ffi.Member.toPublic() = Member(
     httpUrl = httpUrl,
     problem = problem,
     application = application,
+    hasReadLease = hasReadLease,
 )
 
 /**

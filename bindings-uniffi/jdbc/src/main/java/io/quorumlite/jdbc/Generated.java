@@ -45,5 +45,6 @@ final class Generated {
             "accepted_secrets",
             "max_database_bytes",
             "import_file",
-            "token");
+            "token",
+            "read_leases");
 }

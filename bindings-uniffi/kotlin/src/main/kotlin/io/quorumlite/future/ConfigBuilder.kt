@@ -301,4 +301,12 @@ public class ConfigBuilder(dir: String) {
      */
     public fun token(value: String): ConfigBuilder =
         apply { config = config.copy(token = value) }
+
+    /**
+     * Lets this member take a read lease while it reads at `acknowledged`, so that those reads
+     * use no network. Writes on all nodes then wait until this one has applied them. It is on
+     * by default; turn it off on a distant member whose reads may be slow.
+     */
+    public fun readLeases(value: Boolean): ConfigBuilder =
+        apply { config = config.copy(readLeases = value) }
 }

@@ -1,0 +1,255 @@
+//! [`ReadLeaseKeeper`]: gets a read lease for this node, and keeps it while the node reads.
+//!
+//! The holder sends three kinds of request to the leader: renewals, reports of what it has applied,
+//! and a release. `consensus/read/leases.rs` has the leader's side and the rules.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorumlite_base::env;
+use quorumlite_base::env::InjectedBug;
+use quorumlite_base::error::Result;
+use quorumlite_base::read_lease::ReadLease;
+use quorumlite_sqlite::READ_LEASES_FEATURE_VERSION;
+use quorumlite_transport::{CallError, Lane};
+use tokio::sync::{Mutex, MutexGuard, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::Instrument;
+
+use super::lock_queue::Waiter;
+use crate::consensus::codec::{directory_from_proto, directory_to_proto};
+use crate::consensus::{Consensus, FollowerAck, READ_LEASE_TIME, READ_LEASE_WAIT, codec};
+use crate::proto::{Method, ReadLeaseAction, ReadLeaseRequest, ReadLeaseResponse};
+use crate::random::random_u64;
+use crate::replica::Replica;
+
+const RENEW_INTERVAL: Duration = Duration::from_millis(100);
+/// The lease is released after this long without a read.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A report does not wait for the answer to the previous one, because a write waits for it.
+const MAX_REPORTS_IN_FLIGHT: usize = 16;
+
+/// Holds this node's read lease and, on the leader, answers the requests of all holders.
+pub(crate) struct ReadLeaseKeeper {
+    consensus: Arc<Consensus>,
+    replica: Arc<Replica>,
+    /// The ID of the lease that is held or requested, or 0.
+    id: AtomicU64,
+    /// The log index of the last read that had to ask the leader.
+    wanted: watch::Sender<u64>,
+    /// The number of callers that wait in [`ReadLeaseKeeper::give_up`].
+    interruptions: watch::Sender<usize>,
+    /// Locked from the first request of a lease until it is released.
+    holding: Mutex<()>,
+}
+
+impl ReadLeaseKeeper {
+    pub(crate) fn new(replica: &Arc<Replica>) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: replica.consensus.clone(),
+            replica: replica.clone(),
+            id: AtomicU64::new(0),
+            wanted: watch::Sender::new(0),
+            interruptions: watch::Sender::new(0),
+            holding: Mutex::new(()),
+        })
+    }
+
+    /// Starts the task without which this node never asks for a lease.
+    pub(crate) fn start(self: &Arc<Self>, tasks: &TaskTracker, stop: &CancellationToken) {
+        let keeper = self.clone();
+        let run = stop.clone().run_until_cancelled_owned(async move { keeper.run().await });
+        env::spawn_tracked(tasks, run.in_current_span());
+    }
+
+    /// Asks for a lease, after a read needed `round_trip` to learn that it must include `index`.
+    pub(super) fn request(&self, index: u64, round_trip: Duration) {
+        // On a slower link, each lease would expire before its renewal arrives.
+        if round_trip < READ_LEASE_TIME / 2 {
+            self.wanted.send_replace(index);
+        }
+    }
+
+    /// The ID by which a write of this node tells the leader not to wait for this node. The writer
+    /// must then pass its index to [`ReadLease::require`].
+    pub(super) fn id(&self) -> u64 {
+        self.id.load(Ordering::Relaxed)
+    }
+
+    /// Releases the lease, and asks for no other while the guard lives.
+    pub(crate) async fn give_up(&self) -> MutexGuard<'_, ()> {
+        let _waiter = Waiter::new(&self.interruptions);
+        self.holding.lock().await
+    }
+
+    async fn run(&self) {
+        let (mut wanted, mut interruptions) =
+            (self.wanted.subscribe(), self.interruptions.subscribe());
+        while wanted.changed().await.is_ok() {
+            // Writes would have to wait for a holder that is still catching up.
+            let index = *wanted.borrow();
+            _ = self.consensus.apply.applied().wait_for(|applied| *applied >= index).await;
+            let holding = self.holding.lock().await;
+            if self.is_supported()
+                && let Ok(id) = random_u64().map(|id| id.max(1))
+            {
+                self.id.store(id, Ordering::Relaxed);
+                tokio::select! {
+                    biased;
+                    _ = interruptions.wait_for(|callers| *callers > 0) => {}
+                    () = self.keep_reporting() => {}
+                    () = self.keep_renewing() => {}
+                }
+                self.replica.read_lease.clear();
+                // If this request is lost, the lease expires.
+                _ = self.send(ReadLeaseAction::Release).await;
+                self.id.store(0, Ordering::Relaxed);
+            }
+            drop(holding);
+            env::sleep(RENEW_INTERVAL).await;
+            wanted.mark_unchanged();
+        }
+    }
+
+    /// A leader with an older build would not wait for leases.
+    pub(super) fn is_supported(&self) -> bool {
+        self.consensus.membership.feature_version() >= READ_LEASES_FEATURE_VERSION
+    }
+
+    /// Returns when the leader refuses a renewal, or this node no longer reads.
+    async fn keep_renewing(&self) {
+        let mut last_read = (self.replica.read_lease.reads(), env::now());
+        while env::since(last_read.1) < IDLE_TIMEOUT && self.replica.stopped().is_none() {
+            let (next, mut start) = (env::now() + RENEW_INTERVAL, ReadLease::now());
+            match self.send(ReadLeaseAction::Renew).await {
+                Ok(Some(ReadLeaseResponse { term: 0, .. })) => return,
+                Ok(Some(ReadLeaseResponse { term, mut index })) if self.accept(term, start) => {
+                    if InjectedBug::ReadLeaseStartsAtGrant.is_active() {
+                        start = ReadLease::now();
+                    }
+                    if InjectedBug::ReadLeaseWithoutMargin.is_active() {
+                        start += READ_LEASE_WAIT - READ_LEASE_TIME;
+                    }
+                    // The previous grant is still valid, and lets reads continue meanwhile.
+                    let mut applied = self.consensus.apply.applied();
+                    _ = env::timeout_at(next, applied.wait_for(|applied| *applied >= index)).await;
+                    if InjectedBug::IgnoreReadLeaseIndex.is_active() {
+                        index = 0;
+                    }
+                    self.replica.read_lease.renew(index, start + READ_LEASE_TIME);
+                }
+                Ok(_) => {}
+                Err(error) => tracing::debug!(%error, "the read lease was not renewed"),
+            }
+            env::sleep_until(next).await;
+            if self.replica.read_lease.reads() != last_read.0 {
+                last_read = (self.replica.read_lease.reads(), env::now());
+            }
+        }
+    }
+
+    /// Whether a grant of `term` may be used. This node may be part of the majority that confirmed
+    /// it, so each of its votes in a later term must report the lease.
+    fn accept(&self, term: u64, start: Duration) -> bool {
+        let left = (start + READ_LEASE_WAIT).saturating_sub(ReadLease::now());
+        self.consensus.read_leases.extend_horizon(left);
+        self.consensus.reads.follower_ack().is_some_and(|stored| stored.term == term)
+    }
+
+    /// Tells the leader about each commit that this node applies.
+    async fn keep_reporting(&self) {
+        let (mut applied, mut in_flight) =
+            (self.consensus.apply.applied(), FuturesUnordered::new());
+        loop {
+            tokio::select! {
+                biased;
+                Some(_) = in_flight.next() => {}
+                changed = applied.changed(), if in_flight.len() < MAX_REPORTS_IN_FLIGHT => {
+                    if changed.is_err() {
+                        return;
+                    }
+                    if !self.consensus.leadership.is_leader() {
+                        in_flight.push(self.send(ReadLeaseAction::Report));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Makes one attempt, because the next renewal repeats everything. `None` without a leader.
+    async fn send(&self, action: ReadLeaseAction) -> Result<Option<ReadLeaseResponse>> {
+        let Some((leader, address)) = self.consensus.leadership.leader_address() else {
+            return Ok(None);
+        };
+        let applied = self.consensus.database().applied_index();
+        // The leader relies on this from now on, even if a repair should install an older state.
+        self.replica.read_lease.require(applied);
+        let is_renewal = action == ReadLeaseAction::Renew;
+        let follower_ack = is_renewal.then(|| self.consensus.reads.follower_ack()).flatten();
+        let request = ReadLeaseRequest {
+            action: action as i32,
+            id: self.id(),
+            node_id: self.replica.node_id().to_owned(),
+            applied,
+            term: follower_ack.map_or(0, |follower_ack| follower_ack.term),
+            directory: directory_to_proto(follower_ack.map(|follower_ack| follower_ack.directory)),
+        };
+        if leader == self.replica.node_id() {
+            return env::timeout(READ_LEASE_TIME, self.handle(request)).await.ok().transpose();
+        }
+        let (client, method) = (&self.replica.client, Method::ReadLease as u32);
+        let body = codec::encode(&request);
+        let call =
+            client.call(&address, Some(&leader), Lane::Control, method, body, READ_LEASE_TIME);
+        codec::decode(call.await.map_err(CallError::into_error)?, "a read lease").map(Some)
+    }
+
+    /// Answers a holder.
+    ///
+    /// # Errors
+    /// For a renewal, `Unavailable` if this node does not lead or has no majority.
+    pub(crate) async fn handle(&self, request: ReadLeaseRequest) -> Result<ReadLeaseResponse> {
+        match request.action() {
+            ReadLeaseAction::Renew => return self.grant(request).await,
+            ReadLeaseAction::Report => {
+                self.consensus.read_leases.report(request.id, request.applied)
+            }
+            ReadLeaseAction::Release => self.consensus.read_leases.release(request.id),
+        }
+        Ok(ReadLeaseResponse::default())
+    }
+
+    async fn grant(&self, request: ReadLeaseRequest) -> Result<ReadLeaseResponse> {
+        let Consensus { leadership, membership, read_leases, reads, .. } = &*self.consensus;
+        let ReadLeaseRequest { id, node_id, mut applied, .. } = request;
+        let term = leadership.leading_term()?;
+        let follower_ack = directory_from_proto(&request.directory)?
+            .map(|directory| FollowerAck { term: request.term, directory });
+        let is_member = membership.members().iter().any(|member| {
+            member.node_id == node_id
+                && !member.info.leaving
+                && member.info.directory.is_none_or(|listed| listed[..] == request.directory)
+        });
+        if node_id == self.replica.node_id() {
+            // This node applies each write before it acknowledges it. A recall still waits for it.
+            applied = u64::MAX - 1;
+        }
+        if !is_member || !read_leases.register(term, id, &node_id, applied) {
+            return Ok(ReadLeaseResponse::default());
+        }
+        if InjectedBug::ReadLeaseWithoutQuorum.is_active() {
+            return Ok(ReadLeaseResponse {
+                term,
+                index: self.consensus.database().applied_index(),
+            });
+        }
+        let confirmed = reads.confirm(follower_ack).await?;
+        // The holder is not registered in a later term.
+        let term = if confirmed.term == term { term } else { 0 };
+        Ok(ReadLeaseResponse { term, index: confirmed.acknowledged })
+    }
+}
