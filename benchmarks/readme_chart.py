@@ -14,7 +14,7 @@ SYSTEMS = [
 ]
 PANELS = [
     ("A page of 30 reads", "page"),
-    ("The same, 50 writes/s elsewhere", "page, 50 writes/s"),
+    ("With 50 writes/s elsewhere", "page, 50 writes/s"),
     ("3 reads and a transaction", "form"),
 ]
 LEFT, TOP, PANEL_WIDTH, LONGEST_BAR, ROW_HEIGHT = 180, 76, 270, 180, 28

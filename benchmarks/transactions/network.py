@@ -69,7 +69,7 @@ def measure_requests(system, options, delay):
 
 
 def report_requests(options):
-    found = []
+    found, undelayed = [], {}
     for delay_ms in options.delays:
         round_trip = measure_round_trip(delay_ms / 1000) if delay_ms else 0
         print(f"A delay of {delay_ms:g} ms; the measured round trip is {round_trip * 1000:.2f} ms")
@@ -82,6 +82,10 @@ def report_requests(options):
             elif delay_ms:
                 limit = 4.3 if request == "form, another node reads" else 3.3
                 line += f"  {ours / round_trip:.2f} round trips {verdict(ours / round_trip, limit)}"
+                if request in undelayed:
+                    line += f", {(ours - undelayed[request]) / round_trip:.2f} due to the delay"
+            else:
+                undelayed[request] = ours
             print(f"  {request:36}{line}", flush=True)
         found.append({"delay_ms": delay_ms, "seconds": times})
     return found

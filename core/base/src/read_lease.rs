@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::env::{self, InjectedBug};
-use crate::host::boot;
+use crate::host::{boot, fork};
 
 /// The expiry of a lease, and the log index that reads must include. All zeros mean no lease.
 #[derive(Default)]
@@ -84,7 +84,7 @@ impl ReadLease {
 fn this_boot() -> u64 {
     static HASH: OnceLock<u64> = OnceLock::new();
     let add = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    *HASH.get_or_init(|| boot::id().into_iter().fold(0xcbf2_9ce4_8422_2325, add))
+    *fork::once(&HASH, || boot::id().into_iter().fold(0xcbf2_9ce4_8422_2325, add))
 }
 
 #[cfg(test)]

@@ -389,7 +389,7 @@ pub struct AppendRequest {
     /// When it was sent; older nodes omit it.
     #[prost(message, optional, tag = "9")]
     pub echo: ::core::option::Option<TimestampEcho>,
-    /// For how long read leases may still be valid; see `consensus/read/leases.rs`.
+    /// For how long read leases may still be valid; see `consensus/read_leases/mod.rs`.
     #[prost(uint32, tag = "10")]
     pub read_lease_horizon_ms: u32,
 }

@@ -25,7 +25,7 @@ use super::handle::{RaftHandle, not_leader};
 use super::member::{DirectoryId, MemberInfo};
 use super::network::addresses::Addresses;
 use super::network::service::RaftService;
-use super::read::leases::ReadLeases;
+use super::read_leases::ReadLeases;
 use super::storage::state_machine::Raft;
 use super::timing::LEADER_TIMEOUT;
 use super::types::{Membership, Metrics, NodeId, TypeConfig, Vote};

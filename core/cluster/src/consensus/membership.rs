@@ -21,7 +21,7 @@ use super::codec;
 use super::handle::RaftHandle;
 use super::member::{MemberEntry, MemberInfo};
 use super::network::addresses::Addresses;
-use super::read::leases::ReadLeases;
+use super::read_leases::ReadLeases;
 use super::storage::state_machine::Raft;
 use super::types::{LogId, Membership, Metrics, NodeId, SharedInfo, TypeConfig, members, term_of};
 

@@ -35,7 +35,7 @@ use super::propose::control::ControlEntries;
 use super::propose::proposer::Proposer;
 use super::read::freshness::Freshness;
 use super::read::index::ReadIndex;
-use super::read::leases::ReadLeases;
+use super::read_leases::ReadLeases;
 use super::snapshot::progress::Transfers;
 use super::snapshot::receive::SnapshotReceiver;
 use super::start::{start_failed, start_raft};

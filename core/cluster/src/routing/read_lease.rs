@@ -1,7 +1,7 @@
 //! [`ReadLeaseKeeper`]: gets a read lease for this node, and keeps it while the node reads.
 //!
 //! The holder sends three kinds of request to the leader: renewals, reports of what it has applied,
-//! and a release. `consensus/read/leases.rs` has the leader's side and the rules.
+//! and a release. `consensus/read_leases/mod.rs` has the leader's side and the rules.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

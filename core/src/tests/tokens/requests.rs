@@ -38,6 +38,9 @@ async fn body(method: Option<Method>, writer: &Caller) -> Bytes {
             timeout_ms,
             read_lease: 0,
         }),
+        Some(Method::Acknowledge) => {
+            codec::encode(&proto::AcknowledgeRequest { index: 1, read_lease: 0, timeout_ms })
+        }
         Some(Method::FetchPages) => {
             let pinned = writer.call(Method::PinImage as u32, Bytes::new()).await.unwrap();
             let proto::PinImageResponse { image, .. } = codec::decode(pinned, "").unwrap();

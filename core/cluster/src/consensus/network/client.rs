@@ -28,7 +28,7 @@ use crate::consensus::codec::directory_to_proto;
 use crate::consensus::integrity::history::History;
 use crate::consensus::member::DirectoryId;
 use crate::consensus::read::freshness::Freshness;
-use crate::consensus::read::leases::ReadLeases;
+use crate::consensus::read_leases::ReadLeases;
 use crate::consensus::snapshot::data::{Snapshot, SnapshotData};
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::retention::LogRetention;

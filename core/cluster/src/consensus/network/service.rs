@@ -25,7 +25,7 @@ use crate::consensus::integrity::history::History;
 use crate::consensus::member::DirectoryId;
 use crate::consensus::propose::space::check_append;
 use crate::consensus::read::freshness::Freshness;
-use crate::consensus::read::leases::ReadLeases;
+use crate::consensus::read_leases::ReadLeases;
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::receive::SnapshotReceiver;
 use crate::consensus::timing::{APPEND_TIMEOUT, LEADER_TIMEOUT, READ_LEASE_WAIT};

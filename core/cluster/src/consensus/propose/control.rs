@@ -16,7 +16,7 @@ use crate::consensus::codec;
 use crate::consensus::codec::ProposedBatch;
 use crate::consensus::handle::RaftHandle;
 use crate::consensus::integrity::startup_check;
-use crate::consensus::read::leases::{Commit, ReadLeases};
+use crate::consensus::read_leases::{Commit, ReadLeases};
 use crate::consensus::timing::HEARTBEAT;
 use crate::consensus::types::{EntryData, NodeId, Payload, TypeConfig, term_of};
 

@@ -28,7 +28,7 @@ use crate::consensus::codec;
 use crate::consensus::codec::{Proposed, ProposedBatch};
 use crate::consensus::failure::{Failure, stopped_maybe_applied};
 use crate::consensus::handle::not_leader;
-use crate::consensus::read::leases::Commit;
+use crate::consensus::read_leases::Commit;
 use crate::consensus::storage::state_machine::Raft;
 use crate::consensus::types::{TypeConfig, term_of};
 

@@ -16,6 +16,8 @@
 //!
 //! The clock here may stop during a suspension, because that only lengthens the waits.
 
+mod holder_delays;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -25,7 +27,7 @@ use quorumlite_base::env::InjectedBug;
 use quorumlite_base::sync::Mutex;
 use tokio::sync::watch;
 
-use super::holder_delays::HolderDelays;
+use self::holder_delays::HolderDelays;
 use crate::consensus::timing::READ_LEASE_WAIT;
 
 /// After a recall, no lease is granted for this long. A leadership transfer takes less.
