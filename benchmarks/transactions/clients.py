@@ -69,8 +69,6 @@ def serve(pipe, make, arguments):
 class Client:
     """A process that calls functions with its database, until `stack` closes."""
 
-    relay = None
-
     def __init__(self, stack, make, *arguments):
         # A new program, so that it loads the library in LD_PRELOAD.
         context = multiprocessing.get_context("spawn")
@@ -82,12 +80,6 @@ class Client:
         stack.callback(self.process.kill)
         theirs.close()
         self.result()
-
-    def kill(self):
-        """Kill the process. Its address then refuses connections, also through a relay."""
-        self.process.kill()
-        if self.relay:
-            self.relay.process.kill()
 
     def start(self, function, *arguments):
         self.pipe.send((function, arguments))
@@ -119,6 +111,5 @@ def start_nodes(stack, folder, count, delay=0):
         options = {"listen": f"127.0.0.1:{listen[1]}", "advertise": address, "join": addresses[:1]}
         options["secret"] = "only for this benchmark"
         nodes.append(Client(stack, Quorumlite, folder / f"n{i}", options))
-        nodes[-1].relay = relay
         addresses.append(address)
     return sorted(nodes, key=lambda node: node.call(Quorumlite.is_leader))

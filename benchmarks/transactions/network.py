@@ -120,7 +120,7 @@ def measure_pause(options, victim, is_graceful):
         time.sleep(0.5)
         if is_graceful:
             nodes[victim].call(pages.close)
-        nodes[victim].kill()
+        nodes[victim].process.kill()
         return nodes[0].result()
 
 

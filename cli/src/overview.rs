@@ -78,7 +78,10 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
         )?;
     }
     if let Some(percent) = status.local_read_percent.filter(|_| status.members.len() > 1) {
-        line("reads", &format!("{percent} % of those at acknowledged were local"))?;
+        line(
+            "reads",
+            &format!("{percent} % of those at acknowledged were local, since the node opened"),
+        )?;
     }
     if let Some(holder) = &status.write_lock_holder {
         line("writer", &format!("{holder} holds the write lock"))?;

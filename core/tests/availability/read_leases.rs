@@ -62,7 +62,7 @@ fn a_holder_that_was_stopped_does_not_read_old_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_distant_member_has_a_lease_only_while_writes_are_rare() {
+async fn a_distant_member_loses_its_lease_while_others_write() {
     let cluster = Cluster::start().await;
     let leader = &cluster.nodes[0];
     leader.execute("CREATE TABLE t(a)", ()).await.unwrap();

@@ -18,6 +18,9 @@ use crate::replica::Replica;
 /// The timeout and retry interval for probing the leader's address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
+/// A proxy accepts a connection and then closes it if nothing listens behind it. This many of those
+/// count as a refusal.
+const CLOSED_PROBES: u32 = 3;
 /// Gives the other voters time to notice before the first election.
 const ELECTION_DELAY: Duration = Duration::from_millis(20);
 /// Voters campaign one after another to avoid split votes.
@@ -69,7 +72,7 @@ impl Failover {
     /// Returns the round-trip time if `address` refuses connections, or if another process has
     /// taken over from `instance`. A node never resumes leading after a restart.
     async fn probe_exit(&self, address: &str, instance: &[u8]) -> Option<Duration> {
-        let began = env::now();
+        let (began, mut closed) = (env::now(), 0);
         while env::since(began) < PROBE_TIMEOUT && self.replica.stopped().is_none() {
             let asked = env::now();
             match self
@@ -82,8 +85,14 @@ impl Failover {
                 Ok(peer) if instance.is_empty() || peer.instance == instance => return None,
                 Ok(_) => return Some(env::since(asked) / HANDSHAKE_ROUND_TRIPS),
                 Err(e) if is_refused(&e) => return Some(env::since(asked)),
-                // The process may be exiting.
-                Err(_) => env::sleep(PROBE_INTERVAL).await,
+                Err(e) => {
+                    closed = if was_closed(&e) { closed + 1 } else { 0 };
+                    if closed == CLOSED_PROBES {
+                        return Some(env::since(asked));
+                    }
+                    // The process may be exiting.
+                    env::sleep(PROBE_INTERVAL).await;
+                }
             }
         }
         None
@@ -113,6 +122,14 @@ impl Failover {
 }
 
 pub(crate) fn is_refused(e: &Error) -> bool {
-    let source = std::error::Error::source(e).and_then(|e| e.downcast_ref::<io::Error>());
-    source.is_some_and(|e| e.kind() == io::ErrorKind::ConnectionRefused)
+    io_kind(e) == Some(io::ErrorKind::ConnectionRefused)
+}
+
+fn was_closed(e: &Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+    matches!(io_kind(e), Some(UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe))
+}
+
+fn io_kind(e: &Error) -> Option<io::ErrorKind> {
+    Some(std::error::Error::source(e)?.downcast_ref::<io::Error>()?.kind())
 }

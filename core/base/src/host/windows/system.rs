@@ -94,8 +94,8 @@ fn retry_while_in_use<T>(mut act: impl FnMut() -> io::Result<T>) -> io::Result<T
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let (old, new) = (wide(from.as_ref())?, wide(to.as_ref())?);
     let flags = MOVEFILE_REPLACE_EXISTING | MOVEFILE_WRITE_THROUGH;
-    // SAFETY: both names are terminated.
     retry_while_in_use(|| {
+        // SAFETY: both names are terminated.
         match check_win32(unsafe { MoveFileExW(old.as_ptr(), new.as_ptr(), flags) }) {
             // `fs::rename` can replace an open file, if the file system supports that.
             Err(e) if is_one_of(&e, &[ERROR_ACCESS_DENIED]) => fs::rename(&from, &to),

@@ -1,8 +1,8 @@
 //! [`HolderDelays`]: takes the read lease from a member that keeps writes waiting.
 //!
 //! A member that lags and one that is far away look the same to the leader: they confirm a write
-//! much later than the majority. Either may keep its lease while writes are rare, but loses it once
-//! writes wait for it during more than a tenth of the time.
+//! much later than the majority. A member loses its lease once writes wait for it during more than a
+//! tenth of the time, or if it is late several times in a row, however rare the writes are.
 
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,10 @@ const MIN_ALLOWANCE: Duration = Duration::from_millis(10);
 const DECAY_FACTOR: u32 = 10;
 /// A holder may cause this much delay at once.
 const MAX_DELAY: Duration = Duration::from_millis(250);
+/// A holder may be late this often in a row. Delays within the interval count as one, because a short
+/// stall delays many concurrent writes.
+const MAX_STREAK: u32 = 5;
+const STREAK_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause before the next lease doubles within this range.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(32);
@@ -23,6 +27,9 @@ const RESET_AFTER: Duration = Duration::from_secs(30);
 pub(super) struct HolderDelays {
     /// When all delays so far are forgotten: the state of a leaky bucket.
     forgotten_at: Option<Instant>,
+    /// The number of delays since the last punctual write, and when the last was counted. It outlasts a
+    /// pause, so that a member that is still late loses its next lease at once.
+    streak: Option<(u32, Instant)>,
     /// The end and the length of the last pause.
     pause: Option<(Instant, Duration)>,
 }
@@ -41,14 +48,23 @@ impl HolderDelays {
         }
         let start = self.forgotten_at.map_or(since, |at| at.max(since));
         let forgotten_at = start + (now - since) * DECAY_FACTOR;
-        if forgotten_at <= now + MAX_DELAY * DECAY_FACTOR {
+        let (count, counted) = self.streak.get_or_insert((1, now));
+        if now >= *counted + STREAK_INTERVAL {
+            (*count, *counted) = (*count + 1, now);
+        }
+        if forgotten_at <= now + MAX_DELAY * DECAY_FACTOR && *count <= MAX_STREAK {
             self.forgotten_at = Some(forgotten_at);
             return None;
         }
         let recent = self.pause.filter(|(end, _)| now < *end + RESET_AFTER);
         let length = recent.map_or(MIN_PAUSE, |(_, last)| MAX_PAUSE.min(2 * last));
-        *self = HolderDelays { forgotten_at: None, pause: Some((now + length, length)) };
+        (self.forgotten_at, self.pause) = (None, Some((now + length, length)));
         Some(length)
+    }
+
+    /// Records that the member has applied a write in time.
+    pub(super) fn record_punctual(&mut self) {
+        self.streak = None;
     }
 
     /// Whether the member gets no lease now.
@@ -62,19 +78,24 @@ mod tests {
     use super::*;
 
     /// The pauses, in seconds, of a holder that delays one write by `delay_ms` in every `period_ms`
-    /// for two minutes.
-    fn pauses(delay_ms: u64, period_ms: u64) -> Vec<u64> {
+    /// for two minutes. It applies other writes in time if `is_mostly_punctual`.
+    fn pauses(delay_ms: u64, period_ms: usize, is_mostly_punctual: bool) -> Vec<u64> {
         let (mut delays, start) = (HolderDelays::default(), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
-        let writes = (0..120_000).step_by(period_ms as usize);
-        let pauses = writes.filter_map(|ms| delays.record(at(ms), at(ms + delay_ms)));
+        let pauses = (0..120_000).step_by(period_ms).filter_map(|ms| {
+            if is_mostly_punctual {
+                delays.record_punctual();
+            }
+            delays.record(at(ms), at(ms + delay_ms))
+        });
         pauses.map(|pause| pause.as_secs()).collect()
     }
 
     #[test]
-    fn only_frequent_or_long_delays_cause_pauses() {
-        assert_eq!(pauses(90, 1000), [0; 0]);
-        assert_eq!(pauses(40, 50), [1, 2, 4, 8, 16, 32, 32, 32]);
-        assert_eq!(pauses(500, 50_000), [1, 1, 1]);
+    fn only_frequent_long_or_regular_delays_cause_pauses() {
+        assert_eq!(pauses(90, 1000, true), [0; 0]);
+        assert_eq!(pauses(40, 50, true), [1, 2, 4, 8, 16, 32, 32, 32]);
+        assert_eq!(pauses(500, 50_000, true), [1, 1, 1]);
+        assert_eq!(pauses(90, 2000, false), [1, 2, 4, 8, 16, 32, 32, 32]);
     }
 }

@@ -128,15 +128,22 @@ impl ReadLeases {
     pub(crate) fn report(&self, id: u64, applied: u64) {
         self.update(|State { holders, delays, .. }| {
             let Some(holder) = holders.get_mut(&id) else { return };
+            let has_advanced = applied > holder.applied;
             holder.applied = holder.applied.max(applied);
-            let Some((index, since)) = holder.overdue else { return };
-            let (node_id, now) = (&holder.node_id, env::now());
+            let (member, now) = (&holder.node_id, env::now());
+            let Some((index, since)) = holder.overdue else {
+                if has_advanced && let Some(delays) = delays.get_mut(member) {
+                    delays.record_punctual();
+                }
+                return;
+            };
             holder.overdue = (holder.applied < index).then_some((index, now));
-            if let Some(pause) = delays.entry(node_id.clone()).or_default().record(since, now) {
-                tracing::info!(
-                    member = node_id,
+            if let Some(pause) = delays.entry(member.clone()).or_default().record(since, now) {
+                tracing::warn!(
+                    member,
                     seconds = pause.as_secs(),
-                    "a member delays writes, and gets no read lease for a while"
+                    "a member delays writes, and gets no read lease for a while: if it is far \
+                     from the others, open it with read_leases=false"
                 );
             }
         });
