@@ -1,0 +1,143 @@
+//! [`ChecksumFile`]: what this crate knows about a database and SQLite's own files cannot hold.
+//!
+//! ```text
+//!    0  the stamp: which database file the checksums describe
+//!   64  the positions of the last commits, for readers in other processes
+//! 1024  the checksum of each page of the database file, as 8 bytes
+//! ```
+//!
+//! A checkpoint writes a page and its checksum together, so SQLite's protocol protects both from
+//! readers. A page in the WAL has the WAL's checksum instead. Numbers are little-endian, and each
+//! record ends with its own hash.
+
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::error::Result;
+use crate::file::File;
+use crate::page::Position;
+use crate::wal_index::Header;
+
+const POSITIONS_OFFSET: u64 = 64;
+const POSITIONS: u32 = 8;
+/// A position takes the six words of its index header, its own three, and the hash.
+const POSITION_WORDS: usize = 10;
+const CHECKSUMS_OFFSET: u64 = 1024;
+
+/// Says whether the checksums can be used without reading the whole database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stamp {
+    /// They describe the database file with this size, modification time and inode.
+    File([u64; 3]),
+    /// A checkpoint is copying pages from the WAL with this salt. They describe all other pages.
+    Checkpoint([u8; 8]),
+}
+
+impl Stamp {
+    pub(crate) fn of(database: &File) -> Result<Stamp> {
+        let found = database.metadata()?;
+        let modified = found.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        #[cfg(unix)]
+        let inode = std::os::unix::fs::MetadataExt::ino(&found);
+        #[cfg(not(unix))]
+        let inode = 0;
+        Ok(Stamp::File([found.len(), modified.unwrap_or_default().as_nanos() as u64, inode]))
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct ChecksumFile(pub(crate) Arc<File>);
+
+impl ChecksumFile {
+    pub(crate) fn stamp(&self) -> Result<Option<Stamp>> {
+        Ok(match self.read_record(0)? {
+            Some([1, size, modified, inode, _]) => Some(Stamp::File([size, modified, inode])),
+            Some([2, salt, ..]) => Some(Stamp::Checkpoint(salt.to_le_bytes())),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn set_stamp(&self, stamp: Stamp) -> Result<()> {
+        match stamp {
+            Stamp::File([size, modified, inode]) => {
+                self.write_record(0, &[1, size, modified, inode])
+            }
+            Stamp::Checkpoint(salt) => self.write_record(0, &[2, u64::from_le_bytes(salt), 0, 0]),
+        }
+    }
+
+    /// The position of the commit with this index header, unless later ones have replaced it.
+    pub(crate) fn position(&self, header: &Header) -> Result<Option<Position>> {
+        let record = self.read_record::<POSITION_WORDS>(position_offset(header.change()))?;
+        Ok(record.filter(|record| record[..6] == pack(header)).map(position))
+    }
+
+    /// All positions that are still recorded.
+    pub(crate) fn positions(&self) -> Result<Vec<Position>> {
+        let read = |change| self.read_record(position_offset(change)).transpose();
+        (0..POSITIONS).filter_map(read).map(|record| record.map(position)).collect()
+    }
+
+    /// Call this before `header` is published.
+    pub(crate) fn set_position(&self, header: &Header, position: Position) -> Result<()> {
+        let Position { index, version, checksum } = position;
+        let words = [&pack(header)[..], &[index, version, checksum]].concat();
+        self.write_record(position_offset(header.change()), &words)
+    }
+
+    pub(crate) fn checksum(&self, number: u32) -> Result<u64> {
+        self.0.read_array(checksum_offset(number)).map(u64::from_le_bytes)
+    }
+
+    /// The checksums of the first `count` pages.
+    pub(crate) fn checksums(&self, count: u32) -> Result<Vec<u64>> {
+        let mut words = vec![[0; 8]; count as usize];
+        self.0.read(CHECKSUMS_OFFSET, words.as_flattened_mut())?;
+        Ok(words.into_iter().map(u64::from_le_bytes).collect())
+    }
+
+    /// Sets the checksums of consecutive pages from `first` on.
+    pub(crate) fn set_checksums(&self, first: u32, checksums: &[u64]) -> Result<()> {
+        self.0.write(checksum_offset(first), &to_bytes(checksums))
+    }
+
+    pub(crate) fn truncate(&self, page_count: u32) -> Result<()> {
+        self.0.set_len(checksum_offset(page_count + 1))
+    }
+
+    /// `N` includes the hash. Returns `None` if that does not match.
+    fn read_record<const N: usize>(&self, offset: u64) -> Result<Option<[u64; N]>> {
+        let mut words = [[0; 8]; N];
+        self.0.read(offset, words.as_flattened_mut())?;
+        let is_intact = xxh3_64(words[..N - 1].as_flattened()).to_le_bytes() == words[N - 1];
+        Ok(is_intact.then(|| words.map(u64::from_le_bytes)))
+    }
+
+    fn write_record(&self, offset: u64, words: &[u64]) -> Result<()> {
+        let mut bytes = to_bytes(words);
+        bytes.extend(xxh3_64(&bytes).to_le_bytes());
+        self.0.write(offset, &bytes)
+    }
+}
+
+fn to_bytes(words: &[u64]) -> Vec<u8> {
+    words.iter().flat_map(|word| word.to_le_bytes()).collect()
+}
+
+fn pack(header: &Header) -> [u64; 6] {
+    std::array::from_fn(|i| u64::from(header.0[2 * i]) << 32 | u64::from(header.0[2 * i + 1]))
+}
+
+fn position([.., index, version, checksum, _]: [u64; POSITION_WORDS]) -> Position {
+    Position { index, version, checksum }
+}
+
+fn position_offset(change: u32) -> u64 {
+    POSITIONS_OFFSET + u64::from(change % POSITIONS) * 8 * POSITION_WORDS as u64
+}
+
+fn checksum_offset(number: u32) -> u64 {
+    CHECKSUMS_OFFSET + 8 * u64::from(number - 1)
+}

@@ -1,0 +1,168 @@
+//! [`Delta`]: the bytes that a transaction has changed.
+//!
+//! ```text
+//! delta = page size: u32, page count: u32, range*
+//! range = page number: u32, offset: u16, length - 1: u16, bytes
+//! ```
+//!
+//! Numbers are little-endian. Pages beyond the page count are dropped, and new pages start as zeros.
+//! A large transaction is a sequence of deltas with the same page count.
+
+use std::ops::Range;
+
+use crate::error::{Error, Result};
+use crate::page::{FIXED_BYTES, Pages, Position, Shape, page_checksum};
+
+const HEADER: usize = 8;
+const RANGE_HEADER: usize = 8;
+/// Pages are compared in words of this size. A smaller gap would not pay for another range header.
+const WORD: usize = 8;
+
+/// An entry of the caller's log.
+#[derive(Debug, Clone, Copy)]
+pub struct Commit<'a> {
+    /// The change from the previous commit.
+    pub delta: Delta<'a>,
+    /// The state after it.
+    pub position: Position,
+}
+
+/// An encoded delta whose ranges all lie within the database.
+#[derive(Debug, Clone, Copy)]
+pub struct Delta<'a> {
+    shape: Shape,
+    ranges: &'a [u8],
+}
+
+impl<'a> Delta<'a> {
+    /// Checks `bytes`, which may come from another machine. The caller must limit the growth of the
+    /// database, which takes no space in a delta.
+    ///
+    /// # Errors
+    /// `Malformed`.
+    pub fn parse(bytes: &'a [u8]) -> Result<Delta<'a>> {
+        let (page_size, rest) = bytes.split_first_chunk().ok_or(Error::Malformed)?;
+        let (page_count, ranges) = rest.split_first_chunk().ok_or(Error::Malformed)?;
+        let [page_size, page_count] = [*page_size, *page_count].map(u32::from_le_bytes);
+        let (shape, mut rest) = (Shape { page_size, page_count }.check()?, ranges);
+        while !rest.is_empty() {
+            let (number, offset, bytes) = next_range(&mut rest).ok_or(Error::Malformed)?;
+            if !(1..=page_count).contains(&number)
+                || number == shape.lock_page()
+                || number == 1 && offset < FIXED_BYTES
+                || offset + bytes.len() > page_size as usize
+            {
+                return Err(Error::Malformed);
+            }
+        }
+        Ok(Delta { shape, ranges })
+    }
+
+    /// The shape of the database after this delta.
+    pub fn shape(&self) -> Shape {
+        self.shape
+    }
+
+    /// The page number, the offset within the page, and the new bytes of each changed range.
+    pub fn ranges(&self) -> impl Iterator<Item = (u32, usize, &'a [u8])> + use<'a> {
+        let mut rest = self.ranges;
+        std::iter::from_fn(move || next_range(&mut rest))
+    }
+}
+
+fn next_range<'a>(rest: &mut &'a [u8]) -> Option<(u32, usize, &'a [u8])> {
+    let (&[a, b, c, d, e, f, g, h], after) = rest.split_first_chunk::<RANGE_HEADER>()?;
+    let (bytes, after) = after.split_at_checked(usize::from(u16::from_le_bytes([g, h])) + 1)?;
+    *rest = after;
+    Some((u32::from_le_bytes([a, b, c, d]), u16::from_le_bytes([e, f]).into(), bytes))
+}
+
+/// Compares a transaction's pages with the state on which it ran.
+///
+/// The old pages are verified as they are read, so local damage cannot reach other replicas.
+pub struct DeltaEncoder<'a, P> {
+    base: &'a mut P,
+    shape: Shape,
+    checksum: u64,
+    last_page: u32,
+    old: Vec<u8>,
+    encoded: Vec<u8>,
+}
+
+impl<'a, P: Pages> DeltaEncoder<'a, P> {
+    /// Starts a delta that takes `base` to `page_count` pages.
+    ///
+    /// # Errors
+    /// `Malformed` for a page count of 0, and those of [`Pages::read`].
+    pub fn new(base: &'a mut P, page_count: u32) -> Result<Self> {
+        let before = base.shape();
+        let (shape, mut old) = (Shape { page_count, ..before }.check()?, before.zeros());
+        let mut checksum =
+            base.checksum().wrapping_sub(before.checksum()).wrapping_add(shape.checksum());
+        for dropped in page_count + 1..=before.page_count {
+            base.read(dropped, &mut old)?;
+            checksum = checksum.wrapping_sub(page_checksum(dropped, &old));
+        }
+        Ok(DeltaEncoder { base, shape, checksum, last_page: 0, old, encoded: header(shape) })
+    }
+
+    /// Adds the new content of a page. Numbers must increase. A page beyond the new end is ignored,
+    /// because SQLite may write one before it shrinks the database.
+    ///
+    /// # Errors
+    /// `Malformed` for a wrong number or size, or another page size or journal mode in the first page.
+    /// Also those of [`Pages::read`].
+    pub fn add(&mut self, number: u32, page: &[u8]) -> Result<()> {
+        if number <= std::mem::replace(&mut self.last_page, number) {
+            return Err(Error::Malformed);
+        }
+        if number > self.shape.page_count || number == self.shape.lock_page() {
+            return Ok(());
+        }
+        self.shape.check_page(number, page)?;
+        match number <= self.base.shape().page_count {
+            true => self.base.read(number, &mut self.old)?,
+            false => self.old.fill(0),
+        }
+        if number == 1 && page[..FIXED_BYTES] != self.old[..FIXED_BYTES] {
+            return Err(Error::Malformed);
+        }
+        let change = page_checksum(number, page).wrapping_sub(page_checksum(number, &self.old));
+        self.checksum = self.checksum.wrapping_add(change);
+        for range in changed_ranges(&self.old, page) {
+            self.encoded.extend(number.to_le_bytes());
+            self.encoded.extend((range.start as u16).to_le_bytes());
+            self.encoded.extend(((range.len() - 1) as u16).to_le_bytes());
+            self.encoded.extend(&page[range]);
+        }
+        Ok(())
+    }
+
+    /// If the delta so far has at least `bytes`, returns it and starts another.
+    pub fn take_chunk(&mut self, bytes: usize) -> Option<Vec<u8>> {
+        let is_due = self.encoded.len() >= bytes.max(HEADER + 1);
+        is_due.then(|| std::mem::replace(&mut self.encoded, header(self.shape)))
+    }
+
+    /// Returns the last delta, and the checksum of the database after it.
+    pub fn finish(self) -> (Vec<u8>, u64) {
+        (self.encoded, self.checksum)
+    }
+}
+
+fn header(shape: Shape) -> Vec<u8> {
+    [shape.page_size.to_le_bytes(), shape.page_count.to_le_bytes()].concat()
+}
+
+/// The runs of differing words, without the equal bytes at their ends.
+fn changed_ranges<'a>(old: &'a [u8], new: &'a [u8]) -> impl Iterator<Item = Range<usize>> + 'a {
+    let (old_words, new_words) = (old.as_chunks::<WORD>().0, new.as_chunks::<WORD>().0);
+    let mut word = 0;
+    std::iter::from_fn(move || {
+        let differs = |word: &usize| old_words[*word] != new_words[*word];
+        let first = (word..new_words.len()).find(differs)?;
+        word = (first..new_words.len()).find(|word| !differs(word)).unwrap_or(new_words.len());
+        let changed = || (first * WORD..word * WORD).filter(|at| old[*at] != new[*at]);
+        Some(changed().next()?..changed().next_back()? + 1)
+    })
+}

@@ -1,0 +1,56 @@
+//! [`Error`]: what can go wrong with the files of a database.
+
+use std::path::PathBuf;
+use std::{fmt, io};
+
+/// The result of every fallible call in this crate.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Each variant needs a different reaction from the caller.
+#[derive(Debug)]
+pub enum Error {
+    /// A call on this file failed. After a lack of space, the writer can try again.
+    Io(PathBuf, io::Error),
+    /// Another program is writing to the database, another writer has it open, or a lock was
+    /// briefly busy. The call can be repeated.
+    Locked,
+    /// Nothing has the database open. A reader needs a writer to recover it first.
+    NotOpen,
+    /// The file is not a SQLite database.
+    NotADatabase,
+    /// The database uses a rollback journal. SQLite itself must switch it to WAL mode.
+    NotWal,
+    /// The page with this number does not match its checksum.
+    DamagedPage(u32),
+    /// The WAL would lose commits in a recovery, and a snapshot keeps it from being emptied.
+    DamagedWal,
+    /// A commit would not produce the checksum that it names, and has changed nothing.
+    ChecksumMismatch,
+    /// A delta or a page does not fit the database.
+    Malformed,
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Error::Io(path, error) => write!(f, "cannot use {}: {error}", path.display()),
+            Error::Locked => f.write_str("another program has locked the database"),
+            Error::NotOpen => f.write_str("no node has the database open"),
+            Error::NotADatabase => f.write_str("the file is not a SQLite database"),
+            Error::NotWal => f.write_str("the database is not in WAL mode"),
+            Error::DamagedPage(number) => write!(f, "page {number} does not match its checksum"),
+            Error::DamagedWal => f.write_str("the WAL is damaged"),
+            Error::ChecksumMismatch => f.write_str("the database differs from the expected one"),
+            Error::Malformed => f.write_str("the changed pages do not fit the database"),
+        }
+    }
+}
+
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Error::Io(_, error) => Some(error),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! [`File`]: positional I/O and byte-range locks, with the path in every error.
+//!
+//! The locks belong to the open file, not to the process as POSIX locks do. They therefore also hold
+//! between threads, and against another copy of SQLite in this process.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use memmap2::{MmapOptions, MmapRaw};
+use quorumlite_base::host::folder::FileId;
+use quorumlite_base::host::fork::{CloseOnFork, ForkGuard};
+
+use crate::error::{Error, Result};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lock {
+    Shared,
+    Exclusive,
+}
+
+pub(crate) struct File {
+    inner: CloseOnFork<fs::File>,
+    path: PathBuf,
+}
+
+/// Attaches `path` to an I/O error.
+pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> Error + '_ {
+    move |error| Error::Io(path.to_owned(), error)
+}
+
+impl File {
+    pub(crate) fn open(path: &Path, options: &fs::OpenOptions) -> Result<File> {
+        // A forked child that kept the descriptor would also keep its locks.
+        let _no_fork = ForkGuard::new();
+        let inner = options.open(path).and_then(CloseOnFork::new).map_err(at(path))?;
+        Ok(File { inner, path: path.to_owned() })
+    }
+
+    /// Opens a file to read and write. If it is missing, it is created with the permissions and the
+    /// owner of `database`, as SQLite does, so that whoever can use the one can use the other.
+    pub(crate) fn open_beside(path: &Path, database: &File) -> Result<File> {
+        let mut options = fs::File::options();
+        options.read(true).write(true);
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::custom_flags(&mut options, libc::O_NOFOLLOW);
+        let file = match File::open(path, options.clone().create_new(true)) {
+            Err(Error::Io(_, error)) if error.kind() == io::ErrorKind::AlreadyExists => {
+                return File::open(path, &options);
+            }
+            created => created?,
+        };
+        // Some file systems have no permissions, and only root may give a file away.
+        let model = database.metadata()?;
+        _ = file.inner.set_permissions(model.permissions());
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::{MetadataExt, fchown};
+            _ = fchown(&*file.inner, Some(model.uid()), Some(model.gid()));
+        }
+        Ok(file)
+    }
+
+    pub(crate) fn open_existing(path: &Path, is_writable: bool) -> Result<File> {
+        File::open(path, fs::File::options().read(true).write(is_writable))
+    }
+
+    pub(crate) fn id(&self) -> Result<FileId> {
+        FileId::of(&self.inner).map_err(at(&self.path))
+    }
+
+    /// Maps the first `bytes`, which the file must have, into shared memory.
+    pub(crate) fn map(&self, bytes: usize) -> Result<MmapRaw> {
+        MmapOptions::new().len(bytes).map_raw(&*self.inner).map_err(at(&self.path))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn metadata(&self) -> Result<fs::Metadata> {
+        self.inner.metadata().map_err(at(&self.path))
+    }
+
+    pub(crate) fn len(&self) -> Result<u64> {
+        Ok(self.metadata()?.len())
+    }
+
+    pub(crate) fn set_len(&self, bytes: u64) -> Result<()> {
+        self.inner.set_len(bytes).map_err(at(&self.path))
+    }
+
+    pub(crate) fn sync(&self) -> Result<()> {
+        self.inner.sync_data().map_err(at(&self.path))
+    }
+
+    /// Fills `buffer` from `offset`. Bytes beyond the end of the file are zeros.
+    pub(crate) fn read(&self, mut offset: u64, mut buffer: &mut [u8]) -> Result<()> {
+        while !buffer.is_empty() {
+            match os::read(&self.inner, buffer, offset) {
+                Ok(0) => break,
+                Ok(bytes) => (offset, buffer) = (offset + bytes as u64, &mut buffer[bytes..]),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(at(&self.path)(error)),
+            }
+        }
+        buffer.fill(0);
+        Ok(())
+    }
+
+    pub(crate) fn read_array<const N: usize>(&self, offset: u64) -> Result<[u8; N]> {
+        let mut bytes = [0; N];
+        self.read(offset, &mut bytes).map(|()| bytes)
+    }
+
+    pub(crate) fn write(&self, mut offset: u64, mut buffer: &[u8]) -> Result<()> {
+        while !buffer.is_empty() {
+            match os::write(&self.inner, buffer, offset) {
+                Ok(0) => return Err(at(&self.path)(io::ErrorKind::WriteZero.into())),
+                Ok(bytes) => (offset, buffer) = (offset + bytes as u64, &buffer[bytes..]),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(at(&self.path)(error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Locks `bytes`, on which this file must hold no lock. Returns false if another lock conflicts.
+    pub(crate) fn try_lock(&self, bytes: Range<u64>, lock: Lock) -> Result<bool> {
+        os::try_lock(&self.inner, bytes, lock).map_err(at(&self.path))
+    }
+
+    /// Whether another descriptor may hold a POSIX lock on `bytes`.
+    pub(crate) fn has_posix_lock(&self, bytes: Range<u64>) -> bool {
+        os::has_posix_lock(&self.inner, bytes)
+    }
+
+    /// On Windows, `bytes` must be exactly the range of one earlier lock.
+    pub(crate) fn unlock(&self, bytes: Range<u64>) -> Result<()> {
+        os::unlock(&self.inner, bytes).map_err(at(&self.path))
+    }
+}
+
+#[cfg(unix)]
+mod os {
+    use std::ffi::{c_int, c_short};
+    use std::os::fd::AsRawFd;
+    use std::os::unix::fs::FileExt;
+
+    use super::{Lock, Range, fs, io};
+
+    pub(super) fn read(file: &fs::File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        file.read_at(buffer, offset)
+    }
+
+    pub(super) fn write(file: &fs::File, buffer: &[u8], offset: u64) -> io::Result<usize> {
+        file.write_at(buffer, offset)
+    }
+
+    pub(super) fn try_lock(file: &fs::File, bytes: Range<u64>, lock: Lock) -> io::Result<bool> {
+        let kind = if lock == Lock::Shared { libc::F_RDLCK } else { libc::F_WRLCK };
+        match fcntl(file, libc::F_OFD_SETLK, bytes, kind as c_short) {
+            Err(e) if matches!(e.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)) => Ok(false),
+            locked => locked.map(|_| true),
+        }
+    }
+
+    pub(super) fn unlock(file: &fs::File, bytes: Range<u64>) -> io::Result<()> {
+        fcntl(file, libc::F_OFD_SETLK, bytes, libc::F_UNLCK as c_short).map(drop)
+    }
+
+    pub(super) fn has_posix_lock(file: &fs::File, bytes: Range<u64>) -> bool {
+        let conflict = fcntl(file, libc::F_OFD_GETLK, bytes, libc::F_WRLCK as c_short);
+        conflict.is_ok_and(|kind| kind != libc::F_UNLCK as c_short)
+    }
+
+    /// Returns the kind of lock that the call has left in its argument.
+    fn fcntl(
+        file: &fs::File,
+        command: c_int,
+        bytes: Range<u64>,
+        kind: c_short,
+    ) -> io::Result<c_short> {
+        // SAFETY: all fields of this structure may be 0.
+        let mut lock: libc::flock = unsafe { std::mem::zeroed() };
+        (lock.l_type, lock.l_whence) = (kind, libc::SEEK_SET as c_short);
+        (lock.l_start, lock.l_len) = (bytes.start as i64, (bytes.end - bytes.start) as i64);
+        // SAFETY: the descriptor is open, and the structure outlives the call.
+        match unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut lock) } {
+            0 => Ok(lock.l_type),
+            _ => Err(io::Error::last_os_error()),
+        }
+    }
+}
+
+#[cfg(windows)]
+mod os {
+    use std::os::windows::fs::FileExt;
+    use std::os::windows::io::AsRawHandle;
+
+    use quorumlite_base::host::system::{check_win32, is_one_of, unlock_bytes};
+    use windows_sys::Win32::Foundation::ERROR_LOCK_VIOLATION;
+    use windows_sys::Win32::Storage::FileSystem::{
+        LOCKFILE_EXCLUSIVE_LOCK, LOCKFILE_FAIL_IMMEDIATELY, LockFileEx,
+    };
+    use windows_sys::Win32::System::IO::OVERLAPPED;
+
+    use super::{Lock, Range, fs, io};
+
+    pub(super) fn read(file: &fs::File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        file.seek_read(buffer, offset)
+    }
+
+    pub(super) fn write(file: &fs::File, buffer: &[u8], offset: u64) -> io::Result<usize> {
+        file.seek_write(buffer, offset)
+    }
+
+    pub(super) fn try_lock(file: &fs::File, bytes: Range<u64>, lock: Lock) -> io::Result<bool> {
+        let exclusive = if lock == Lock::Exclusive { LOCKFILE_EXCLUSIVE_LOCK } else { 0 };
+        let (flags, length) = (LOCKFILE_FAIL_IMMEDIATELY | exclusive, bytes.end - bytes.start);
+        let mut start = OVERLAPPED::default();
+        // All of SQLite's locks lie below 4 GiB.
+        start.Anonymous.Anonymous.Offset = bytes.start as u32;
+        // SAFETY: the handle is open and synchronous, so the structure is not used after the call.
+        let locked =
+            unsafe { LockFileEx(file.as_raw_handle(), flags, 0, length as u32, 0, &raw mut start) };
+        match check_win32(locked) {
+            Err(error) if is_one_of(&error, &[ERROR_LOCK_VIOLATION]) => Ok(false),
+            locked => locked.map(|()| true),
+        }
+    }
+
+    pub(super) fn has_posix_lock(_: &fs::File, _: Range<u64>) -> bool {
+        false
+    }
+
+    pub(super) fn unlock(file: &fs::File, bytes: Range<u64>) -> io::Result<()> {
+        unlock_bytes(file, bytes.start, (bytes.end - bytes.start) as u32)
+    }
+}

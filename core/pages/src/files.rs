@@ -1,0 +1,128 @@
+//! The four files of a database: [`Paths`] names them, and [`Files`] has them open.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+
+use quorumlite_base::host::system;
+
+use crate::checksum_file::ChecksumFile;
+use crate::error::{Error, Result};
+use crate::file::{File, Lock, at};
+use crate::lock_file::{LockFile, OWN_SHARED_BYTE, SHARED_BYTES};
+use crate::page::Shape;
+use crate::wal_index::WalIndex;
+
+/// Where a database is.
+#[derive(Debug, Clone)]
+pub struct Paths {
+    /// The SQLite file, as an absolute path without symbolic links. SQLite looks for the WAL and its
+    /// index beside the real file.
+    pub database: PathBuf,
+    /// The checksums of its pages. This file can be in any folder, and is rebuilt if it is missing.
+    pub checksums: PathBuf,
+}
+
+impl Paths {
+    /// The path of the database with `suffix` appended.
+    pub(crate) fn beside(&self, suffix: &str) -> PathBuf {
+        let mut path = self.database.clone().into_os_string();
+        path.push(suffix);
+        path.into()
+    }
+
+    /// Makes the names of all files durable.
+    pub(crate) fn sync_folders(&self) -> Result<()> {
+        let mut folders = vec![self.database.parent(), self.checksums.parent()];
+        folders.dedup();
+        let sync = |folder: &Path| system::sync_foreign_dir(folder).map_err(at(folder));
+        folders.into_iter().flatten().try_for_each(sync)
+    }
+}
+
+pub(crate) struct Files {
+    pub(crate) wal: Arc<File>,
+    pub(crate) index: WalIndex,
+    pub(crate) checksums: ChecksumFile,
+    pub(crate) database: Arc<LockFile>,
+}
+
+impl Files {
+    /// Opens the database file, and keeps others from deleting its WAL.
+    pub(crate) fn open_database(paths: &Paths, is_writer: bool) -> Result<Arc<LockFile>> {
+        let open = || File::open_existing(&paths.database, is_writer);
+        let database = LockFile::open(&paths.database, is_writer, None, open)?;
+        match database.try_lock(OWN_SHARED_BYTE, Lock::Shared)? {
+            true => Ok(Arc::new(database)),
+            false => Err(Error::Locked),
+        }
+    }
+
+    /// Opens the other files, and creates those that are missing.
+    pub(crate) fn open_for_writer(paths: &Paths, database: Arc<LockFile>) -> Result<Files> {
+        let (open, index) =
+            (|path: &Path| File::open_beside(path, &database), paths.beside("-shm"));
+        let index = LockFile::open(&index, true, Some(&database), || open(&index))?;
+        Ok(Files {
+            index: WalIndex::for_writer(index)?,
+            wal: open(&paths.beside("-wal"))?.into(),
+            checksums: ChecksumFile(open(&paths.checksums)?.into()),
+            database,
+        })
+    }
+
+    pub(crate) fn open_for_reader(paths: &Paths) -> Result<Files> {
+        let (database, index) = (Files::open_database(paths, false)?, paths.beside("-shm"));
+        let open = |path: &Path, is_writable| match File::open_existing(path, is_writable) {
+            Err(Error::Io(_, e)) if e.kind() == io::ErrorKind::NotFound => Err(Error::NotOpen),
+            opened => opened,
+        };
+        let index = LockFile::open(&index, true, Some(&database), || open(&index, true))?;
+        Ok(Files {
+            index: WalIndex::for_reader(index)?,
+            wal: open(&paths.beside("-wal"), false)?.into(),
+            checksums: ChecksumFile(open(&paths.checksums, false)?.into()),
+            database,
+        })
+    }
+
+    pub(crate) fn try_clone(&self) -> Result<Files> {
+        let Files { wal, index, checksums, database } = self;
+        let (wal, checksums, database) = (wal.clone(), checksums.clone(), database.clone());
+        Ok(Files { wal, index: index.try_clone()?, checksums, database })
+    }
+
+    /// Reads a page from the database file, without verifying it.
+    pub(crate) fn read_database(&self, shape: Shape, number: u32, page: &mut [u8]) -> Result<()> {
+        if number == shape.lock_page() {
+            page.fill(0);
+            return Ok(());
+        }
+        self.database.read(u64::from(number - 1) * u64::from(shape.page_size), page)
+    }
+
+    /// Deletes the WAL, which must be empty, and its index, unless somebody else has the database open.
+    pub(crate) fn remove_wal_if_unused(self, paths: &Paths) -> Result<()> {
+        let Files { database, wal, index, .. } = self;
+        // Windows does not delete a file that is mapped.
+        drop((wal, index));
+        database.unlock(OWN_SHARED_BYTE)?;
+        if database.try_lock(SHARED_BYTES, Lock::Exclusive)? {
+            // Another program may have come and gone since the locks were released.
+            let wal = paths.beside("-wal");
+            if fs::metadata(&wal).is_ok_and(|found| found.len() == 0) {
+                remove(&paths.beside("-shm"))?;
+                remove(&wal)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Removes a file if it exists.
+pub(crate) fn remove(path: &Path) -> Result<()> {
+    match system::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(at(path)),
+    }
+}

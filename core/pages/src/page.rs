@@ -1,0 +1,120 @@
+//! Pages, their checksums, and the [`Position`] that names a state of the database.
+//!
+//! The offsets in the first page are those of <https://www.sqlite.org/fileformat2.html>.
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::error::{Error, Result};
+
+pub(crate) const MAGIC: &[u8; 16] = b"SQLite format 3\0";
+/// The magic, the page size and the choice of WAL mode. No commit may change them, because the file
+/// could not be opened again.
+pub(crate) const FIXED_BYTES: usize = 20;
+/// SQLite locks the bytes from this offset of the database file, and stores nothing in their page.
+pub(crate) const LOCK_OFFSET: u64 = 1 << 30;
+
+/// A state of a database, after some commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Position {
+    /// The commit's place in the caller's log. It increases with each commit, and may skip numbers.
+    pub index: u64,
+    /// The caller's ID for the commit. This crate only passes it on to readers.
+    pub version: u64,
+    /// The checksum of the whole database: see [`Pages::checksum`].
+    pub checksum: u64,
+}
+
+/// The size and the number of a database's pages. Pages are numbered from 1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Shape {
+    /// In bytes: a power of two from 512 to 65,536.
+    pub page_size: u32,
+    /// At least 1.
+    pub page_count: u32,
+}
+
+/// One state of a database.
+pub trait Pages {
+    /// The size and the number of its pages.
+    fn shape(&self) -> Shape;
+
+    /// The wrapping sum of [`Shape::checksum`] and of the [`page_checksum`] of every page.
+    fn checksum(&self) -> u64;
+
+    /// Fills `page`, which has the page size, with the page `number`.
+    ///
+    /// # Errors
+    /// `DamagedPage`; `Malformed` if there is no such page; `Io`.
+    fn read(&mut self, number: u32, page: &mut [u8]) -> Result<()>;
+}
+
+/// The checksum of the page `number`. It is 0 for a page of zeros, which a new page is.
+///
+/// A CRC would not do: in a sum of CRCs, the same change to two pages can cancel out.
+pub fn page_checksum(number: u32, page: &[u8]) -> u64 {
+    match page.chunks(512).all(|chunk| *chunk == [0; 512]) {
+        true => 0,
+        false => xxh3_64_with_seed(page, number.into()),
+    }
+}
+
+impl Shape {
+    /// The shape's share of [`Pages::checksum`], which tells trailing pages of zeros from none.
+    pub fn checksum(self) -> u64 {
+        xxh3_64_with_seed(&self.page_count.to_le_bytes(), self.page_size.into())
+    }
+
+    /// The size of the database in bytes.
+    pub fn bytes(self) -> u64 {
+        u64::from(self.page_count) * u64::from(self.page_size)
+    }
+
+    pub(crate) fn check(self) -> Result<Shape> {
+        let is_valid = is_page_size(self.page_size) && (1..u32::MAX).contains(&self.page_count);
+        is_valid.then_some(self).ok_or(Error::Malformed)
+    }
+
+    /// Checks that the database has a page `number`, and that `page` has its size.
+    pub(crate) fn check_page(self, number: u32, page: &[u8]) -> Result<()> {
+        let fits = (1..=self.page_count).contains(&number) && page.len() == self.page_size as usize;
+        fits.then_some(()).ok_or(Error::Malformed)
+    }
+
+    /// The page at [`LOCK_OFFSET`]. It counts as zeros, and is never read or written.
+    pub(crate) fn lock_page(self) -> u32 {
+        (LOCK_OFFSET / u64::from(self.page_size)) as u32 + 1
+    }
+
+    pub(crate) fn zeros(self) -> Vec<u8> {
+        vec![0; self.page_size as usize]
+    }
+}
+
+pub(crate) fn is_page_size(bytes: u32) -> bool {
+    bytes.is_power_of_two() && (512..=65_536).contains(&bytes)
+}
+
+/// SQLite stores a page size in 16 bits, with 1 for 65,536.
+pub(crate) fn pack_page_size(page_size: u32) -> u16 {
+    (page_size & 0xff00 | page_size >> 16) as u16
+}
+
+pub(crate) fn unpack_page_size(packed: u16) -> u32 {
+    if packed == 1 { 65_536 } else { packed.into() }
+}
+
+/// The only page of a database in WAL mode that has no tables. Every replica starts from these bytes,
+/// so they must never change.
+pub(crate) fn empty_database(page_size: u32) -> Vec<u8> {
+    let mut page = vec![0; page_size as usize];
+    page[..16].copy_from_slice(MAGIC);
+    page[16..18].copy_from_slice(&pack_page_size(page_size).to_be_bytes());
+    // The versions for WAL mode, no reserved bytes, and the fixed payload fractions.
+    page[18..24].copy_from_slice(&[2, 2, 0, 64, 32, 32]);
+    // The page count.
+    page[31] = 1;
+    // The schema table is a leaf without cells, whose content begins at the end of the page.
+    page[100] = 13;
+    page[105..107].copy_from_slice(&(page_size as u16).to_be_bytes());
+    page
+}

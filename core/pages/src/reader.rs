@@ -1,0 +1,147 @@
+//! [`Reader`]: snapshots of a database, in any thread or process.
+
+use std::time::Duration;
+
+use quorumlite_base::env;
+
+use crate::error::{Error, Result};
+use crate::file::Lock;
+use crate::files::{Files, Paths};
+use crate::page::{Pages, Position, Shape, page_checksum};
+use crate::wal::WalState;
+use crate::wal_index::{Header, MARKS};
+
+/// An attempt to begin fails only while another user is within a few steps of the protocol.
+const IMMEDIATE_ATTEMPTS: u32 = 10;
+const RETRY_INTERVAL: Duration = Duration::from_millis(1);
+/// About 10 seconds, as in SQLite.
+const MAX_ATTEMPTS: u32 = 10_000;
+
+/// Reads one snapshot at a time, like a connection of SQLite. It needs the writer only to open: it
+/// continues if the writer closes or dies, and sees the commits of the next one.
+///
+/// A snapshot never blocks commits, but the WAL grows until it ends. The methods of [`Pages`] describe
+/// the last snapshot, and reading needs one that has not ended.
+pub struct Reader {
+    files: Files,
+    last: Option<Snapshot>,
+    /// The read mark that this holds, and the number of frames that it need not look at.
+    pin: Option<(usize, u32)>,
+}
+
+#[derive(Clone, Copy)]
+struct Snapshot {
+    header: Header,
+    state: WalState,
+    position: Position,
+}
+
+impl Reader {
+    /// Opens a database that a writer has open.
+    ///
+    /// # Errors
+    /// `NotOpen` if nobody has it open; `Locked`; `Io`.
+    pub fn open(paths: &Paths) -> Result<Reader> {
+        Ok(Reader { files: Files::open_for_reader(paths)?, last: None, pin: None })
+    }
+
+    /// Another reader of the same database. It needs one descriptor, where [`Reader::open`] needs five.
+    pub fn try_clone(&self) -> Result<Reader> {
+        Ok(Reader { files: self.files.try_clone()?, last: None, pin: None })
+    }
+
+    /// Ends the current snapshot, and begins one of the last commit. Pages that were read at the same
+    /// position are still valid.
+    ///
+    /// # Errors
+    /// `NotOpen` if the position of the files is not known: the writer is still recovering, or another
+    /// program has written since it closed. `Locked` if a suspended program blocks all read marks; `Io`.
+    pub fn begin(&mut self) -> Result<Position> {
+        self.end()?;
+        for attempt in 0..MAX_ATTEMPTS {
+            match self.files.index.header() {
+                Some(header) => match self.try_begin(header) {
+                    Ok(Some(position)) => return Ok(position),
+                    failed => self.end().and(failed).map(drop)?,
+                },
+                None if attempt > IMMEDIATE_ATTEMPTS => return Err(Error::NotOpen),
+                None => {}
+            }
+            if attempt >= IMMEDIATE_ATTEMPTS {
+                env::block_for(RETRY_INTERVAL);
+            }
+        }
+        Err(Error::Locked)
+    }
+
+    /// Ends the current snapshot, if there is one.
+    pub fn end(&mut self) -> Result<()> {
+        self.pin.take().map_or(Ok(()), |(mark, _)| self.files.index.unlock_marks(mark..mark + 1))
+    }
+
+    /// Returns `None` if the attempt must be repeated.
+    fn try_begin(&mut self, header: Header) -> Result<Option<Position>> {
+        let known = self.last.filter(|last| last.header == header);
+        let state = known.map_or_else(|| header.state(), |known| known.state);
+        let position = match known {
+            Some(known) => Some(known.position),
+            None => self.files.checksums.position(&header)?,
+        };
+        let Some((mark, frame)) = self.lock_mark(state.frames)? else { return Ok(None) };
+        let index = &mut self.files.index;
+        self.pin = Some((mark, if mark == 0 { state.frames } else { index.backfilled() }));
+        // Before the lock, a checkpoint may have copied later frames or started the WAL again.
+        if index.header() != Some(header) || mark != 0 && index.mark(mark) != frame {
+            return Ok(None);
+        }
+        let position = position.ok_or(Error::NotOpen)?;
+        index.map_up_to(state.frames)?;
+        self.last = Some(Snapshot { header, state, position });
+        Ok(Some(position))
+    }
+
+    /// Locks a read mark that protects the first `frames`, and returns it with its value.
+    fn lock_mark(&self, frames: u32) -> Result<Option<(usize, u32)>> {
+        let index = &self.files.index;
+        if index.backfilled() == frames && index.try_lock_marks(0..1, Lock::Shared)? {
+            return Ok(Some((0, frames)));
+        }
+        // An earlier mark is safe too, but holds back checkpoints more than necessary.
+        let marks = (1..MARKS).map(|mark| (mark, index.mark(mark)));
+        let mut best = marks.filter(|(_, frame)| *frame <= frames).max_by_key(|(_, frame)| *frame);
+        for mark in 1..MARKS {
+            if best.is_none_or(|(_, frame)| frame < frames) && index.try_set_mark(mark, frames)? {
+                best = Some((mark, frames));
+            }
+        }
+        match best {
+            Some((mark, _)) if index.try_lock_marks(mark..mark + 1, Lock::Shared)? => Ok(best),
+            _ => Ok(None),
+        }
+    }
+}
+
+impl Pages for Reader {
+    fn shape(&self) -> Shape {
+        self.last.map_or(Shape { page_size: 0, page_count: 0 }, |last| last.state.shape)
+    }
+
+    fn checksum(&self) -> u64 {
+        self.last.map_or(0, |last| last.position.checksum)
+    }
+
+    fn read(&mut self, number: u32, page: &mut [u8]) -> Result<()> {
+        let (Some(Snapshot { state, .. }), Some((_, backfilled))) = (&self.last, self.pin) else {
+            return Err(Error::Malformed);
+        };
+        state.shape.check_page(number, page)?;
+        if let Some(frame) = self.files.index.find(number, backfilled, state.frames) {
+            return state.read_verified(&self.files.wal, frame, number, page);
+        }
+        self.files.read_database(state.shape, number, page)?;
+        match page_checksum(number, page) == self.files.checksums.checksum(number)? {
+            true => Ok(()),
+            false => Err(Error::DamagedPage(number)),
+        }
+    }
+}

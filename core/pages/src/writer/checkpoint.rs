@@ -1,0 +1,176 @@
+//! Makes commits durable, and moves them from the WAL into the database file.
+
+use super::Writer;
+use crate::checksum_file::Stamp;
+use crate::error::{Error, Result};
+use crate::file::Lock;
+use crate::wal::WalState;
+use crate::wal_index::{MARKS, UNUSED_MARK};
+
+/// A WAL file up to this size is overwritten instead of truncated, which makes its syncs faster.
+const MAX_KEPT_WAL_BYTES: u64 = 16 << 20;
+
+impl Writer {
+    /// Makes all commits durable. The caller may then record [`Writer::position`] as synced, and
+    /// discard its log up to there.
+    ///
+    /// # Errors
+    /// `DamagedPage` or `DamagedWal`; `Io`, also if a file has been deleted or replaced. After a failed
+    /// sync, open the database again.
+    pub fn sync(&mut self) -> Result<()> {
+        self.sync_wal()?;
+        if self.has_damaged_wal {
+            // Its first frames must not return after a power cut.
+            self.truncate_wal()?.then_some(()).ok_or(Error::DamagedWal)?;
+            self.sync_wal()?;
+        }
+        Ok(())
+    }
+
+    /// Copies frames into the database file, as far as the snapshots of readers allow. Returns whether
+    /// that file now holds the whole database, so that the WAL can start again. It does nothing while
+    /// the position is unknown.
+    ///
+    /// # Errors
+    /// `DamagedPage`, and those of [`Writer::sync`]. After a lack of space, it can be repeated.
+    pub fn checkpoint(&mut self) -> Result<bool> {
+        self.check_not_failed()?;
+        let (index, frames) = (&self.files.index, self.state.frames);
+        let (backfilled, mut limit) = (index.backfilled(), frames);
+        if self.position.is_none() || backfilled == frames {
+            return Ok(self.position.is_some());
+        }
+        for mark in 1..MARKS {
+            let (frame, free) = (index.mark(mark), if mark == 1 { limit } else { UNUSED_MARK });
+            if frame < limit && !index.try_set_mark(mark, free)? {
+                limit = frame;
+            }
+        }
+        if limit <= backfilled || !index.try_lock_marks(0..1, Lock::Exclusive)? {
+            return Ok(false);
+        }
+        let copied = self.backfill(backfilled, limit);
+        self.files.index.unlock_marks(0..1)?;
+        copied.map(|()| limit == frames)
+    }
+
+    /// Checkpoints, and empties the WAL file. Returns false if a snapshot prevents that.
+    pub fn truncate_wal(&mut self) -> Result<bool> {
+        Ok(self.checkpoint()? && self.restart_wal(true)?)
+    }
+
+    /// Syncs the database and releases it. Returns whether it is **sealed**: the database file alone
+    /// holds all commits, so that it can be copied, and any later change is another program's.
+    pub fn close(mut self) -> Result<bool> {
+        self.sync()?;
+        if !self.truncate_wal()? {
+            return Ok(false);
+        }
+        self.guard_sync(|writer| writer.files.wal.sync().and(writer.files.checksums.0.sync()))?;
+        self.files.remove_wal_if_unused(&self.paths).map(|()| true)
+    }
+
+    fn sync_wal(&mut self) -> Result<()> {
+        self.check_not_failed()?;
+        if let Some(frames) = self.inherited_frames {
+            self.rewrite_wal(frames)?;
+            // The system may have dropped the lost frames from its cache since the recovery.
+            self.check_wal()?;
+            self.guard_sync(|writer| {
+                // An adopted file may never have been synced.
+                writer.files.database.sync()?;
+                writer.paths.sync_folders()
+            })?;
+        }
+        self.guard_sync(|writer| writer.files.wal.sync())?;
+        self.inherited_frames = None;
+        self.check_paths()?;
+        self.check_not_overwritten()
+    }
+
+    /// Verifies all pages if another program has touched the database file, as `cp` does.
+    fn check_not_overwritten(&mut self) -> Result<()> {
+        let (stamp, mut page) = (Stamp::of(&self.files.database)?, self.state.shape.zeros());
+        if self.stamp.is_some_and(|expected| expected != stamp) {
+            (1..=self.state.shape.page_count)
+                .try_for_each(|it| self.read_verified(it, &mut page))?;
+            self.stamp = Some(stamp);
+        }
+        Ok(())
+    }
+
+    /// Writes the first `frames` again, because an earlier writer's sync may have failed. The system
+    /// then still shows the data, but never stores it.
+    fn rewrite_wal(&self, frames: u32) -> Result<()> {
+        let (mut buffer, mut start) = (Vec::new(), 0);
+        for end in (0..=frames).filter(|_| frames > 0).map(|frame| self.state.end_of(frame)) {
+            buffer.resize((end - start) as usize, 0);
+            self.files.wal.read(start, &mut buffer)?;
+            self.files.wal.write(std::mem::replace(&mut start, end), &buffer)?;
+        }
+        Ok(())
+    }
+
+    /// Copies the pages whose last frame is after `backfilled` and up to `limit`. A page with a later
+    /// frame can wait: each snapshot that lacks that frame began earlier, and finds the page in the WAL.
+    fn backfill(&mut self, backfilled: u32, limit: u32) -> Result<()> {
+        self.files.index.set_backfill_attempted(limit);
+        self.sync_wal()?;
+        self.stamp = None;
+        let (shape, files, mut page) = (self.state.shape, &self.files, self.state.shape.zeros());
+        files.checksums.set_stamp(Stamp::Checkpoint(self.state.salt))?;
+        for (&number, frame) in self.frames.range(..=shape.page_count) {
+            if (backfilled + 1..=limit).contains(frame) {
+                self.read_verified(number, &mut page)?;
+                files.database.write(u64::from(number - 1) * u64::from(shape.page_size), &page)?;
+                files.checksums.set_checksums(number, &[self.checksums[number as usize - 1]])?;
+            }
+        }
+        let is_complete = limit == self.state.frames;
+        if is_complete {
+            files.database.set_len(shape.bytes())?;
+            files.checksums.truncate(shape.page_count)?;
+        }
+        files.checksums.set_stamp(*self.stamp.insert(Stamp::of(&files.database)?))?;
+        if is_complete {
+            self.guard_sync(|writer| writer.files.database.sync())?;
+            self.guard_sync(|writer| writer.files.checksums.0.sync())?;
+        }
+        self.files.index.set_backfilled(limit);
+        Ok(())
+    }
+
+    /// Starts the WAL from its beginning, if the database file has all frames and no snapshot uses
+    /// them. Returns whether the WAL is empty now.
+    pub(super) fn restart_wal(&mut self, truncates: bool) -> Result<bool> {
+        let index = &self.files.index;
+        if self.state.frames > 0 {
+            if index.backfilled() < self.state.frames
+                || !index.try_lock_marks(1..MARKS, Lock::Exclusive)?
+            {
+                return Ok(false);
+            }
+            let restarted = self.publish_empty_wal();
+            self.files.index.unlock_marks(1..MARKS)?;
+            restarted?;
+        }
+        if truncates || !self.has_wal_header && self.files.wal.len()? > MAX_KEPT_WAL_BYTES {
+            self.has_wal_header = false;
+            self.files.wal.set_len(0)?;
+        }
+        Ok(true)
+    }
+
+    fn publish_empty_wal(&mut self) -> Result<()> {
+        let state = WalState::empty(self.state.shape, &self.files.wal)?;
+        let (header, index) = (self.prepare_header(&state, self.position)?, &self.files.index);
+        index.set_backfilled(0);
+        index.publish(&header);
+        index.set_backfill_attempted(0);
+        (1..MARKS).for_each(|mark| index.set_mark(mark, if mark == 1 { 0 } else { UNUSED_MARK }));
+        (self.state, self.change, self.has_wal_header) = (state, header.change(), false);
+        self.frames.clear();
+        self.has_damaged_wal = false;
+        Ok(())
+    }
+}

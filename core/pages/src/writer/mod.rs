@@ -1,0 +1,211 @@
+//! [`Writer`]: the only one who changes the files of a database.
+
+mod checkpoint;
+mod recovery;
+mod transaction;
+
+use std::collections::BTreeMap;
+use std::io;
+
+use quorumlite_base::host::folder::TrackedPath;
+
+pub use self::transaction::Transaction;
+use crate::checksum_file::Stamp;
+use crate::delta::Commit;
+use crate::error::{Error, Result};
+use crate::file::at;
+use crate::files::{Files, Paths};
+use crate::page::{Pages, Position, Shape, page_checksum};
+use crate::wal::{self, WalState};
+use crate::wal_index::Header;
+
+/// Applies commits to a database, and checkpoints it. It holds SQLite's write lock for as long as it
+/// lives, and 8 bytes of memory for each page.
+///
+/// No call waits for a reader. Dropping a writer leaves the files as a crash would, which is safe.
+pub struct Writer {
+    paths: Paths,
+    files: Files,
+    /// The files as they were opened.
+    tracked: Vec<TrackedPath>,
+    /// The database file as this writer has left it, unless a checkpoint has failed.
+    stamp: Option<Stamp>,
+    state: WalState,
+    /// The counter in the last published index header.
+    change: u32,
+    /// The last frame of each page in the WAL.
+    frames: BTreeMap<u32, u32>,
+    /// The checksum of each page, wherever it is, and their sum.
+    checksums: Vec<u64>,
+    sum: u64,
+    position: Option<Position>,
+    /// The checksum file does not describe the database file. It is rewritten only once the position
+    /// is known, or readers would accept damaged pages.
+    has_stale_checksums: bool,
+    /// The WAL file has the header of `state`, and that is synced.
+    has_wal_header: bool,
+    /// Until the first sync, the number of frames that an earlier writer has left.
+    inherited_frames: Option<u32>,
+    /// A recovery would not find all frames, so commits are durable only in the database file.
+    has_damaged_wal: bool,
+    has_failed_sync: bool,
+}
+
+impl Writer {
+    /// The last commit. It is `None` while the files match no position that this writer has seen.
+    pub fn position(&self) -> Option<Position> {
+        self.position
+    }
+
+    /// The size of the WAL's frames in bytes, by which the caller decides when to checkpoint.
+    pub fn wal_bytes(&self) -> u64 {
+        self.state.end_of(self.state.frames) - self.state.end_of(0)
+    }
+
+    /// The checksum of each page, in order. Comparing them shows which pages another replica lacks.
+    pub fn page_checksums(&self) -> &[u64] {
+        &self.checksums
+    }
+
+    /// Applies consecutive commits of the log, as one transaction. It skips those that the files
+    /// already have, so it can be given the log from the last synced position on.
+    ///
+    /// If [`Writer::position`] is still `None` after the end of the log, the files are damaged or were
+    /// changed by another program.
+    ///
+    /// # Errors
+    /// `ChecksumMismatch`, `DamagedPage`, `Malformed` or `Io`. Then no page has changed.
+    pub fn apply(&mut self, commits: &[Commit<'_>]) -> Result<()> {
+        for commit in commits.iter().rev() {
+            if self.position.is_none() {
+                self.identify(commit.position)?;
+            }
+        }
+        let (Some(position), Some(last)) = (self.position, commits.last()) else { return Ok(()) };
+        let is_contradicted = |commit: &Commit| {
+            commit.position.index == position.index && commit.position.checksum != position.checksum
+        };
+        if commits.iter().any(is_contradicted) {
+            return Err(Error::ChecksumMismatch);
+        }
+        if last.position.index <= position.index {
+            return Ok(());
+        }
+        let mut transaction = self.begin()?;
+        for commit in commits.iter().filter(|commit| commit.position.index > position.index) {
+            transaction.apply(commit.delta)?;
+        }
+        transaction.commit(last.position)
+    }
+
+    /// Makes `position` the current one if it has the checksum of the files, and returns whether it
+    /// has. This is also how an existing file is adopted.
+    pub fn identify(&mut self, position: Position) -> Result<bool> {
+        let matches = position.checksum == self.checksum();
+        if matches {
+            self.publish(Some(position))?;
+        }
+        Ok(matches)
+    }
+
+    /// Reads the whole database, and returns the numbers of the pages that are damaged. A
+    /// [`Transaction`] can then replace them with those of another replica. Other damage to the WAL
+    /// makes the next [`Writer::sync`] empty it.
+    pub fn find_damage(&mut self) -> Result<Vec<u32>> {
+        self.check_wal()?;
+        let actual = self.scan()?;
+        // The damage may be in the checksum file instead.
+        self.has_stale_checksums = true;
+        self.publish(self.position)?;
+        let pages = (1..).zip(actual.iter().zip(&self.checksums));
+        Ok(pages.filter(|(_, (actual, expected))| actual != expected).map(|(n, _)| n).collect())
+    }
+
+    /// Checks that none of the files has been deleted or replaced.
+    ///
+    /// # Errors
+    /// `Io`, with the error of `quorumlite_base::host::folder::replaced`.
+    pub fn check_paths(&self) -> Result<()> {
+        self.tracked.iter().try_for_each(|file| file.check().map_err(at(file.path())))
+    }
+
+    /// Tells the readers that the current content is that of `position`.
+    fn publish(&mut self, position: Option<Position>) -> Result<()> {
+        if position.is_some() {
+            self.refresh_checksums(self.state.shape.page_count, |_| false)?;
+            self.has_stale_checksums = false;
+        }
+        let header = self.prepare_header(&self.state, position)?;
+        self.files.index.publish(&header);
+        (self.change, self.position) = (header.change(), position);
+        Ok(())
+    }
+
+    fn check_wal(&mut self) -> Result<()> {
+        let found = wal::recover(&self.files.wal)?.map(|recovered| recovered.state);
+        let frames = found.filter(|it| it.salt == self.state.salt).map_or(0, |it| it.frames);
+        self.has_damaged_wal = frames < self.state.frames;
+        Ok(())
+    }
+
+    /// The checksums of the pages as they are on disk.
+    fn scan(&self) -> Result<Vec<u64>> {
+        let mut page = self.state.shape.zeros();
+        let checksum = |number| {
+            self.read_unverified(number, &mut page)?;
+            Ok(page_checksum(number, &page))
+        };
+        (1..=self.state.shape.page_count).map(checksum).collect()
+    }
+
+    fn read_unverified(&self, number: u32, page: &mut [u8]) -> Result<()> {
+        match self.frames.get(&number) {
+            Some(frame) => self.state.read(&self.files.wal, *frame, page),
+            None => self.files.read_database(self.state.shape, number, page),
+        }
+    }
+
+    fn read_verified(&self, number: u32, page: &mut [u8]) -> Result<()> {
+        self.state.shape.check_page(number, page)?;
+        self.read_unverified(number, page)?;
+        match page_checksum(number, page) == self.checksums[number as usize - 1] {
+            true => Ok(()),
+            false => Err(Error::DamagedPage(number)),
+        }
+    }
+
+    /// Returns the next index header, after recording its position for the readers.
+    fn prepare_header(&self, state: &WalState, position: Option<Position>) -> Result<Header> {
+        let header = Header::new(state, self.change.wrapping_add(1));
+        position.map_or(Ok(()), |position| self.files.checksums.set_position(&header, position))?;
+        Ok(header)
+    }
+
+    /// Runs `sync`, unless one has failed. The system then drops the data, and reports later syncs
+    /// as successful (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
+    fn guard_sync(&mut self, sync: impl FnOnce(&Writer) -> Result<()>) -> Result<()> {
+        self.check_not_failed()?;
+        sync(self).inspect_err(|_| self.has_failed_sync = true)
+    }
+
+    fn check_not_failed(&self) -> Result<()> {
+        match self.has_failed_sync {
+            true => Err(at(&self.paths.database)(io::Error::other("an earlier sync has failed"))),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Pages for Writer {
+    fn shape(&self) -> Shape {
+        self.state.shape
+    }
+
+    fn checksum(&self) -> u64 {
+        self.sum.wrapping_add(self.state.shape.checksum())
+    }
+
+    fn read(&mut self, number: u32, page: &mut [u8]) -> Result<()> {
+        self.read_verified(number, page)
+    }
+}

@@ -1,0 +1,211 @@
+//! Creates or opens a database: locks it, recovers the WAL, and only then judges its content.
+
+use std::path::Path;
+use std::{fs, io};
+
+use quorumlite_base::host::folder::TrackedPath;
+
+use super::Writer;
+use crate::checksum_file::Stamp;
+use crate::error::{Error, Result};
+use crate::file::{File, Lock, at};
+use crate::files::{Files, Paths, remove};
+use crate::lock_file::{LockFile, SHARED_BYTES};
+use crate::page::{
+    MAGIC, Pages, Position, Shape, empty_database, is_page_size, page_checksum, unpack_page_size,
+};
+use crate::wal::{self, Recovered, WalState};
+use crate::wal_index::{MARKS, UNUSED_MARK};
+
+impl Writer {
+    /// Creates a database without tables, whose pages are the same on every machine. Its position is
+    /// not set yet: see [`Writer::identify`]. After a crash during this call, call it again.
+    ///
+    /// # Errors
+    /// `Malformed` for an invalid page size; `Locked`; `Io`, which is `AlreadyExists` unless the file
+    /// is missing or empty.
+    pub fn create(paths: &Paths, page_size: u32) -> Result<Writer> {
+        let shape = Shape { page_size, page_count: 1 }.check()?;
+        // The file is filled in place, because a plain SQLite may already have it open.
+        let mut options = fs::File::options();
+        let open = || File::open(&paths.database, options.read(true).write(true).create(true));
+        let database = LockFile::open(&paths.database, true, None, open)?;
+        if !database.try_lock(SHARED_BYTES, Lock::Exclusive)? {
+            return Err(Error::Locked);
+        }
+        // An empty checksum file marks a creation that has not finished.
+        let is_unfinished = file_size(&paths.checksums)? == Some(0)
+            && database.len()? <= shape.bytes()
+            && !has_content(paths, "-wal")?;
+        if database.len()? > 0 && !is_unfinished {
+            return Err(at(&paths.database)(io::ErrorKind::AlreadyExists.into()));
+        }
+        // These belong to a deleted database, and SQLite would apply its WAL or journal to the new one.
+        ["-wal", "-shm", "-journal"].iter().try_for_each(|suffix| remove(&paths.beside(suffix)))?;
+        let checksums = File::open_beside(&paths.checksums, &database)?;
+        checksums.set_len(0).and_then(|()| checksums.sync())?;
+        paths.sync_folders()?;
+        database.write(0, &empty_database(page_size))?;
+        database.sync()?;
+        drop(database);
+        Writer::open(paths, None)
+    }
+
+    /// Opens an existing database. `synced` is its position at the last [`Writer::sync`], if the caller
+    /// has recorded one. Readers that outlived the previous writer continue undisturbed.
+    ///
+    /// This reads the whole database only if its position is otherwise unclear, as after a power cut
+    /// or when another program has written to the file. The position then stays `None` unless the
+    /// content is that of `synced` or of one of the last commits.
+    ///
+    /// # Errors
+    /// `Locked`, `NotADatabase`, `NotWal` or `Io`. The database and its WAL are unchanged then.
+    pub fn open(paths: &Paths, synced: Option<Position>) -> Result<Writer> {
+        let database = Files::open_database(paths, true)?;
+        // With a WAL, the first page may be torn by a checkpoint that the WAL can repeat.
+        if !has_content(paths, "-wal")? || database.len()? == 0 {
+            shape_of(&database)?;
+            if has_content(paths, "-journal")? {
+                return Err(Error::NotWal);
+            }
+        }
+        let mut files = Files::open_for_writer(paths, database)?;
+        let Recovered { state, pages } = match wal::recover(&files.wal)? {
+            Some(recovered) => recovered,
+            None => {
+                let state = WalState::empty(shape_of(&files.database)?, &files.wal)?;
+                Recovered { state, pages: Vec::new() }
+            }
+        };
+        // Each page is in one of the two files, apart from a few free ones.
+        if state.shape.check().is_err()
+            || state.shape.bytes() / 2 > files.database.len()? + state.end_of(state.frames)
+        {
+            return Err(Error::NotADatabase);
+        }
+        files.index.rebuild(&state, &pages)?;
+        let [wal, index] = ["-wal", "-shm"].map(|suffix| paths.beside(suffix));
+        let tracked = [&paths.database, &paths.checksums, &wal, &index].into_iter();
+        let mut writer = Writer {
+            paths: paths.clone(),
+            tracked: tracked
+                .map(|it| TrackedPath::of(it).map_err(at(it)))
+                .collect::<Result<_>>()?,
+            stamp: Some(Stamp::of(&files.database)?),
+            change: files.index.header().map_or(0, |header| header.change()),
+            files,
+            state,
+            frames: pages.into_iter().zip(1..).collect(),
+            checksums: Vec::new(),
+            sum: 0,
+            position: None,
+            has_stale_checksums: false,
+            has_wal_header: state.frames > 0,
+            inherited_frames: Some(state.frames),
+            has_damaged_wal: false,
+            has_failed_sync: false,
+        };
+        // The next checkpoint copies all frames, because the previous one may not have reached the disk.
+        writer.files.index.set_backfilled(0);
+        writer.files.index.set_backfill_attempted(state.frames);
+        if writer.files.index.header().is_none() {
+            // SQLite's readers would give up during a long scan.
+            writer.publish(None)?;
+        }
+        let position = writer.find_position(synced)?;
+        writer.publish(position)?;
+        for mark in 1..MARKS {
+            // A reader that may not write to the index needs a mark that is already set.
+            let frame = if mark == 1 { state.frames } else { UNUSED_MARK };
+            writer.files.index.try_set_mark(mark, frame)?;
+        }
+        Ok(writer)
+    }
+
+    /// Sets the checksums of the pages, and returns the latest known position that they match.
+    fn find_position(&mut self, synced: Option<Position>) -> Result<Option<Position>> {
+        let mut known = self.files.checksums.positions()?;
+        known.retain(|position| synced.is_none_or(|synced| position.index > synced.index));
+        known.extend(synced);
+        let latest = |writer: &Writer| {
+            let matching = known.iter().filter(|position| position.checksum == writer.checksum());
+            matching.max_by_key(|position| position.index).copied()
+        };
+        let is_trusted = match self.files.checksums.stamp()? {
+            Some(Stamp::Checkpoint(salt)) => salt == self.state.salt,
+            stamp => stamp == self.stamp,
+        };
+        if is_trusted {
+            self.set_checksums(self.stored_checksums()?);
+        }
+        if !is_trusted || latest(self).is_none() {
+            self.set_checksums(self.scan()?);
+            self.has_stale_checksums = true;
+        }
+        Ok(latest(self))
+    }
+
+    /// The checksums of the pages, without reading the database file.
+    fn stored_checksums(&self) -> Result<Vec<u64>> {
+        let (shape, mut page) = (self.state.shape, self.state.shape.zeros());
+        let mut checksums = self.files.checksums.checksums(shape.page_count)?;
+        for (&number, &frame) in self.frames.range(..=shape.page_count) {
+            self.state.read(&self.files.wal, frame, &mut page)?;
+            checksums[number as usize - 1] = page_checksum(number, &page);
+        }
+        Ok(checksums)
+    }
+
+    fn set_checksums(&mut self, checksums: Vec<u64>) {
+        self.sum = checksums.iter().fold(0, |sum, checksum| sum.wrapping_add(*checksum));
+        self.checksums = checksums;
+    }
+
+    /// Rewrites a stale checksum file, for the first `count` pages except those that a commit replaces.
+    /// The content of these pages must be known to be right.
+    pub(super) fn refresh_checksums(
+        &mut self,
+        count: u32,
+        is_replaced: impl Fn(u32) -> bool,
+    ) -> Result<()> {
+        if !self.has_stale_checksums {
+            return Ok(());
+        }
+        // For a page in the WAL, the file must keep describing the old page, which snapshots may read.
+        let skipped = (1..=count).filter(|it| self.frames.contains_key(it) || is_replaced(*it));
+        let mut first = 1;
+        for end in skipped.chain([count + 1]) {
+            let checksums = &self.checksums[first as usize - 1..end as usize - 1];
+            self.files.checksums.set_checksums(first, checksums)?;
+            first = end + 1;
+        }
+        self.guard_sync(|writer| writer.files.checksums.0.sync())?;
+        self.stamp.map_or(Ok(()), |stamp| self.files.checksums.set_stamp(stamp))
+    }
+}
+
+/// `None` if the file does not exist.
+fn file_size(path: &Path) -> Result<Option<u64>> {
+    match fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        found => found.map(|found| Some(found.len())).map_err(at(path)),
+    }
+}
+
+fn has_content(paths: &Paths, suffix: &str) -> Result<bool> {
+    Ok(file_size(&paths.beside(suffix))? > Some(0))
+}
+
+/// The shape of a database file whose WAL is empty.
+fn shape_of(database: &File) -> Result<Shape> {
+    let [magic @ .., size0, size1, write_version, read_version] = database.read_array::<20>(0)?;
+    let page_size = unpack_page_size(u16::from_be_bytes([size0, size1]));
+    if magic != *MAGIC || !is_page_size(page_size) {
+        return Err(Error::NotADatabase);
+    }
+    if [write_version, read_version] != [2, 2] {
+        return Err(Error::NotWal);
+    }
+    let page_count = database.len()?.div_ceil(page_size.into());
+    Ok(Shape { page_size, page_count: page_count.try_into().map_err(|_| Error::NotADatabase)? })
+}

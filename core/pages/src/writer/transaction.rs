@@ -1,0 +1,204 @@
+//! [`Transaction`]: changes that become visible together, as one commit in the WAL.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use super::Writer;
+use crate::delta::Delta;
+use crate::error::{Error, Result};
+use crate::file::at;
+use crate::page::{FIXED_BYTES, Position, Shape, empty_database, page_checksum};
+use crate::wal::WalState;
+
+/// Beyond this many bytes, changed pages go to the WAL before the commit.
+const MAX_DIRTY_BYTES: usize = 2 << 20;
+
+/// A transaction of any size: beyond 2 MiB, it needs about 40 bytes of memory for each changed page.
+/// Dropping it rolls it back. After an error it can only be dropped.
+pub struct Transaction<'a> {
+    writer: &'a mut Writer,
+    /// The WAL with this transaction's frames so far, and the new shape.
+    state: WalState,
+    /// The lowest page count so far. Later pages have lost their old content.
+    kept_pages: u32,
+    dirty: BTreeMap<u32, Vec<u8>>,
+    /// The last frame and the checksum of each page that this transaction has written to the WAL.
+    written: BTreeMap<u32, (u32, u64)>,
+    /// The page number of each of its frames.
+    frames: Vec<u32>,
+    /// Some of those frames are missing from the file.
+    has_failed_write: bool,
+}
+
+impl Writer {
+    /// Begins a transaction, for a commit that is too large for [`Writer::apply`], or to install pages
+    /// of another replica. The current position need not be known.
+    pub fn begin(&mut self) -> Result<Transaction<'_>> {
+        self.check_not_failed()?;
+        self.restart_wal(false)?;
+        if !self.has_wal_header {
+            // If the old header outlived a power cut, it would make some of the old frames valid again.
+            self.files.wal.write(0, &self.state.header())?;
+            self.guard_sync(|writer| writer.files.wal.sync())?;
+            self.has_wal_header = true;
+        }
+        Ok(Transaction {
+            state: self.state,
+            kept_pages: self.state.shape.page_count,
+            dirty: BTreeMap::new(),
+            written: BTreeMap::new(),
+            frames: Vec::new(),
+            has_failed_write: false,
+            writer: self,
+        })
+    }
+}
+
+impl Transaction<'_> {
+    /// Applies a delta on top of the changes so far.
+    ///
+    /// # Errors
+    /// `Malformed` if it has another page size; `DamagedPage`; `Io`.
+    pub fn apply(&mut self, delta: Delta<'_>) -> Result<()> {
+        self.resize(delta.shape())?;
+        for (number, offset, bytes) in delta.ranges() {
+            self.load(number)?[offset..][..bytes.len()].copy_from_slice(bytes);
+        }
+        Ok(())
+    }
+
+    /// Sets the number of pages. New pages are zeros.
+    ///
+    /// # Errors
+    /// `Malformed` if `shape` has another page size, which needs a new file.
+    pub fn resize(&mut self, shape: Shape) -> Result<()> {
+        if shape.check()?.page_size != self.state.shape.page_size {
+            return Err(Error::Malformed);
+        }
+        self.state.shape = shape;
+        self.kept_pages = self.kept_pages.min(shape.page_count);
+        self.dirty.split_off(&(shape.page_count + 1));
+        self.written.split_off(&(shape.page_count + 1));
+        Ok(())
+    }
+
+    /// Replaces a page without reading it, so it may be damaged.
+    ///
+    /// # Errors
+    /// `Malformed` for a wrong number or size, or another page size or journal mode in the first page;
+    /// `Io`.
+    pub fn put(&mut self, number: u32, page: &[u8]) -> Result<()> {
+        self.state.shape.check_page(number, page)?;
+        if number == 1 && page[..FIXED_BYTES] != empty_database(page.len() as u32)[..FIXED_BYTES] {
+            return Err(Error::Malformed);
+        }
+        if number != self.state.shape.lock_page() {
+            self.make_room()?;
+            self.dirty.insert(number, page.to_vec());
+        }
+        Ok(())
+    }
+
+    /// Makes the changes visible as `position`. They are durable only after [`Writer::sync`].
+    ///
+    /// # Errors
+    /// `ChecksumMismatch` if the database would not have the position's checksum; `DamagedPage`; `Io`.
+    pub fn commit(mut self, position: Position) -> Result<()> {
+        let (shape, zeros) = (self.state.shape, self.state.shape.zeros());
+        if self.has_failed_write {
+            return Err(at(self.writer.files.wal.path())(io::Error::other(
+                "an earlier write has failed",
+            )));
+        }
+        let sum = self.sum();
+        if sum.wrapping_add(shape.checksum()) != position.checksum {
+            return Err(Error::ChecksumMismatch);
+        }
+        // The files may still hold old content for new pages that no delta has touched.
+        for number in self.kept_pages + 1..=shape.page_count {
+            if !self.dirty.contains_key(&number) && !self.written.contains_key(&number) {
+                self.put(number, &zeros)?;
+            }
+        }
+        if self.dirty.is_empty() {
+            // Only a frame can mark a commit.
+            self.load(1)?;
+        }
+        let last_frames = self.encode(true);
+        let Transaction { writer, state, kept_pages, written, frames, .. } = self;
+        // The old content is right wherever this commit keeps it.
+        writer.refresh_checksums(kept_pages, |number| written.contains_key(&number))?;
+        writer.files.index.reserve(state.frames)?;
+        // Before the frames, so that the next writer knows their position if this one dies.
+        let header = writer.prepare_header(&state, Some(position))?;
+        let offset = state.end_of(state.frames) - last_frames.len() as u64;
+        writer.files.wal.write(offset, &last_frames)?;
+
+        // Nothing can fail from here on.
+        for (frame, number) in (writer.state.frames + 1..).zip(frames) {
+            writer.files.index.append(frame, number);
+            writer.frames.insert(number, frame);
+        }
+        writer.files.index.publish(&header);
+        writer.checksums.truncate(kept_pages as usize);
+        writer.checksums.resize(shape.page_count as usize, 0);
+        for (number, (_, checksum)) in written {
+            writer.checksums[number as usize - 1] = checksum;
+        }
+        writer.has_stale_checksums = false;
+        (writer.state, writer.change) = (state, header.change());
+        (writer.sum, writer.position) = (sum, Some(position));
+        Ok(())
+    }
+
+    /// The sum of all page checksums after this transaction.
+    fn sum(&self) -> u64 {
+        let (kept, dropped) = self.writer.checksums.split_at(self.kept_pages as usize);
+        let dirty = self.dirty.iter().map(|(number, page)| (*number, page_checksum(*number, page)));
+        let written = self.written.iter().map(|(number, (_, checksum))| (*number, *checksum));
+        let changed = written.filter(|(number, _)| !self.dirty.contains_key(number)).chain(dirty);
+        let sum = dropped.iter().fold(self.writer.sum, |sum, old| sum.wrapping_sub(*old));
+        changed.fold(sum, |sum, (number, new)| {
+            sum.wrapping_add(new).wrapping_sub(kept.get(number as usize - 1).map_or(0, |old| *old))
+        })
+    }
+
+    /// Makes a page dirty, and returns its current content.
+    fn load(&mut self, number: u32) -> Result<&mut Vec<u8>> {
+        if !self.dirty.contains_key(&number) {
+            self.make_room()?;
+            let mut page = self.state.shape.zeros();
+            if let Some(&(frame, checksum)) = self.written.get(&number) {
+                self.state.read(&self.writer.files.wal, frame, &mut page)?;
+                if page_checksum(number, &page) != checksum {
+                    return Err(Error::DamagedPage(number));
+                }
+            } else if number <= self.kept_pages {
+                self.writer.read_verified(number, &mut page)?;
+            }
+            self.dirty.insert(number, page);
+        }
+        Ok(self.dirty.entry(number).or_default())
+    }
+
+    fn make_room(&mut self) -> Result<()> {
+        if self.dirty.len() * (self.state.shape.page_size as usize) < MAX_DIRTY_BYTES {
+            return Ok(());
+        }
+        let offset = self.state.end_of(self.state.frames);
+        let frames = self.encode(false);
+        self.writer.files.wal.write(offset, &frames).inspect_err(|_| self.has_failed_write = true)
+    }
+
+    /// Turns the dirty pages into the next frames, which the caller must write.
+    fn encode(&mut self, commits: bool) -> Vec<u8> {
+        let bytes = self.state.end_of(self.dirty.len() as u32) as usize;
+        let mut output = Vec::with_capacity(bytes);
+        while let Some((number, page)) = self.dirty.pop_first() {
+            self.state.append(number, &page, commits && self.dirty.is_empty(), &mut output);
+            self.written.insert(number, (self.state.frames, page_checksum(number, &page)));
+            self.frames.push(number);
+        }
+        output
+    }
+}

@@ -1,0 +1,11 @@
+//! Tests of the page store. Real SQLite produces the pages, and judges the files.
+
+mod damage;
+mod deltas;
+#[cfg(target_os = "linux")]
+mod disk_faults;
+mod history;
+#[cfg(unix)]
+mod kills;
+mod other_programs;
+mod snapshots;
