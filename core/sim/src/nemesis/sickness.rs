@@ -83,9 +83,11 @@ fn delay_snapshot(leader: usize, sick: usize) {
 fn slow_all_disks(leader: usize) {
     let term = || world().status(leader).map(|status| status.term);
     let (all, before) = (world().all().collect::<Vec<_>>(), term());
+    // A transaction with three chunks is four entries, and each takes over two periods to commit.
+    let time = FAULT_TIME * 2;
     let commits = scope(|threads| {
-        threads.spawn(|| freeze_disks(&all, SLOW_DISK_PERIOD, FAULT_TIME));
-        sound_majority::count_commits(&all, FAULT_TIME)
+        threads.spawn(|| freeze_disks(&all, SLOW_DISK_PERIOD, time));
+        sound_majority::count_commits(&all, time)
     });
     require!(term() == before, "disks that are all slow caused an election");
     require!(commits > 0, "nothing was committed while all disks were slow");
