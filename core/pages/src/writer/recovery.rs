@@ -30,15 +30,17 @@ impl Writer {
         let mut options = fs::File::options();
         let open = || File::open(&paths.database, options.read(true).write(true).create(true));
         let database = LockFile::open(&paths.database, true, None, open)?;
-        if !database.try_lock(SHARED_BYTES, Lock::Exclusive)? {
-            return Err(Error::Locked);
-        }
+        let is_unused = database.try_lock(SHARED_BYTES, Lock::Exclusive)?;
         // An empty checksum file marks a creation that has not finished.
-        let is_unfinished = file_size(&paths.checksums)? == Some(0)
+        let is_unfinished = is_unused
+            && file_size(&paths.checksums)? == Some(0)
             && database.len()? <= shape.bytes()
             && !has_content(paths, "-wal")?;
         if database.len()? > 0 && !is_unfinished {
             return Err(at(&paths.database)(io::ErrorKind::AlreadyExists.into()));
+        }
+        if !is_unused {
+            return Err(Error::Locked);
         }
         // These belong to a deleted database, and SQLite would apply its WAL or journal to the new one.
         ["-wal", "-shm", "-journal"].iter().try_for_each(|suffix| remove(&paths.beside(suffix)))?;
