@@ -10,6 +10,7 @@ use std::{fs, io};
 use memmap2::{MmapOptions, MmapRaw};
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork::{CloseOnFork, ForkGuard};
+use quorumlite_base::host::system::FileExt;
 
 use crate::error::{Error, Result};
 
@@ -113,16 +114,8 @@ impl File {
         self.read(offset, &mut bytes).map(|()| bytes)
     }
 
-    pub(crate) fn write(&self, mut offset: u64, mut buffer: &[u8]) -> Result<()> {
-        while !buffer.is_empty() {
-            match os::write(&self.inner, buffer, offset) {
-                Ok(0) => return Err(at(&self.path)(io::ErrorKind::WriteZero.into())),
-                Ok(bytes) => (offset, buffer) = (offset + bytes as u64, &buffer[bytes..]),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(at(&self.path)(error)),
-            }
-        }
-        Ok(())
+    pub(crate) fn write(&self, offset: u64, buffer: &[u8]) -> Result<()> {
+        self.inner.write_all_at(buffer, offset).map_err(at(&self.path))
     }
 
     /// Locks `bytes`, on which this file must hold no lock. Returns false if another lock conflicts.
@@ -151,10 +144,6 @@ mod os {
 
     pub(super) fn read(file: &fs::File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         file.read_at(buffer, offset)
-    }
-
-    pub(super) fn write(file: &fs::File, buffer: &[u8], offset: u64) -> io::Result<usize> {
-        file.write_at(buffer, offset)
     }
 
     pub(super) fn try_lock(file: &fs::File, bytes: Range<u64>, lock: Lock) -> io::Result<bool> {
@@ -209,10 +198,6 @@ mod os {
 
     pub(super) fn read(file: &fs::File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         file.seek_read(buffer, offset)
-    }
-
-    pub(super) fn write(file: &fs::File, buffer: &[u8], offset: u64) -> io::Result<usize> {
-        file.seek_write(buffer, offset)
     }
 
     pub(super) fn try_lock(file: &fs::File, bytes: Range<u64>, lock: Lock) -> io::Result<bool> {

@@ -12,6 +12,7 @@ use quorumlite_pages::{Reader, Writer};
 use crate::history::{History, connect, paths, rows};
 
 const DIRECTORY: &str = "QUORUMLITE_TEST_PAGES";
+const POLL_INTERVAL: Duration = Duration::from_micros(500);
 
 fn history() -> History {
     History::generate(1, 512, 10)
@@ -41,17 +42,22 @@ fn kill_repeatedly(kills: usize) {
     let writer = history.create(&paths, 0);
     let first = Reader::open(&paths).unwrap();
     drop(writer);
+    let killed = AtomicU64::new(0);
     let read = |mut reader: Reader| {
         while !is_done.load(Ordering::Relaxed) {
             let before = seen.load(Ordering::SeqCst);
             let index = reader.begin().unwrap().index;
             assert!(index >= before, "the commit {before} is gone");
             seen.fetch_max(index, Ordering::SeqCst);
-            // Some snapshots outlive their writer.
-            std::thread::sleep(Duration::from_millis(if fastrand::u8(..50) == 0 { 40 } else { 0 }));
+            // Some snapshots last until the next writer has come and gone too.
+            let end = if fastrand::u8(..50) == 0 { killed.load(Ordering::SeqCst) + 2 } else { 0 };
+            while killed.load(Ordering::SeqCst) < end && !is_done.load(Ordering::Relaxed) {
+                std::thread::sleep(POLL_INTERVAL);
+            }
             history.check(&mut reader, index);
             reader.end().unwrap();
-            std::thread::sleep(Duration::from_micros(500));
+            // This leaves a core to the writer.
+            std::thread::sleep(POLL_INTERVAL);
         }
     };
     let mut random = Rng::with_seed(1);
@@ -68,7 +74,17 @@ fn kill_repeatedly(kills: usize) {
                 .unwrap();
             let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
             lines.find(|line| line.as_ref().is_ok_and(|line| line == "starting"));
-            std::thread::sleep(Duration::from_micros(random.u64(..20_000)));
+            // Half of the writers get as far as a commit, however slow the machine is.
+            if random.bool() {
+                let mut reader = first.try_clone().unwrap();
+                let before = reader.begin().unwrap();
+                while reader.begin().unwrap() == before && child.try_wait().unwrap().is_none() {
+                    std::thread::sleep(POLL_INTERVAL);
+                }
+            }
+            // This only chooses the moment of the kill: any length is correct.
+            std::thread::sleep(Duration::from_micros(random.u64(..10_000)));
+            killed.fetch_add(1, Ordering::SeqCst);
             child.kill().unwrap();
             child.wait().unwrap().code().is_none()
         });
