@@ -332,6 +332,8 @@ pub struct Status {
     pub disk_free_bytes: Option<f64>,
     pub active_node: Option<String>,
     pub local_read_percent: Option<u32>,
+    pub database_warning: Option<String>,
+    pub commit_error: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -392,6 +394,8 @@ impl From<quorumlite::Status> for Status {
             disk_free_bytes: from.disk_free_bytes.map(|v| v as f64),
             active_node: from.active_node,
             local_read_percent: from.local_read_percent,
+            database_warning: from.database_warning,
+            commit_error: from.commit_error,
         }
     }
 }

@@ -54,3 +54,12 @@ pub fn redirect_must_start(file: String, position: u32) -> bool {
 pub fn redirect_finish() {
     redirect::finish();
 }
+
+/// Registers the VFS with the SQLite that the loaded `library` exports. Returns false if it has none.
+#[napi]
+pub fn vfs_register_in(env: &Env, library: String) -> Result<Object<'_>> {
+    match quorumlite::pages::register_in(Path::new(&library)) {
+        Ok(has_sqlite) => given(env, has_sqlite),
+        Err(e) => ended(env, e),
+    }
+}

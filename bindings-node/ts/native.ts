@@ -389,6 +389,7 @@ interface Native {
   redirectResolve(path: string): string;
   redirectMustStart(file: string, position: number): boolean;
   redirectFinish(): void;
+  vfsRegisterIn(library: string): Outcome<boolean>;
   closeBlocking(node: NativeNode): Outcome<null>;
   backupBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;
   loadBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;

@@ -247,6 +247,8 @@ pub(crate) struct Status {
     pub disk_free_bytes: Option<u64>,
     pub active_node: Option<String>,
     pub local_read_percent: Option<u32>,
+    pub database_warning: Option<String>,
+    pub commit_error: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -307,6 +309,8 @@ impl From<quorumlite::Status> for Status {
             disk_free_bytes: from.disk_free_bytes,
             active_node: from.active_node,
             local_read_percent: from.local_read_percent,
+            database_warning: from.database_warning,
+            commit_error: from.commit_error,
         }
     }
 }
@@ -582,6 +586,8 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("disk_free_bytes", self.disk_free_bytes)?;
         dict.set_item("active_node", self.active_node)?;
         dict.set_item("local_read_percent", self.local_read_percent)?;
+        dict.set_item("database_warning", self.database_warning)?;
+        dict.set_item("commit_error", self.commit_error)?;
         Ok(dict)
     }
 }

@@ -302,6 +302,8 @@ pub struct Status {
     pub disk_free_bytes: Option<u64>,
     pub active_node: Option<String>,
     pub local_read_percent: Option<u32>,
+    pub database_warning: Option<String>,
+    pub commit_error: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -362,6 +364,8 @@ impl From<quorumlite::Status> for Status {
             disk_free_bytes: from.disk_free_bytes,
             active_node: from.active_node,
             local_read_percent: from.local_read_percent,
+            database_warning: from.database_warning,
+            commit_error: from.commit_error,
         }
     }
 }

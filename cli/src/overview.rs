@@ -90,6 +90,8 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     let halted = status.halted.as_ref().map(|halted| &halted.reason);
     let warnings = [
         &status.not_serving,
+        &status.database_warning,
+        &status.commit_error,
         &status.failover_warning,
         &status.divergence,
         &status.clock_warning,

@@ -3,36 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use quorumlite::host::{absolute, canonicalize};
+pub use quorumlite::pages::resolve;
 
 /// The variable that lists the redirected files, separated as in `PATH`.
 pub const DATABASES: &str = "QUORUMLITE_DATABASES";
 
-/// Ends a cycle of symbolic links.
-const MAX_LINKS: u32 = 40;
-
-/// The absolute path without symbolic links. Neither the file nor its folders need to exist.
-pub fn resolve(path: &Path) -> PathBuf {
-    follow(&absolute(path.to_owned()), &mut 0)
-}
-
-fn follow(path: &Path, links: &mut u32) -> PathBuf {
-    if let Ok(existing) = canonicalize(path) {
-        return existing;
-    }
-    let Some(parent) = path.parent() else { return path.to_owned() };
-    let mut resolved = follow(parent, links);
-    match (fs::read_link(path), path.file_name()) {
-        (Ok(target), _) if *links < MAX_LINKS => {
-            *links += 1;
-            return follow(&resolved.join(target), links);
-        }
-        (_, Some(name)) => resolved.push(name),
-        // The path ends in `..`.
-        (_, None) => _ = resolved.pop(),
-    }
-    resolved
-}
+/// See [`marker`].
+pub const MARKER: &str = "quorumlite.redirected";
 
 /// The resolved paths in an environment variable.
 pub fn listed(variable: &str) -> Vec<PathBuf> {
@@ -59,5 +36,5 @@ pub fn directory_within(folder: &Path) -> Option<PathBuf> {
 
 /// The file that each process rewrites at its first connection.
 pub fn marker(file: &Path) -> PathBuf {
-    directory(file).join("quorumlite.redirected")
+    directory(file).join(MARKER)
 }

@@ -64,6 +64,8 @@ mod migration;
 mod node;
 mod offline;
 mod open;
+#[doc(hidden)]
+pub mod pages;
 mod protocol;
 mod remote;
 mod row_stream;

@@ -73,6 +73,21 @@ export const ErrorCode = {
    * and has none yet.
    */
   OUTBOX_ORDER: "OUTBOX_ORDER",
+  /**
+   * With `run --pages`, a transaction lost the write lock in a failover, or built on a commit
+   * that then failed. Nothing was applied.
+   */
+  COMMIT_CONFLICT: "COMMIT_CONFLICT",
+  /**
+   * With `run --pages`, a transaction could not continue to read after its file was repaired or
+   * its commit failed.
+   */
+  SNAPSHOT_LOST: "SNAPSHOT_LOST",
+  /**
+   * With `run --pages`, the database was deleted or replaced after this connection had opened
+   * it.
+   */
+  DATABASE_REPLACED: "DATABASE_REPLACED",
   /** A lock was lost before its release; a write that it guarded was not applied. */
   LOCK_LOST: "LOCK_LOST",
   /** Another file was loaded into the cluster during this load, which changed nothing. */
@@ -102,6 +117,16 @@ export const ErrorCode = {
   NO_QUORUM: "NO_QUORUM",
   /** Another membership change is in progress. */
   MEMBERSHIP_CHANGING: "MEMBERSHIP_CHANGING",
+  /**
+   * With `run --pages`, a file is locked by another program, cannot be opened, or is being
+   * copied.
+   */
+  DATABASE_UNAVAILABLE: "DATABASE_UNAVAILABLE",
+  /**
+   * With `run --pages`, the process that holds the node is gone, or this user may not use its
+   * data directory.
+   */
+  NODE_UNREACHABLE: "NODE_UNREACHABLE",
   /** This node stopped after a local error. */
   NODE_STOPPED: "NODE_STOPPED",
   /** This replica is quarantined until it has repaired itself. */
@@ -519,6 +544,11 @@ export const ErrorCode = {
    * from.
    */
   CONFIG_IMPORT_DIFFERS: "CONFIG_IMPORT_DIFFERS",
+  /**
+   * A `--database` of `run --pages` is invalid or differs from the running node's, or the
+   * application's SQLite cannot use the extension.
+   */
+  CONFIG_DATABASES: "CONFIG_DATABASES",
   /** A path or environment variable for redirecting SQLite is missing or unusable. */
   CONFIG_REDIRECT: "CONFIG_REDIRECT",
   /**
@@ -595,6 +625,11 @@ export const ErrorCode = {
   CORRUPTION_VOIDED: "CORRUPTION_VOIDED",
   /** The directory's identity file is damaged, missing or from a newer release. */
   CORRUPTION_IDENTITY: "CORRUPTION_IDENTITY",
+  /**
+   * With `run --pages`, a file is damaged, missing, or was changed by another program. The
+   * other databases continue.
+   */
+  CORRUPTION_PAGES: "CORRUPTION_PAGES",
   /** A received snapshot is damaged; the node keeps its old state. */
   CORRUPTION_SNAPSHOT: "CORRUPTION_SNAPSHOT",
   /** A received snapshot is damaged; the node keeps its old state. */

@@ -470,6 +470,13 @@ export interface Status {
    * opened. `null` before the first such read.
    */
   localReadPercent: number | null;
+  /**
+   * With `quorumlite run --pages`, a problem with one of the application's files: it is
+   * damaged, has no place on this machine, or was kept aside.
+   */
+  databaseWarning: string | null;
+  /** With `quorumlite run --pages`, why this node's last commit failed, if it did. */
+  commitError: string | null;
 }
 
 /** A member of the cluster. */

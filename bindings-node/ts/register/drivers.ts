@@ -9,16 +9,21 @@ import { acceptInstances, isRedirected, redirectClass } from "./classes.js";
 type Exports = any;
 
 export function patchDrivers(): void {
+  onPackage(patchPackage);
+  if (isBuiltin("node:sqlite")) patchNodeSqlite();
+}
+
+/** Calls `patch` for every CommonJS file that is loaded, and for each later one. */
+export function onPackage(patch: (loaded: Module) => void): void {
   // Both `require` and `import` call this for a CommonJS file, wherever its package is installed.
   const prototype = Module.prototype as Module & { _compile(...args: unknown[]): unknown };
   const compile = prototype._compile;
   prototype._compile = function (...args) {
     const result = compile.apply(this, args);
-    patchPackage(this);
+    patch(this);
     return result;
   };
-  for (const loaded of Object.values(require.cache)) if (loaded) patchPackage(loaded);
-  if (isBuiltin("node:sqlite")) patchNodeSqlite();
+  for (const loaded of Object.values(require.cache)) if (loaded) patch(loaded);
 }
 
 function patchPackage(loaded: Module): void {
@@ -62,16 +67,19 @@ function patchSqlite3(plain: Exports): void {
   };
 }
 
-function patchNodeSqlite(): void {
-  // The application may not use this module, so do not warn that it is experimental.
+/** The application may not use this module, so this does not warn that it is experimental. */
+export function requireNodeSqlite(): Exports {
   const { emitWarning } = process;
-  let plain: Exports;
   try {
     process.emitWarning = () => {};
-    plain = require("node:sqlite");
+    return require("node:sqlite");
   } finally {
     process.emitWarning = emitWarning;
   }
+}
+
+function patchNodeSqlite(): void {
+  const plain = requireNodeSqlite();
   const { DatabaseSync, StatementSync, backup } = plain;
   const load = () => {
     const ours = require("../sqlite/index.js");

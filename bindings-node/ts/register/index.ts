@@ -10,6 +10,7 @@ import { RedirectedFile, redirectedFiles } from "../blocking/redirected.js";
 import { native } from "../native.js";
 import { unwrap } from "../outcome.js";
 import { patchDrivers } from "./drivers.js";
+import { loadVfs } from "./pages.js";
 
 /** These only start the application, whose reads are faster if it owns the node. */
 const LAUNCHER = /^(npm|npx|pnpm|pnpx|yarn|corepack)(-cli)?(\.[cm]?js)?$/;
@@ -34,6 +35,7 @@ function register(): void {
 // Another copy of this package may have run already.
 const REGISTERED = Symbol.for("quorumlite.register");
 if (!(REGISTERED in globalThis)) {
-  register();
+  if (process.env.QUORUMLITE_PAGES) loadVfs();
+  else register();
   Object.defineProperty(globalThis, REGISTERED, { value: true });
 }

@@ -60,6 +60,15 @@ class ErrorCode:
     OUTBOX_ORDER: Final = "OUTBOX_ORDER"
     """A write in the outbox reached the log before the previous one had an outcome, or was
     voided and has none yet."""
+    COMMIT_CONFLICT: Final = "COMMIT_CONFLICT"
+    """With ``run --pages``, a transaction lost the write lock in a failover, or built on a
+    commit that then failed. Nothing was applied."""
+    SNAPSHOT_LOST: Final = "SNAPSHOT_LOST"
+    """With ``run --pages``, a transaction could not continue to read after its file was
+    repaired or its commit failed."""
+    DATABASE_REPLACED: Final = "DATABASE_REPLACED"
+    """With ``run --pages``, the database was deleted or replaced after this connection had
+    opened it."""
     LOCK_LOST: Final = "LOCK_LOST"
     """A lock was lost before its release; a write that it guarded was not applied."""
     LOAD_SUPERSEDED: Final = "LOAD_SUPERSEDED"
@@ -83,6 +92,12 @@ class ErrorCode:
     """The leader cannot reach a majority of the voters."""
     MEMBERSHIP_CHANGING: Final = "MEMBERSHIP_CHANGING"
     """Another membership change is in progress."""
+    DATABASE_UNAVAILABLE: Final = "DATABASE_UNAVAILABLE"
+    """With ``run --pages``, a file is locked by another program, cannot be opened, or is being
+    copied."""
+    NODE_UNREACHABLE: Final = "NODE_UNREACHABLE"
+    """With ``run --pages``, the process that holds the node is gone, or this user may not use
+    its data directory."""
     NODE_STOPPED: Final = "NODE_STOPPED"
     """This node stopped after a local error."""
     REPLICA_DAMAGED: Final = "REPLICA_DAMAGED"
@@ -407,6 +422,9 @@ class ErrorCode:
     CONFIG_IMPORT_DIFFERS: Final = "CONFIG_IMPORT_DIFFERS"
     """``import_file`` changed after the import, or differs from the file that the cluster
     started from."""
+    CONFIG_DATABASES: Final = "CONFIG_DATABASES"
+    """A ``--database`` of ``run --pages`` is invalid or differs from the running node's, or the
+    application's SQLite cannot use the extension."""
     CONFIG_REDIRECT: Final = "CONFIG_REDIRECT"
     """A path or environment variable for redirecting SQLite is missing or unusable."""
     CONFIG_BOOT: Final = "CONFIG_BOOT"
@@ -466,6 +484,9 @@ class ErrorCode:
     """The cluster has voided a command that this node has applied: its data differs."""
     CORRUPTION_IDENTITY: Final = "CORRUPTION_IDENTITY"
     """The directory's identity file is damaged, missing or from a newer release."""
+    CORRUPTION_PAGES: Final = "CORRUPTION_PAGES"
+    """With ``run --pages``, a file is damaged, missing, or was changed by another program. The
+    other databases continue."""
     CORRUPTION_SNAPSHOT: Final = "CORRUPTION_SNAPSHOT"
     """A received snapshot is damaged; the node keeps its old state."""
     BAD_IMAGE: Final = "BAD_IMAGE"

@@ -623,6 +623,11 @@ class Status(Record, Ready):
     local_read_percent: int | None
     """The percentage of this node's reads at ``acknowledged`` that used no network, since it
     opened. ``None`` before the first such read."""
+    database_warning: str | None
+    """With ``quorumlite run --pages``, a problem with one of the application's files: it is
+    damaged, has no place on this machine, or was kept aside."""
+    commit_error: str | None
+    """With ``quorumlite run --pages``, why this node's last commit failed, if it did."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -682,6 +687,8 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["disk_free_bytes"],
         fields["active_node"],
         fields["local_read_percent"],
+        fields["database_warning"],
+        fields["commit_error"],
     )
 
 

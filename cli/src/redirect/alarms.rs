@@ -74,6 +74,7 @@ impl Alarms {
         check(failing, 1, "backups work again");
         check(status.space_warning, 1, "there is enough disk space again");
         check(status.damage, 1, "this replica is repaired");
+        check(status.database_warning, OUTAGE_POLLS, "all databases can be used again");
         check(status.divergence, 1, "the replicas are equal again");
         check(status.options_warning, 1, "the voters have the same options again");
         check(status.clock_warning, 1, "the clocks agree again");

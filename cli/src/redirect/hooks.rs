@@ -11,7 +11,7 @@ use std::{env, fs};
 
 use quorumlite::Result;
 
-use super::{create_placeholder, invalid, monitor, options, unusable};
+use super::{create_placeholder, has_places, invalid, monitor, options, unusable};
 use crate::paths::{self, DATABASES};
 
 /// The variable that lists the files which this process or an ancestor monitors.
@@ -40,7 +40,7 @@ pub fn install(files: &[PathBuf]) -> Result<Variables> {
         return Ok(variables);
     }
     monitor::expect_connections(true);
-    Ok(with_startup_folder(&all, variables, "")?.0)
+    Ok(with_startup_folder(&paths::directory(&all[0]), variables, "")?.0)
 }
 
 /// The resolved paths in `QUORUMLITE_DATABASES` and `files`, of which there is at least one.
@@ -50,6 +50,11 @@ pub(crate) fn list(files: &[PathBuf]) -> Result<Vec<PathBuf>> {
     {
         if file.is_dir() || file.as_os_str().is_empty() {
             return Err(invalid(format!("{file:?} is not a file: name the SQLite file itself")));
+        }
+        if has_places(&paths::directory(&file)) {
+            let message =
+                format!("{} is replicated as pages: use `quorumlite run --pages`", file.display());
+            return Err(invalid(message));
         }
         if !all.contains(&file) {
             all.push(file);
@@ -88,11 +93,11 @@ pub(crate) fn listing(all: &[PathBuf]) -> Result<Variables> {
 /// Stores `variables` in a startup folder, and adds those that point to it. Callers with equal
 /// variables and an equal `owner` share the folder, whose path is returned too.
 pub(crate) fn with_startup_folder(
-    all: &[PathBuf],
+    dir: &Path,
     mut variables: Variables,
     owner: &str,
 ) -> Result<(Variables, PathBuf)> {
-    let folder = write_startup_folder(&all[0], &stored(&variables), owner)?;
+    let folder = write_startup_folder(dir, &stored(&variables), owner)?;
     let mut python = vec![folder.clone()];
     // An empty entry would stand for the working directory.
     if let Some(existing) = env::var_os("PYTHONPATH").filter(|list| !list.is_empty()) {
@@ -131,9 +136,9 @@ fn join(paths: &[PathBuf]) -> Result<OsString> {
     env::join_paths(paths).map_err(|e| invalid(format!("cannot use the paths {paths:?}: {e}")))
 }
 
-/// Writes the folder to the user's cache, or else to the data directory of `file`. A temporary
+/// Writes the folder to the user's cache, or else to the data directory `dir`. A temporary
 /// folder could be cleaned up while descendants of this process still need it.
-fn write_startup_folder(file: &Path, variables: &[u8], owner: &str) -> Result<PathBuf> {
+fn write_startup_folder(dir: &Path, variables: &[u8], owner: &str) -> Result<PathBuf> {
     let mut hasher = DefaultHasher::new();
     (variables, owner).hash(&mut hasher);
     let name = format!("{}-{:016x}", env!("CARGO_PKG_VERSION"), hasher.finish());
@@ -145,7 +150,7 @@ fn write_startup_folder(file: &Path, variables: &[u8], owner: &str) -> Result<Pa
             return Ok(folder);
         }
     }
-    let dir = quorumlite::host::create_data_directory(&paths::directory(file))?;
+    let dir = quorumlite::host::create_data_directory(dir)?;
     let folder = dir.join("startup").join(name);
     write_files(&folder, variables).map_err(|e| unusable(&folder, e))?;
     Ok(folder)

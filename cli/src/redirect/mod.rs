@@ -49,7 +49,7 @@ pub async fn open(file: &Path, position: usize, is_connecting: bool) -> Result<S
     alarms::report(file, shared.node(), false);
     let is_reported = is_under_run(file) || is_connecting && options::is_member(position);
     if !is_reported {
-        summary::describe(file, position, shared.node(), is_new)
+        summary::describe((file, &dir), position, shared.node(), is_new)
             .await?
             .iter()
             .for_each(print_error);
@@ -63,6 +63,11 @@ pub async fn open(file: &Path, position: usize, is_connecting: bool) -> Result<S
     _ = create_file(&paths::marker(file), Existing::Truncate)
         .and_then(|mut marker| write!(marker, "{}", std::process::id()));
     Ok(shared)
+}
+
+/// Whether `run --pages` has used the data directory `dir`.
+fn has_places(dir: &Path) -> bool {
+    quorumlite::pages::Places::load(dir).is_ok_and(|places| !places.is_empty())
 }
 
 /// Whether the node's replica has no tables. One that cannot be read has data.

@@ -21,7 +21,7 @@ for (const entry of readFileSync(resolve(__dirname, "variables"), "utf8").split(
   process.env[entry.slice(0, equals)] ??= entry.slice(equals + 1);
 }
 
-if (process.env.QUORUMLITE_DATABASES) {
+if (process.env.QUORUMLITE_DATABASES || process.env.QUORUMLITE_PAGES) {
   const register = find();
   if (register) require(register);
   else {

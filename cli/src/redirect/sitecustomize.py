@@ -38,9 +38,35 @@ def _package():
     return __import__("quorumlite")
 
 
+def _load_vfs():
+    """Make the VFS in the package's native library the default of this interpreter's SQLite."""
+    import _sqlite3
+    from importlib import machinery, util
+
+    package = util.find_spec("quorumlite")
+    folders = package and package.submodule_search_locations
+    folders = [*(folders or []), os.environ.get("QUORUMLITE_PYTHON_PACKAGE", os.devnull)]
+    library = machinery.PathFinder.find_spec("_quorumlite", folders)
+    if not library:
+        raise ImportError("No module named 'quorumlite'")
+    connection = _sqlite3.connect(":memory:")
+    try:
+        connection.enable_load_extension(True)
+        connection.load_extension(library.origin)
+    except AttributeError:
+        # This interpreter was built without extensions, but its SQLite may be a shared library.
+        import ctypes
+
+        register = ctypes.CDLL(library.origin).quorumlite_register_in
+        if register(os.fsencode(getattr(_sqlite3, "__file__", ""))):
+            raise RuntimeError("%s cannot load SQLite extensions" % sys.executable) from None
+    finally:
+        connection.close()
+
+
 def _redirect():
     try:
-        _package().install()
+        _load_vfs() if os.environ.get("QUORUMLITE_PAGES") else _package().install()
     except ImportError as error:
         # This may be a helper that uses no database.
         sys.stderr.write(
@@ -58,5 +84,5 @@ try:
     _restore_variables()
     _run_shadowed()
 finally:
-    if os.environ.get("QUORUMLITE_DATABASES"):
+    if os.environ.get("QUORUMLITE_DATABASES") or os.environ.get("QUORUMLITE_PAGES"):
         _redirect()

@@ -4,19 +4,21 @@ use std::path::Path;
 
 use quorumlite::{Node, Result, supervision};
 
-use super::{is_empty, options};
-use crate::paths;
+use super::{has_places, is_empty, options};
 
-/// Describes the `node` that has just been opened for `file`. `is_new` is true if that created it.
+/// Describes the `node` that has just been opened in `dir` for `file`. `is_new` is true if that created it.
 pub async fn describe(
-    file: &Path,
+    (file, dir): (&Path, &Path),
     position: usize,
     node: &Node,
     is_new: bool,
 ) -> Result<Vec<String>> {
-    let (status, dir) = (node.status()?, paths::directory(file));
+    let (status, has_pages) = (node.status()?, has_places(dir));
     let (name, role, dir) = (&status.node_id, status.role.as_str(), dir.display());
-    let redirected = format!("quorumlite: redirected {} to {dir}", file.display());
+    let redirected = match has_pages {
+        true => format!("quorumlite: {} is managed by the node in {dir}", file.display()),
+        false => format!("quorumlite: redirected {} to {dir}", file.display()),
+    };
     if !node.is_owner() {
         return Ok(vec![format!("{redirected} (shared with process {})", status.owner_pid)]);
     } else if status.failures_tolerated.is_none() {
@@ -36,7 +38,14 @@ pub async fn describe(
         (false, false) => format!("rejoined a cluster of {size} as a {role}"),
     };
     let mut lines = vec![redirected, format!("quorumlite: {name} {entered}")];
-    if status.members.len() == 1 && !options::has_peers(position) && is_empty(node).await {
+    let is_alone = status.members.len() == 1 && !options::has_peers(position);
+    if is_alone && has_pages && is_new {
+        lines.push(format!(
+            "quorumlite: warning: this is a new cluster, because neither QUORUMLITE_JOIN nor \
+             QUORUMLITE_PEERS is set. If this machine belongs to an existing cluster, stop it, remove \
+             {dir} and the new database files, and set QUORUMLITE_JOIN"
+        ));
+    } else if is_alone && !has_pages && is_empty(node).await {
         lines.push(format!(
             "quorumlite: warning: this cluster starts with an empty database, because neither \
              QUORUMLITE_JOIN nor QUORUMLITE_PEERS is set. If this machine belongs to an existing \

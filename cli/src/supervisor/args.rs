@@ -9,6 +9,10 @@ pub struct RunArgs {
     /// exist. May be repeated.
     #[arg(long, value_name = "PATH")]
     pub database: Vec<PathBuf>,
+    /// Replicate the files themselves, under the application's own SQLite driver (experimental).
+    /// --database then also takes a folder or a pattern, and all databases belong to one node.
+    #[arg(long)]
+    pub pages: bool,
     /// On how many machines of a cluster the command runs. It is started again whenever it ends.
     /// The default is `one`.
     #[arg(long, value_name = "COUNT")]

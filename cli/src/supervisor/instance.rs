@@ -3,17 +3,20 @@
 use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 use quorumlite::Result;
+use quorumlite::pages::Mount;
 use quorumlite::supervision::{Fence, Instance};
 
 use super::monitor::{Condition, Monitor};
 use super::nodes::Nodes;
 use super::process::{ProcessTree, Signals};
-use super::say;
+use super::{pages, say};
 use crate::redirect::hooks::{self, Variables};
 use crate::redirect::{create_placeholder_for_data, invalid};
 
@@ -66,10 +69,14 @@ pub async fn run(
     signals: &mut Signals,
 ) -> End {
     let fences = monitor.intent.borrow().fences.clone();
-    let (variables, folder) = match environment(nodes, &fences).await {
+    let (variables, folder, mount) = match environment(nodes, &fences).await {
         Ok(environment) => environment,
         Err(error) => return End::Failed { reason: error.to_string(), status: 2 },
     };
+    // A command that runs once in a cluster has no fence, so it cannot drop or replace a database.
+    let is_active = nodes.instances.is_some() || nodes.members().next().is_none();
+    let supervision =
+        OptionFuture::from(mount.map(|it| pages::supervise(it, is_active))).await.flatten();
     // The command would never see a Ctrl-C that was pressed before it existed.
     let may_start = signals.stop_requested().now_or_never().is_none();
     let end = match may_start.then(|| ProcessTree::spawn(command.envs(variables))) {
@@ -85,6 +92,10 @@ pub async fn run(
         }
     };
     monitor.intent.send_modify(|intent| intent.is_serving = false);
+    if let Some(supervision) = supervision {
+        let has_time = matches!(end, End::Exited(_) | End::Stopped(_));
+        pages::finish(supervision, if has_time { STOP_TIME } else { Duration::ZERO }).await;
+    }
     // Elsewhere, descendants may be left, whose children would write to the plain file without it.
     if cfg!(any(target_os = "linux", windows)) {
         let removed = tokio::task::spawn_blocking(|| fs::remove_dir_all(folder));
@@ -93,23 +104,34 @@ pub async fn run(
     end
 }
 
-/// The variables for a command, and the folder that it needs while it runs.
-async fn environment(nodes: &Nodes, fences: &[Fence]) -> Result<(Variables, PathBuf)> {
+/// The variables for a command, the folder that it needs while it runs, and its mount with `--pages`.
+async fn environment(
+    nodes: &Nodes,
+    fences: &[Fence],
+) -> Result<(Variables, PathBuf, Option<Arc<Mount>>)> {
     let (mut fences, mut instances, mut files) = (fences.iter().copied(), Vec::new(), Vec::new());
     for database in &nodes.databases {
-        create_placeholder_for_data(&database.file, &database.node).await?;
+        if nodes.replication.is_none() {
+            create_placeholder_for_data(&database.file, &database.node).await?;
+        }
         // A `run` within the active instance belongs to that instance.
         let inherited = Instance::of(&database.dir).and_then(|instance| instance.fence);
         let fence = database.is_member.then(|| fences.next()).flatten();
         instances.push((database.dir.clone(), Instance { fence: inherited.or(fence) }));
         files.push(database.file.clone());
     }
-    let mut variables = hooks::listing(&files)?;
+    let mount = nodes.replication.as_ref().map(|it| it.mount(instances[0].1.fence));
+    let mut variables = match &mount {
+        Some(mount) => mount.variables().into(),
+        None => hooks::listing(&files)?,
+    };
     let instances = Instance::encode(&instances).map_err(|error| invalid(error.to_string()))?;
     variables.push((Instance::VARIABLE, instances));
     // Process IDs repeat between containers that share a cache.
     let owner = format!("{} {:?}", std::process::id(), std::time::SystemTime::now());
-    hooks::with_startup_folder(&files, variables, &owner)
+    let (variables, folder) =
+        hooks::with_startup_folder(&nodes.databases[0].dir, variables, &owner)?;
+    Ok((variables, folder, mount))
 }
 
 struct Running {

@@ -13,6 +13,7 @@ mod lifecycle;
 mod monitor;
 pub mod move_command;
 mod nodes;
+mod pages;
 #[cfg_attr(windows, path = "windows.rs")]
 mod process;
 #[cfg(unix)]
@@ -37,7 +38,7 @@ const QUIET_OPEN: Duration = Duration::from_secs(3);
 
 /// Runs `quorumlite run`. It always ends with a [`Failure`], which carries the exit status.
 pub fn run(args: RunArgs, json: bool) -> Result<(), Failure> {
-    let files = hooks::list(&args.database)?;
+    let files = if args.pages { Vec::new() } else { hooks::list(&args.database)? };
     hooks::monitor(&files)?;
     // A mistyped command must not add a member to a cluster.
     if args.before.is_none() && which::which(&args.command[0]).is_err() {

@@ -8,6 +8,7 @@ use quorumlite::supervision::Instance;
 use quorumlite::{Error, Node, Result};
 
 use super::args::{Instances, RunArgs};
+use super::pages::{self, Replication};
 use super::say;
 use super::supervisor_file::SupervisorFile;
 use crate::failure::{print_error, print_without_blocking};
@@ -35,6 +36,8 @@ pub struct Nodes {
     pub is_beside_supervisor: bool,
     /// That of the first member, if this `run` supervises.
     pub supervisor_file: Option<Arc<SupervisorFile>>,
+    /// Set with `--pages`, where one node has all databases.
+    pub replication: Option<Replication>,
 }
 
 impl Nodes {
@@ -54,9 +57,19 @@ impl Nodes {
             instances: None,
             is_beside_supervisor: false,
             supervisor_file: None,
+            replication: args.pages.then(|| Replication::prepare(&args.database)).transpose()?,
         };
-        for (position, file) in files.into_iter().enumerate() {
-            if let Err(error) = nodes.add(file, position, args, port_error).await {
+        let places = nodes
+            .replication
+            .iter()
+            .map(|it| (paths::resolve(&args.database[0]), it.places.dir().to_owned()));
+        let all: Vec<_> = files
+            .into_iter()
+            .map(|file| (file.clone(), paths::directory(&file)))
+            .chain(places)
+            .collect();
+        for (position, paths) in all.into_iter().enumerate() {
+            if let Err(error) = nodes.add(paths, position, args, port_error).await {
                 nodes.close().await;
                 return Err(error);
             }
@@ -69,20 +82,20 @@ impl Nodes {
 
     async fn add(
         &mut self,
-        file: PathBuf,
+        (file, given_dir): (PathBuf, PathBuf),
         position: usize,
         args: &RunArgs,
         port_error: Option<&Error>,
     ) -> Result<()> {
-        let dir = create_data_directory(&paths::directory(&file))?;
+        let dir = create_data_directory(&given_dir)?;
         let is_new = !holds_database(&dir);
         // Opening can take long, and a `run` that starts meanwhile must not become the supervisor.
         if options::is_member(position) {
             self.choose_mode(&dir, args)?;
             self.check_port(port_error)?;
         }
-        let config = options::config(&paths::directory(&file), position, self.instances.is_some())?;
-        let node = Node::open(config.import_file(&file)).await?;
+        let config = options::config(&given_dir, position, self.instances.is_some())?;
+        let node = Node::open(if args.pages { config } else { config.import_file(&file) }).await?;
         // Without any variables, this process may have attached to a member.
         let is_member = node.status()?.address.is_some();
         self.databases.push(Database {
@@ -95,10 +108,13 @@ impl Nodes {
             self.choose_mode(&dir, args)?;
         }
         self.check_port(port_error)?;
-        for line in summary::describe(&file, position, &node, is_new).await? {
+        for line in summary::describe((&file, &given_dir), position, &node, is_new).await? {
             print_without_blocking(line).await;
         }
         alarms::report(&file, &node, self.instances.is_some());
+        if let Some(replication) = &self.replication {
+            pages::supervise(replication.mount(None), false).await;
+        }
         Ok(())
     }
 

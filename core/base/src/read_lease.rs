@@ -62,9 +62,22 @@ impl ReadLease {
         self.index.fetch_max(index, Ordering::SeqCst);
     }
 
+    /// The log index that all later reads must include.
+    pub fn required(&self) -> u64 {
+        self.index.load(Ordering::SeqCst)
+    }
+
     /// Ends the lease.
     pub fn clear(&self) {
         self.expiry.store(0, Ordering::SeqCst);
+    }
+
+    /// Forgets everything, when another node takes the memory over.
+    pub fn reset(&self) {
+        self.clear();
+        self.index.store(0, Ordering::SeqCst);
+        self.local_reads.store(0, Ordering::Relaxed);
+        self.remote_reads.store(0, Ordering::Relaxed);
     }
 
     /// Counts a read at `acknowledged`. It `is_local` if it used no network.

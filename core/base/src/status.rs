@@ -147,6 +147,11 @@ pub struct Status {
     /// The percentage of this node's reads at `acknowledged` that used no network, since it opened.
     /// `None` before the first such read.
     pub local_read_percent: Option<u32>,
+    /// With `quorumlite run --pages`, a problem with one of the application's files: it is damaged,
+    /// has no place on this machine, or was kept aside.
+    pub database_warning: Option<String>,
+    /// With `quorumlite run --pages`, why this node's last commit failed, if it did.
+    pub commit_error: Option<String>,
 }
 
 /// The definition and progress of a change feed.

@@ -274,6 +274,96 @@ pub struct ExecuteResult {
     #[prost(uint64, tag = "5")]
     pub indirect_changes: u64,
 }
+/// Asks the leader to append consecutive changes of one database: all of them, or none.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<::quorumlite_pages::proto::Change>,
+    /// See `Command.fence`.
+    #[prost(sfixed64, optional, tag = "2")]
+    pub fence: ::core::option::Option<i64>,
+    /// See `ExecuteRequest.read_lease`.
+    #[prost(fixed64, tag = "3")]
+    pub read_lease: u64,
+    #[prost(uint64, tag = "4")]
+    pub timeout_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CommitResponse {
+    /// The log index of the changes. After a conflict, an index at which the database had another version.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(bool, tag = "2")]
+    pub is_conflict: bool,
+}
+/// All leases that a node holds or waits for. The leader ends any others, and answers when one has
+/// another status than the node knows, or when it is time to renew them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LeasesRequest {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// A random ID of this run of the node.
+    #[prost(fixed64, tag = "2")]
+    pub instance: u64,
+    /// Increases with each request of the instance.
+    #[prost(uint64, tag = "3")]
+    pub sequence: u64,
+    /// A log index that includes the commits under the node's earlier leases.
+    #[prost(uint64, tag = "4")]
+    pub index: u64,
+    #[prost(message, repeated, tag = "5")]
+    pub leases: ::prost::alloc::vec::Vec<DatabaseLease>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeasesResponse {
+    /// A log index that includes the commits under all earlier leases.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// The status of each lease in the request.
+    #[prost(enumeration = "LeaseStatus", repeated, tag = "2")]
+    pub statuses: ::prost::alloc::vec::Vec<i32>,
+}
+/// A node's right to pass the write lock of a database among its connections.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DatabaseLease {
+    #[prost(string, tag = "1")]
+    pub database: ::prost::alloc::string::String,
+    /// Never used again by the instance.
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    #[prost(enumeration = "LeaseStatus", tag = "3")]
+    pub status: i32,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum LeaseStatus {
+    Waiting = 0,
+    Held = 1,
+    /// It is held, and another node waits.
+    Recalled = 2,
+}
+impl LeaseStatus {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Waiting => "LEASE_STATUS_WAITING",
+            Self::Held => "LEASE_STATUS_HELD",
+            Self::Recalled => "LEASE_STATUS_RECALLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "LEASE_STATUS_WAITING" => Some(Self::Waiting),
+            "LEASE_STATUS_HELD" => Some(Self::Held),
+            "LEASE_STATUS_RECALLED" => Some(Self::Recalled),
+            _ => None,
+        }
+    }
+}
 /// A Raft vote.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Vote {
@@ -718,6 +808,8 @@ pub enum Method {
     AnnounceHolder = 26,
     ReadLease = 27,
     Acknowledge = 28,
+    CommitPages = 29,
+    LeaseDatabases = 30,
     Join = 32,
     RemoveMember = 33,
     TransferLeadership = 34,
@@ -737,6 +829,7 @@ pub enum Method {
     Follow = 48,
     PinImage = 49,
     FetchPages = 50,
+    FetchDatabase = 51,
 }
 impl Method {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -764,6 +857,8 @@ impl Method {
             Self::AnnounceHolder => "METHOD_ANNOUNCE_HOLDER",
             Self::ReadLease => "METHOD_READ_LEASE",
             Self::Acknowledge => "METHOD_ACKNOWLEDGE",
+            Self::CommitPages => "METHOD_COMMIT_PAGES",
+            Self::LeaseDatabases => "METHOD_LEASE_DATABASES",
             Self::Join => "METHOD_JOIN",
             Self::RemoveMember => "METHOD_REMOVE_MEMBER",
             Self::TransferLeadership => "METHOD_TRANSFER_LEADERSHIP",
@@ -783,6 +878,7 @@ impl Method {
             Self::Follow => "METHOD_FOLLOW",
             Self::PinImage => "METHOD_PIN_IMAGE",
             Self::FetchPages => "METHOD_FETCH_PAGES",
+            Self::FetchDatabase => "METHOD_FETCH_DATABASE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -807,6 +903,8 @@ impl Method {
             "METHOD_ANNOUNCE_HOLDER" => Some(Self::AnnounceHolder),
             "METHOD_READ_LEASE" => Some(Self::ReadLease),
             "METHOD_ACKNOWLEDGE" => Some(Self::Acknowledge),
+            "METHOD_COMMIT_PAGES" => Some(Self::CommitPages),
+            "METHOD_LEASE_DATABASES" => Some(Self::LeaseDatabases),
             "METHOD_JOIN" => Some(Self::Join),
             "METHOD_REMOVE_MEMBER" => Some(Self::RemoveMember),
             "METHOD_TRANSFER_LEADERSHIP" => Some(Self::TransferLeadership),
@@ -826,6 +924,7 @@ impl Method {
             "METHOD_FOLLOW" => Some(Self::Follow),
             "METHOD_PIN_IMAGE" => Some(Self::PinImage),
             "METHOD_FETCH_PAGES" => Some(Self::FetchPages),
+            "METHOD_FETCH_DATABASE" => Some(Self::FetchDatabase),
             _ => None,
         }
     }

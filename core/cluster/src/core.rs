@@ -25,6 +25,7 @@ use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::{begin_timeline, clear_first_peer, clear_interrupted, restore};
 use crate::config::Config;
 use crate::consensus::{Consensus, Options};
+use crate::databases::Databases;
 use crate::devices::{DeviceAccess, Tokens};
 use crate::dial_out::follower;
 use crate::dial_out::source::Source;
@@ -70,6 +71,7 @@ pub struct ClusterCore {
     pub writes: Arc<Writes>,
     pub outbox: Arc<Outbox>,
     pub reads: Arc<Reads>,
+    pub databases: Arc<Databases>,
     pub membership: Arc<MembershipService>,
     pub upgrade: Arc<VersionUpgrade>,
     pub loader: Arc<Loader>,
@@ -239,6 +241,7 @@ impl ClusterCore {
         let writes = Writes::new(&replica, &router, &arbiter, &read_lease, request_ids);
         let outbox = Outbox::new(&replica, &writes, events.clone(), config.dir());
         let reads = Reads::new(&replica, &router, &read_lease);
+        let databases = Databases::new((&replica, &peers), (&reads, &writes), config);
         let membership = MembershipService::new(&replica, &peers, &router);
         let upgrade = VersionUpgrade::new(&replica, &peers, config.peers.clone());
         let loader = Loader::new(&replica, &peers, &router, &arbiter);
@@ -255,6 +258,7 @@ impl ClusterCore {
             &backups,
             &arbiter,
             &webhooks,
+            &databases,
             counters.clone(),
         );
         let engine_switch = EngineSwitch::new(&peers, &arbiter, &check);
@@ -270,6 +274,7 @@ impl ClusterCore {
         let services = Arc::new(Services {
             router,
             source: source.clone(),
+            databases: databases.clone(),
             devices: DeviceAccess::new(&replica),
             failover: Failover::new(&replica),
             consensus: consensus.clone(),
@@ -292,6 +297,7 @@ impl ClusterCore {
             writes,
             outbox,
             reads,
+            databases,
             membership,
             upgrade,
             loader,
@@ -381,6 +387,7 @@ impl ClusterCore {
                     }
                     observer::start(&core.observer);
                     status::start(&core.reporter);
+                    core.databases.start(config, &core.client_tasks, &core.stop_clients);
                     core.outbox.start();
                     webhooks.start(&core.client_tasks, &core.stop_clients);
                 });
@@ -469,7 +476,9 @@ impl ClusterCore {
         self.stop_servers.cancel();
         self.server_tasks.close();
         self.server_tasks.wait().await;
+        self.databases.stop().await;
         let _no_lease = self.read_lease.give_up().await;
+        self.replica.read_lease().clear();
         if !self.replica.mark_closed() {
             return;
         }

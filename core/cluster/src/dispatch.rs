@@ -10,6 +10,7 @@ use quorumlite_sqlite::Hold;
 use quorumlite_transport::{Credential, Handler, Lane, Local, Peer, recheck_compatible};
 
 use crate::consensus::{Consensus, codec};
+use crate::databases::Databases;
 use crate::devices::DeviceAccess;
 use crate::dial_out::source::Source;
 use crate::maintenance::backups::BackupService;
@@ -92,6 +93,9 @@ impl Handler for Dispatcher {
             && peer.lane != Lane::Replica
         {
             services.arbiter.disconnected(&peer.node_id);
+            if peer.lane == Lane::Control {
+                services.databases.lease_table.disconnected(&peer.node_id);
+            }
             services.peers.poll_soon();
             services.failover.disconnected(peer);
         }
@@ -126,6 +130,10 @@ async fn answer(
         Method::Append => services.consensus.service.append(body).await,
         Method::Execute => Box::pin(services.writes.handle_execute(body)).await,
         Method::ExecuteGroup => Box::pin(services.writes.handle_group(body)).await,
+        Method::CommitPages => {
+            let request = codec::decode(body, "a commit")?;
+            Ok(codec::encode(&Box::pin(services.databases.decider.handle(request)).await?))
+        }
         Method::Query => Box::pin(services.reads.handle_query(body)).await,
         Method::ReadIndex => Box::pin(services.reads.handle_read_index(body)).await,
         Method::ReadLease => {
@@ -164,8 +172,11 @@ async fn answer_replica(
 ) -> Result<Bytes> {
     let (services, method) = accept(services, admitted, method)?;
     match method {
-        Method::Follow | Method::PinImage | Method::FetchPages => {
-            let answer = services.source.handle(&peer, method, body).await?;
+        Method::Follow | Method::PinImage | Method::FetchPages | Method::FetchDatabase => {
+            let answer = match method {
+                Method::FetchDatabase => Box::pin(services.databases.serve_pages(body)).await?,
+                _ => services.source.handle(&peer, method, body).await?,
+            };
             // A long poll must not return what was written after a revocation.
             peer.device.iter().try_for_each(|device| services.devices.rights(device).map(drop))?;
             Ok(answer)
@@ -189,7 +200,7 @@ fn is_relayed(method: Method) -> bool {
     matches!(method, Execute | ExecuteGroup | RenewLease | ReleaseLease | Load)
         || matches!(method, Query | CancelQuery | LogBarrier | ListMembers)
         || matches!(method, Promote | Demote | RemoveMember | KeepVoters | TransferLeadership)
-        || matches!(method, ResetClock | VoidCommand)
+        || matches!(method, ResetClock | VoidCommand | CommitPages | LeaseDatabases)
 }
 
 /// The components that answer requests from other nodes.
@@ -200,6 +211,7 @@ pub(crate) struct Services {
     pub reads: Arc<Reads>,
     pub read_lease: Arc<ReadLeaseKeeper>,
     pub arbiter: Arc<LeaseArbiter>,
+    pub databases: Arc<Databases>,
     pub devices: Arc<DeviceAccess>,
     pub failover: Arc<Failover>,
     pub router: Arc<Router>,
@@ -225,6 +237,11 @@ impl Services {
                 let index = self.writes.handle_acknowledge(request, deadline).await?;
                 Ok(codec::encode(&proto::BarrierResponse { index }))
             }
+            Method::LeaseDatabases => {
+                let request = codec::decode(body, "leases")?;
+                Ok(codec::encode(&self.databases.lease_table.handle(&request).await?))
+            }
+            Method::FetchDatabase => self.databases.serve_pages(body).await,
             Method::RenewLease => {
                 Ok(codec::encode(&self.arbiter.renew(codec::decode(body, "a lease")?).await?))
             }

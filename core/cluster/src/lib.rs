@@ -19,6 +19,7 @@ pub mod check;
 pub mod config;
 pub mod consensus;
 mod core;
+mod databases;
 mod devices;
 mod dial_out;
 mod directory;
@@ -48,6 +49,7 @@ pub mod webhook;
 
 pub use bootstrap::boot::check_import_file;
 pub use bootstrap::probe::check_same_cluster;
+pub use databases::Databases;
 pub use devices::{Tokens, scoped_id};
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
 pub use import_file::file_stamp;

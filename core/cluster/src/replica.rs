@@ -34,8 +34,6 @@ pub struct Replica {
     /// The index that `session` reads wait for: the highest that any handle has written or read.
     /// Handles share it because connections to one SQLite file see each other's commits.
     pub session_index: Arc<AtomicU64>,
-    /// While it is valid, reads at `acknowledged` need not ask the leader.
-    pub read_lease: ReadLease,
     /// A random number that almost always distinguishes this run of the node from earlier ones.
     /// Never 0, which marks the locks of other processes.
     pub incarnation: u16,
@@ -64,11 +62,16 @@ impl Replica {
             runtime: env::Spawner::current(),
             replay_target: AtomicU64::new(0),
             session_index: Arc::default(),
-            read_lease: ReadLease::default(),
             removal: Mutex::default(),
             closed: AtomicBool::new(false),
             identity,
         })
+    }
+
+    /// While it is valid, reads at `acknowledged` need not ask the leader, in any process.
+    #[inline]
+    pub fn read_lease(&self) -> &ReadLease {
+        &self.consensus.store().memory().read_lease
     }
 
     /// Marks the node as closed. Returns false if it was closed already.

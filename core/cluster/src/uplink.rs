@@ -128,3 +128,9 @@ impl Connection {
         }
     }
 }
+
+impl crate::consensus::Source for &Connection {
+    async fn fetch(&self, request: &quorumlite_pages::proto::FetchRequest) -> Result<Bytes> {
+        self.ask(Method::FetchDatabase, request.clone()).await
+    }
+}

@@ -3,6 +3,7 @@
 //! ```text
 //!    0  the stamp: which database file the checksums describe
 //!   64  the positions of the last commits, for readers in other processes
+//!  960  the seal: the position at which the database file alone was last complete
 //! 1024  the checksum of each page of the database file, as 8 bytes
 //! ```
 //!
@@ -24,6 +25,7 @@ const POSITIONS_OFFSET: u64 = 64;
 const POSITIONS: u32 = 8;
 /// A position takes the six words of its index header, its own three, and the hash.
 const POSITION_WORDS: usize = 10;
+const SEAL_OFFSET: u64 = 960;
 const CHECKSUMS_OFFSET: u64 = 1024;
 
 /// Says whether the checksums can be used without reading the whole database.
@@ -37,13 +39,16 @@ pub(crate) enum Stamp {
 
 impl Stamp {
     pub(crate) fn of(database: &File) -> Result<Stamp> {
-        let found = database.metadata()?;
+        Ok(Stamp::from_metadata(&database.metadata()?))
+    }
+
+    pub(crate) fn from_metadata(found: &std::fs::Metadata) -> Stamp {
         let modified = found.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         #[cfg(unix)]
-        let inode = std::os::unix::fs::MetadataExt::ino(&found);
+        let inode = std::os::unix::fs::MetadataExt::ino(found);
         #[cfg(not(unix))]
         let inode = 0;
-        Ok(Stamp::File([found.len(), modified.unwrap_or_default().as_nanos() as u64, inode]))
+        Stamp::File([found.len(), modified.unwrap_or_default().as_nanos() as u64, inode])
     }
 }
 
@@ -85,6 +90,15 @@ impl ChecksumFile {
         let Position { index, version, checksum } = position;
         let words = [&pack(header)[..], &[index, version, checksum]].concat();
         self.write_record(position_offset(header.change()), &words)
+    }
+
+    pub(crate) fn seal(&self) -> Result<Option<Position>> {
+        let record = self.read_record(SEAL_OFFSET)?;
+        Ok(record.map(|[index, version, checksum, _]| Position { index, version, checksum }))
+    }
+
+    pub(crate) fn set_seal(&self, Position { index, version, checksum }: Position) -> Result<()> {
+        self.write_record(SEAL_OFFSET, &[index, version, checksum])
     }
 
     pub(crate) fn checksum(&self, number: u32) -> Result<u64> {

@@ -11,21 +11,12 @@
 use std::ops::Range;
 
 use crate::error::{Error, Result};
-use crate::page::{FIXED_BYTES, Pages, Position, Shape, page_checksum};
+use crate::page::{FIXED_BYTES, Pages, Shape, page_checksum};
 
 const HEADER: usize = 8;
 const RANGE_HEADER: usize = 8;
 /// Pages are compared in words of this size. A smaller gap would not pay for another range header.
 const WORD: usize = 8;
-
-/// An entry of the caller's log.
-#[derive(Debug, Clone, Copy)]
-pub struct Commit<'a> {
-    /// The change from the previous commit.
-    pub delta: Delta<'a>,
-    /// The state after it.
-    pub position: Position,
-}
 
 /// An encoded delta whose ranges all lie within the database.
 #[derive(Debug, Clone, Copy)]
@@ -80,7 +71,7 @@ fn next_range<'a>(rest: &mut &'a [u8]) -> Option<(u32, usize, &'a [u8])> {
 /// Compares a transaction's pages with the state on which it ran.
 ///
 /// The old pages are verified as they are read, so local damage cannot reach other replicas.
-pub struct DeltaEncoder<'a, P> {
+pub struct DeltaEncoder<'a, P: ?Sized> {
     base: &'a mut P,
     shape: Shape,
     checksum: u64,
@@ -89,7 +80,7 @@ pub struct DeltaEncoder<'a, P> {
     encoded: Vec<u8>,
 }
 
-impl<'a, P: Pages> DeltaEncoder<'a, P> {
+impl<'a, P: Pages + ?Sized> DeltaEncoder<'a, P> {
     /// Starts a delta that takes `base` to `page_count` pages.
     ///
     /// # Errors

@@ -3,6 +3,9 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
+use quorumlite_base::error::{self, ErrorKind};
+use quorumlite_base::host::disk::Cause;
+
 /// The result of every fallible call in this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -51,6 +54,26 @@ impl std::error::Error for Error {
         match self {
             Error::Io(_, error) => Some(error),
             _ => None,
+        }
+    }
+}
+
+impl From<Error> for error::Error {
+    fn from(error: Error) -> error::Error {
+        let (kind, code) = match &error {
+            Error::Io(_, e) if Cause::of(e) == Cause::Full => (ErrorKind::Sql, "SQLITE_FULL"),
+            Error::NotADatabase => (ErrorKind::Sql, "SQLITE_NOTADB"),
+            Error::Io(..) | Error::Locked | Error::NotOpen => {
+                (ErrorKind::Unavailable, "DATABASE_UNAVAILABLE")
+            }
+            _ => (ErrorKind::Corruption, "CORRUPTION_PAGES"),
+        };
+        let converted = error::Error::new(kind, code, error.to_string());
+        match error {
+            Error::Io(_, cause) => {
+                converted.with_advice(Cause::of(&cause).advice()).with_source(cause)
+            }
+            _ => converted,
         }
     }
 }

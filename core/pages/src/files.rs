@@ -11,6 +11,7 @@ use crate::error::{Error, Result};
 use crate::file::{File, Lock, at};
 use crate::lock_file::{LockFile, OWN_SHARED_BYTE, SHARED_BYTES};
 use crate::page::Shape;
+use crate::places::with_suffix;
 use crate::wal_index::WalIndex;
 
 /// Where a database is.
@@ -26,9 +27,7 @@ pub struct Paths {
 impl Paths {
     /// The path of the database with `suffix` appended.
     pub(crate) fn beside(&self, suffix: &str) -> PathBuf {
-        let mut path = self.database.clone().into_os_string();
-        path.push(suffix);
-        path.into()
+        with_suffix(&self.database, suffix)
     }
 
     /// Makes the names of all files durable.

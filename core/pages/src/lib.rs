@@ -11,6 +11,10 @@
 //! follow SQLite's own locking protocol (<https://www.sqlite.org/walformat.html>). Any SQLite can
 //! therefore read the files at the same time, and one that tries to write gets "database is locked".
 //!
+//! A [`Store`](store::Store) keeps all databases of a node equal to one log. [`Places`] gives them
+//! names that are the same on every machine, and [`SharedMemory`] tells other processes whether they
+//! may read them.
+//!
 //! # Checksums and recovery
 //!
 //! Every page has a checksum, which is kept in a separate file and verified at each read. Their sum
@@ -19,8 +23,8 @@
 //!
 //! A commit is not synced, because the caller's log can repeat it. After a power cut, the files hold
 //! some commit since the last [`Writer::sync`], but nothing on disk says which. The checksum does:
-//! the caller passes its log to [`Writer::apply`], which skips commits until one has the checksum of
-//! the files. If none has, the files are damaged, or another program has changed them.
+//! recovery skips the commits in the log up to the one that has the checksum of the files. If none has,
+//! the files are damaged, or another program has changed them.
 //!
 //! Invariants, each covered by a test:
 //! - A commit becomes visible only if the resulting checksum is the one that it names.
@@ -34,6 +38,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 #![warn(unreachable_pub)]
 
+mod change;
 mod checksum_file;
 mod delta;
 mod error;
@@ -41,14 +46,22 @@ mod file;
 mod files;
 mod lock_file;
 mod page;
+mod places;
+pub mod proto;
 mod reader;
+mod shared_memory;
+pub mod store;
 mod wal;
 mod wal_index;
 mod writer;
 
-pub use delta::{Commit, Delta, DeltaEncoder};
+pub use change::ChangeEncoder;
+pub use delta::{Delta, DeltaEncoder};
 pub use error::{Error, Result};
 pub use files::Paths;
-pub use page::{Pages, Position, Shape, page_checksum};
+pub use page::{EmptyDatabase, Pages, Position, Shape, page_checksum};
+pub use places::{Places, resolve};
 pub use reader::Reader;
+pub use shared_memory::{Shared, SharedMemory};
+pub use wal_index::empty_index_header;
 pub use writer::{Transaction, Writer};

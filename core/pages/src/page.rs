@@ -118,3 +118,23 @@ pub(crate) fn empty_database(page_size: u32) -> Vec<u8> {
     page[105..107].copy_from_slice(&(page_size as u16).to_be_bytes());
     page
 }
+
+/// A database without tables, with this page size. A new database starts from it.
+pub struct EmptyDatabase(pub u32);
+
+impl Pages for EmptyDatabase {
+    fn shape(&self) -> Shape {
+        Shape { page_size: self.0, page_count: 1 }
+    }
+
+    fn checksum(&self) -> u64 {
+        let page = self.shape().check().map(|_| empty_database(self.0)).unwrap_or_default();
+        self.shape().checksum().wrapping_add(page_checksum(1, &page))
+    }
+
+    fn read(&mut self, number: u32, page: &mut [u8]) -> Result<()> {
+        self.shape().check()?.check_page(number, page)?;
+        page.copy_from_slice(&empty_database(self.0));
+        Ok(())
+    }
+}

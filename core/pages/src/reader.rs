@@ -74,6 +74,40 @@ impl Reader {
         Err(Error::Locked)
     }
 
+    /// Moves the current snapshot to the last commit if `accepts` agrees, and returns whether it did.
+    /// `accepts` gets that commit's position, and the numbers of the pages that may have changed.
+    ///
+    /// The snapshot keeps its read mark. An earlier mark protects later frames as well, and mark 0
+    /// lets the WAL start again only before it has any later frame.
+    ///
+    /// # Errors
+    /// As [`Reader::begin`]; `Malformed` without a snapshot. The snapshot is unchanged then.
+    pub fn advance(
+        &mut self,
+        accepts: impl FnOnce(Position, &mut dyn Iterator<Item = u32>) -> bool,
+    ) -> Result<bool> {
+        let (Some(old), Some((mark, skipped))) = (self.last, self.pin) else {
+            return Err(Error::Malformed);
+        };
+        let attempt = |_| {
+            let header = self.files.index.header()?;
+            let known = (header == old.header).then_some(Ok(old.position));
+            let position = known.or_else(|| self.files.checksums.position(&header).transpose())?;
+            Some(position.map(|position| Snapshot { header, state: header.state(), position }))
+        };
+        let new = (0..IMMEDIATE_ATTEMPTS).find_map(attempt).ok_or(Error::NotOpen)??;
+        let (known, skipped) =
+            if new.state.salt == old.state.salt { (old.state.frames, skipped) } else { (0, 0) };
+        let index = &mut self.files.index;
+        index.map_up_to(new.state.frames)?;
+        let mut changed = (known + 1..=new.state.frames).map(|frame| index.page_of(frame));
+        let is_accepted = accepts(new.position, &mut changed);
+        if is_accepted {
+            (self.last, self.pin) = (Some(new), Some((mark, skipped)));
+        }
+        Ok(is_accepted)
+    }
+
     /// Ends the current snapshot, if there is one.
     pub fn end(&mut self) -> Result<()> {
         self.pin.take().map_or(Ok(()), |(mark, _)| self.files.index.unlock_marks(mark..mark + 1))

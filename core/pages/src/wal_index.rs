@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU16, AtomicU32};
 
 use memmap2::MmapRaw;
+use quorumlite_base::env::InjectedBug;
 
 use crate::error::{Error, Result};
 use crate::file::{File, Lock};
@@ -87,6 +88,13 @@ impl Header {
     }
 }
 
+/// The header of an index whose WAL is empty. SQLite drops its page cache when `change` differs.
+pub fn empty_index_header(change: u32) -> [u32; HEADER_WORDS] {
+    let shape = Shape { page_size: 0, page_count: 0 };
+    let state = WalState { shape, frames: 0, salt: [0; 8], is_big_endian: false, checksum: [0; 2] };
+    Header::new(&state, change).0
+}
+
 pub(crate) struct WalIndex {
     /// Covers at least one region.
     map: MmapRaw,
@@ -100,7 +108,9 @@ pub(crate) struct WalIndex {
 impl WalIndex {
     /// Takes the lock that keeps all others from writing.
     pub(crate) fn for_writer(file: LockFile) -> Result<WalIndex> {
-        if !file.try_lock(byte(WRITE_LOCK), Lock::Exclusive)? {
+        if !InjectedBug::AllowPlainWriter.is_active()
+            && !file.try_lock(byte(WRITE_LOCK), Lock::Exclusive)?
+        {
             return Err(Error::Locked);
         }
         join(&file)?;
@@ -209,6 +219,12 @@ impl WalIndex {
             let frames = entries.map(|entry| frames_before(region) + entry as u32);
             frames.filter(|frame| (after + 1..=last).contains(frame)).max()
         })
+    }
+
+    /// The number of the page in `frame`.
+    pub(crate) fn page_of(&self, frame: u32) -> u32 {
+        let (region, entry) = locate(frame);
+        self.pages(region)[entry - 1].load(Relaxed)
     }
 
     /// Adds the next frame, for which [`WalIndex::reserve`] has made room. Readers ignore it until a

@@ -9,9 +9,12 @@ use std::fs;
 
 use prost_build::{Config, Module};
 
-const FOLDERS: [&str; 3] = ["core/transport/proto", "core/cluster/proto", "core/proto"];
+const FOLDERS: [&str; 4] =
+    ["core/transport/proto", "core/cluster/proto", "core/proto", "core/pages/proto"];
 /// Large fields, decoded as slices of the receive buffer instead of copies.
-const ZERO_COPY: [&str; 9] = [
+const ZERO_COPY: [&str; 11] = [
+    "Change.delta",
+    "FetchResponse.pages",
     "Frame.body",
     "Entry.body",
     "ArchivedEntry.payload",
@@ -33,6 +36,9 @@ fn generate(folder: &str) -> Result<String, Box<dyn Error>> {
     config.bytes(ZERO_COPY);
     if folder != FOLDERS[0] {
         config.extern_path(".quorumlite.transport", "::quorumlite_transport");
+    }
+    if folder != FOLDERS[3] {
+        config.extern_path(".quorumlite.pages", "::quorumlite_pages::proto");
     }
     if folder == FOLDERS[2] {
         config.extern_path(".quorumlite.cluster", "::quorumlite_cluster::proto");

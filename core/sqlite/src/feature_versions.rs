@@ -8,7 +8,7 @@
 use quorumlite_base::error::{Error, Result};
 
 /// The newest feature version that this build can apply.
-const NEWEST_FEATURE_VERSION: u32 = 13;
+const NEWEST_FEATURE_VERSION: u32 = 14;
 /// The oldest feature version that this build can apply. Raising it forces older members to upgrade
 /// through an intermediate release.
 const OLDEST_FEATURE_VERSION: u32 = 5;
@@ -30,6 +30,8 @@ pub(crate) const RESILIENCE_FEATURE_VERSION: u32 = 11;
 pub const FENCING_FEATURE_VERSION: u32 = 12;
 /// Adds read leases, for which every possible leader must wait.
 pub const READ_LEASES_FEATURE_VERSION: u32 = 13;
+/// Adds databases that are replicated as pages.
+pub const PAGES_FEATURE_VERSION: u32 = 14;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

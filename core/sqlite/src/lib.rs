@@ -65,7 +65,7 @@ pub use exec::with_callbacks::CallbackEffect;
 pub use feature_versions::{
     COMPATIBILITY_FEATURE_VERSION, DEVICES_FEATURE_VERSION, FEEDS_FEATURE_VERSION,
     FENCING_FEATURE_VERSION, FIRST_FEATURE_VERSION, FeatureVersions, MAINTENANCE_FEATURE_VERSION,
-    READ_LEASES_FEATURE_VERSION, WRITE_LOCK_FEATURE_VERSION,
+    PAGES_FEATURE_VERSION, READ_LEASES_FEATURE_VERSION, WRITE_LOCK_FEATURE_VERSION,
 };
 pub use policy::catalog::journal_mode;
 pub use policy::refusals::sqlite_error;
@@ -94,6 +94,7 @@ pub use sql::{
     parameterized, quote, shadow_tables, split_first, tokens, unfinished_script, unquote,
     unreadable_script, verb,
 };
+pub use state::catalog::Catalog;
 pub use state::keys::Key;
 pub use state::meta::{Applied, Engine, Position};
 pub use state::outboxes::OutboxPosition;
@@ -105,7 +106,8 @@ pub use storage::copy::{check_copy, check_free_space, vacuum_copy};
 pub use storage::database::Database;
 pub use storage::digests::{DigestSource, Reference};
 pub use storage::dump::dump;
-pub use storage::image::{Image, ImageRequest, verify_image};
+pub use storage::image::{Image, ImageRequest, catalog_of, verify_image};
+pub use storage::plain_file::prepare_plain_file;
 pub use storage::space::no_space;
 pub use storage::usage::Usage;
 pub use vfs::disk_full::is_disk_full;

@@ -268,7 +268,7 @@ impl LocalNode {
             Consistency::Acknowledged | Consistency::Linearizable => {
                 let is_leased = |index: u64| applied() >= index.max(self.position());
                 consistency == Consistency::Acknowledged
-                    && core.replica.read_lease.index().is_some_and(is_leased)
+                    && core.replica.read_lease().index().is_some_and(is_leased)
                     || core.consensus.leadership.is_single_node()
                     || InjectedBug::ReadWithoutBarrier.is_active()
             }
@@ -410,6 +410,6 @@ impl LocalNode {
 /// Counts a read that needed no barrier, which also keeps the read lease in use.
 fn count_local_read(core: &ClusterCore, consistency: Consistency) {
     if consistency == Consistency::Acknowledged {
-        core.replica.read_lease.count_read(true);
+        core.replica.read_lease().count_read(true);
     }
 }

@@ -55,6 +55,15 @@ public enum ErrorCode {
     /// A write in the outbox reached the log before the previous one had an outcome, or was
     /// voided and has none yet.
     public static let `outboxOrder` = "OUTBOX_ORDER"
+    /// With `run --pages`, a transaction lost the write lock in a failover, or built on a
+    /// commit that then failed. Nothing was applied.
+    public static let `commitConflict` = "COMMIT_CONFLICT"
+    /// With `run --pages`, a transaction could not continue to read after its file was repaired
+    /// or its commit failed.
+    public static let `snapshotLost` = "SNAPSHOT_LOST"
+    /// With `run --pages`, the database was deleted or replaced after this connection had
+    /// opened it.
+    public static let `databaseReplaced` = "DATABASE_REPLACED"
     /// A lock was lost before its release; a write that it guarded was not applied.
     public static let `lockLost` = "LOCK_LOST"
     /// Another file was loaded into the cluster during this load, which changed nothing.
@@ -78,6 +87,12 @@ public enum ErrorCode {
     public static let `noQuorum` = "NO_QUORUM"
     /// Another membership change is in progress.
     public static let `membershipChanging` = "MEMBERSHIP_CHANGING"
+    /// With `run --pages`, a file is locked by another program, cannot be opened, or is being
+    /// copied.
+    public static let `databaseUnavailable` = "DATABASE_UNAVAILABLE"
+    /// With `run --pages`, the process that holds the node is gone, or this user may not use
+    /// its data directory.
+    public static let `nodeUnreachable` = "NODE_UNREACHABLE"
     /// This node stopped after a local error.
     public static let `nodeStopped` = "NODE_STOPPED"
     /// This replica is quarantined until it has repaired itself.
@@ -395,6 +410,9 @@ public enum ErrorCode {
     /// `import_file` changed after the import, or differs from the file that the cluster
     /// started from.
     public static let `configImportDiffers` = "CONFIG_IMPORT_DIFFERS"
+    /// A `--database` of `run --pages` is invalid or differs from the running node's, or the
+    /// application's SQLite cannot use the extension.
+    public static let `configDatabases` = "CONFIG_DATABASES"
     /// A path or environment variable for redirecting SQLite is missing or unusable.
     public static let `configRedirect` = "CONFIG_REDIRECT"
     /// `boot` or `restore` was interrupted or found other files in the directory; or `boot` is
@@ -452,6 +470,9 @@ public enum ErrorCode {
     public static let `corruptionVoided` = "CORRUPTION_VOIDED"
     /// The directory's identity file is damaged, missing or from a newer release.
     public static let `corruptionIdentity` = "CORRUPTION_IDENTITY"
+    /// With `run --pages`, a file is damaged, missing, or was changed by another program. The
+    /// other databases continue.
+    public static let `corruptionPages` = "CORRUPTION_PAGES"
     /// A received snapshot is damaged; the node keeps its old state.
     public static let `corruptionSnapshot` = "CORRUPTION_SNAPSHOT"
     /// A received snapshot is damaged; the node keeps its old state.

@@ -628,6 +628,11 @@ public struct Status: Sendable, Hashable {
     /// The percentage of this node's reads at `acknowledged` that used no network, since it
     /// opened. `nil` before the first such read.
     public let localReadPercent: UInt32?
+    /// With `quorumlite run --pages`, a problem with one of the application's files: it is
+    /// damaged, has no place on this machine, or was kept aside.
+    public let databaseWarning: String?
+    /// With `quorumlite run --pages`, why this node's last commit failed, if it did.
+    public let commitError: String?
 }
 
 extension Status {
@@ -687,6 +692,8 @@ extension Status {
         diskFreeBytes = native.diskFreeBytes
         activeNode = native.activeNode
         localReadPercent = native.localReadPercent
+        databaseWarning = native.databaseWarning
+        commitError = native.commitError
     }
 }
 

@@ -178,6 +178,26 @@ bugs! {
     ServeUncommitted,
     /// The cluster ignores an outbox's last sequence number.
     ForgetOutboxSequence,
+    /// The leader appends pages without checking the version on which they were computed.
+    SkipBaseCheck,
+    /// A failed commit's version ID is used again.
+    ReuseVersion,
+    /// Recovery publishes a file whose checksum it has not matched with the log.
+    PublishUnverified,
+    /// The log is purged before the application's files are synced.
+    PurgeUnsyncedPages,
+    /// The node does not hold the write lock of a file's WAL.
+    AllowPlainWriter,
+    /// A member adopts a file that another program has changed.
+    AdoptChangedFile,
+    /// An early write lock is never taken away.
+    KeepEarlyLock,
+    /// The write lock is not taken early.
+    LockLate,
+    /// A transaction moves to the newest version although a page in its cache has changed.
+    MoveStaleSnapshot,
+    /// A reader sees pending pages.
+    ReadPendingPages,
 }
 
 impl InjectedBug {

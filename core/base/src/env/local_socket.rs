@@ -11,7 +11,7 @@ use rustix::fs::Mode;
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{UnixDatagram, UnixListener, UnixStream};
 
-pub use super::local_stream::{BlockingStream, Stream};
+pub use super::local_stream::{BlockingStream, Stream, SyncStream};
 use crate::host::folder::Folder;
 use crate::host::fork::{CloseOnFork, ForkGuard};
 use crate::host::{owner, private};
@@ -97,6 +97,17 @@ pub fn connect(dir: &Path, name: &str) -> io::Result<Stream> {
     socket.set_nonblocking(true)?;
     socket.connect(&SockAddr::unix(&short.path)?)?;
     Stream::new(UnixStream::from_std(socket.into())?)
+}
+
+/// As [`connect`], for a thread that has no runtime.
+pub fn connect_blocking(dir: &Path, name: &str) -> io::Result<SyncStream> {
+    let folder = Folder::open(dir)?;
+    let short = SocketPath::to(&folder, name)?;
+    let _no_fork = ForkGuard::new();
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    socket.connect(&SockAddr::unix(&short.path)?)?;
+    SyncStream::new(socket)
 }
 
 /// A path to a file in a directory that is short enough for a socket address. Valid while this value and the

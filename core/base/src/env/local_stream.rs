@@ -121,3 +121,32 @@ impl BlockingStream {
         let _ = self.0.shutdown(Shutdown::Both);
     }
 }
+
+/// A connection whose reads and writes block.
+pub struct SyncStream(CloseOnFork<Socket>);
+
+impl SyncStream {
+    /// The caller must have held a [`ForkGuard`] since it opened `socket`.
+    pub(super) fn new(socket: Socket) -> io::Result<SyncStream> {
+        #[cfg(target_vendor = "apple")]
+        socket.set_nosigpipe(true)?;
+        socket.set_nonblocking(false)?;
+        CloseOnFork::new(socket).map(SyncStream)
+    }
+}
+
+impl Read for SyncStream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer)
+    }
+}
+
+impl io::Write for SyncStream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.send_with_flags(bytes, SEND_FLAGS)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

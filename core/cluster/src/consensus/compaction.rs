@@ -2,7 +2,7 @@
 //! member addresses and stops Raft after a storage failure.
 //!
 //! The log is purged by size, because entry sizes vary too much for openraft's count-based
-//! policies. A purge never passes the index up to which SQLite's WAL is synced, or a snapshot that
+//! policies. A purge never passes the index up to which all databases are synced, or a snapshot that
 //! is being sent or has just arrived. A lagging member or backup store delays it until the log
 //! reaches eight times its limit.
 
@@ -16,6 +16,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::Log;
+use quorumlite_pages::store::Store;
 use quorumlite_sqlite::{CHECKPOINT_INTERVAL, CheckpointPolicy, Database};
 use quorumlite_transport::Client;
 use tokio::sync::watch;
@@ -63,6 +64,7 @@ pub(super) struct CompactionTask {
     pub(super) log: Log,
     pub(super) retention: LogRetention,
     pub(super) database: Database,
+    pub(super) store: Arc<Store>,
     pub(super) failure: Failure,
     pub(super) addresses: Addresses,
     /// The index that is applied.
@@ -202,6 +204,10 @@ impl CompactionTask {
         if let Some(halted) = self.database.halted() {
             upto = upto.min(halted.index - 1);
         }
+        if self.store.synced_index() < upto && !InjectedBug::PurgeUnsyncedPages.is_active() {
+            let store = self.store.clone();
+            upto = upto.min(env::blocking::run(move || store.sync()).await.unwrap_or(0));
+        }
         let (durable, purged) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -246,7 +252,7 @@ impl CompactionTask {
         if behind.is_empty() {
             return false;
         }
-        let limit = (DATABASE_FACTOR * self.database.file_bytes())
+        let limit = (DATABASE_FACTOR * (self.database.file_bytes() + self.store.bytes()))
             .max(SMALL_LOG_BYTES)
             .min(self.max_log_bytes.saturating_mul(FOLLOWER_RETENTION_FACTOR));
         // If a follower is faster than the writers, the log at most doubles while it catches up.

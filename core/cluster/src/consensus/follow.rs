@@ -52,7 +52,7 @@ impl Consensus {
         let backlog = self.log.size_bytes() / kept.max(1) * (mine.index - theirs.index);
         Ok(differs
             || is_unsupported
-            || (backlog > SMALL_BACKLOG && backlog > database.file_bytes()))
+            || (backlog > SMALL_BACKLOG && backlog > database.file_bytes() + self.store().bytes()))
     }
 
     /// Adds a batch of the entries from `first` to `response.applied_index`.

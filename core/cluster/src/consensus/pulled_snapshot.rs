@@ -11,6 +11,7 @@ use quorumlite_base::error::Result;
 use quorumlite_sqlite::Image;
 
 use super::follow::other_history;
+use super::snapshot::databases::Source;
 use super::snapshot::io::{PAGES_PER_REQUEST, blocking, not_ready};
 use super::snapshot::old_copy::page_hash;
 use super::snapshot::send::{describe, encode_chunk};
@@ -64,11 +65,12 @@ impl Consensus {
         self.log.state().last.map_or(0, |last| last.index).max(self.database.applied_index())
     }
 
-    /// Replaces the database with the `pinned` image, whose pages `fetch` requests.
+    /// Replaces the database with the `pinned` image, whose pages `fetch` requests from `member`.
     pub(crate) async fn pull_image<F: Future<Output = Result<Bytes>>>(
         &self,
         pinned: PinImageResponse,
         fetch: impl Fn(FetchPagesRequest) -> F,
+        member: impl Source,
     ) -> Result<()> {
         let mut begin = codec::present(pinned.description, "an image")?;
         let last = codec::present(begin.last_log_id, "an image")?;
@@ -94,7 +96,7 @@ impl Consensus {
             received = self.receive_pages(begin, &fetch) => received?,
             () = renew => {}
         }
-        self.install_pulled(last.index).await
+        self.install_pulled(last.index, member).await
     }
 
     async fn receive_pages<F: Future<Output = Result<Bytes>>>(
@@ -127,10 +129,11 @@ impl Consensus {
         Ok(())
     }
 
-    async fn install_pulled(&self, index: u64) -> Result<()> {
+    async fn install_pulled(&self, index: u64, member: impl Source) -> Result<()> {
         let incoming = &self.service.incoming;
         let end = codec::encode(&proto::SnapshotEnd { transfer: TRANSFER });
         let received = incoming.end(end).await?;
+        incoming.fetch_databases(self.store(), &received.snapshot, &[member]).await?;
         let committed = self.raft.with_raft_state(|state| state.local_committed().copied()).await;
         let committed = committed.map_err(|e| self.raft.stopped(&e))?;
         // This releases a writer that waits for a digest. The installation clears it.

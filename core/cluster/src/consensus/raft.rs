@@ -14,11 +14,13 @@ use quorumlite_base::events::Events;
 use quorumlite_base::host::disk::Space;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::{Log, LogOptions};
+use quorumlite_pages::store::Store;
 use quorumlite_sqlite::{Database, FeatureVersions};
 use quorumlite_transport::Client;
 use tracing::Instrument;
 
 use super::apply::handle::{ApplyHandle, watch_apply_progress};
+use super::apply::pages::PageApplier;
 use super::clock::Clock;
 use super::compaction::{Compaction, CompactionTask};
 use super::failure::Failure;
@@ -36,6 +38,7 @@ use super::propose::proposer::Proposer;
 use super::read::freshness::Freshness;
 use super::read::index::ReadIndex;
 use super::read_leases::ReadLeases;
+use super::snapshot::databases::MemberSource;
 use super::snapshot::progress::Transfers;
 use super::snapshot::receive::SnapshotReceiver;
 use super::start::{start_failed, start_raft};
@@ -71,6 +74,7 @@ pub struct Consensus {
     pub reads: ReadIndex,
     pub(crate) read_leases: Arc<ReadLeases>,
     pub apply: ApplyHandle,
+    pub(crate) pages: PageApplier,
     pub service: Arc<RaftService>,
     pub(crate) export: LogExport,
     pub(super) is_probing: Arc<AtomicBool>,
@@ -139,7 +143,7 @@ impl Consensus {
             failure: failure.clone(),
         };
         let batch_cache = machine.batch_cache();
-        let retention = machine.retention();
+        let (retention, pages) = (machine.retention(), machine.pages.clone());
         env::spawn(watch_apply_progress(
             database.monitor(),
             machine.queued_index(),
@@ -201,6 +205,7 @@ impl Consensus {
             failure: failure.clone(),
             addresses: addresses.clone(),
             applied: apply.applied(),
+            store: pages.store.clone(),
             is_dial_out: options.is_dial_out,
             max_log_bytes,
         };
@@ -209,7 +214,13 @@ impl Consensus {
         let change_lock = Arc::<tokio::sync::Mutex<()>>::default();
         env::spawn(membership::complete_changes(raft.clone(), change_lock.clone()));
         let raft = RaftHandle { inner: raft, node_id, directory_id, failure: failure.clone() };
-        let service = Arc::new(RaftService::new(raft.clone(), incoming, network, feature_versions));
+        let service = Arc::new(RaftService::new(
+            raft.clone(),
+            incoming,
+            network,
+            pages.store.clone(),
+            feature_versions,
+        ));
         if !options.is_dial_out {
             env::spawn(leadership::follow_membership(
                 raft.inner.clone(),
@@ -269,6 +280,7 @@ impl Consensus {
             proposer,
             read_leases,
             apply,
+            pages,
             service,
             is_probing: Arc::default(),
             compaction,
@@ -305,6 +317,16 @@ impl Consensus {
     /// The database of this node.
     pub fn database(&self) -> &Database {
         &self.database
+    }
+
+    /// The databases that are replicated as pages.
+    pub fn store(&self) -> &Arc<Store> {
+        &self.pages.store
+    }
+
+    /// The other members, as sources of those databases.
+    pub(crate) fn other_sources(&self) -> Vec<MemberSource> {
+        self.service.sources(self.membership.others(), self.leadership.leader().as_deref())
     }
 
     /// The snapshot transfers.

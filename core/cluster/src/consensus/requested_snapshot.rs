@@ -58,7 +58,9 @@ impl Consensus {
             fetched = fetch => fetched,
         };
         incoming.abort(request.transfer).await;
-        let Snapshot { meta, snapshot } = fetched?;
+        let fetched = fetched?;
+        incoming.fetch_databases(self.store(), &fetched, &self.other_sources()).await?;
+        let Snapshot { meta, snapshot } = fetched;
         let last = codec::present(meta.last_log_id, "a snapshot")?;
         self.wait_delivered(last.index).await?;
         if self.log.term_at(last.index).is_some_and(|term| term != types::term_of(&last)) {

@@ -39,10 +39,12 @@ pub(super) fn authorize(
     };
     let stamp = |command| stamp(device, command, on_client);
     match method {
-        Method::Follow | Method::PinImage | Method::FetchPages if body.len() > MAX_READ_BYTES => {
+        Method::Follow | Method::PinImage | Method::FetchPages | Method::FetchDatabase
+            if body.len() > MAX_READ_BYTES =>
+        {
             Err(malformed("a replica's request"))
         }
-        Method::Follow | Method::PinImage | Method::FetchPages => Ok(body),
+        Method::Follow | Method::PinImage | Method::FetchPages | Method::FetchDatabase => Ok(body),
         Method::ReadIndex => {
             // The other fields would acknowledge the leader in the name of a voter.
             let proto::BarrierRequest { timeout_ms } = decode(body, "a read")?;
@@ -68,10 +70,12 @@ pub(super) fn authorize(
         Method::ReserveWrites
         | Method::RenewLease
         | Method::ReleaseLease
+        | Method::LeaseDatabases
         | Method::AnnounceHolder => Err(denied("holding the write lock")),
         Method::Query | Method::CancelQuery | Method::LogBarrier => {
             Err(denied("reading through the leader"))
         }
+        Method::CommitPages => Err(denied("committing pages")),
         Method::Load => Err(denied("load or VACUUM")),
         Method::Join
         | Method::JoinVia

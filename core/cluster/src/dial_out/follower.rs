@@ -256,7 +256,8 @@ impl Follower {
         let fetch = |pages| connection.ask(Method::FetchPages, pages);
         loop {
             let pinned = connection.ask(Method::PinImage, request).await?;
-            match consensus.pull_image(codec::decode(pinned, "an image")?, fetch).await {
+            match consensus.pull_image(codec::decode(pinned, "an image")?, fetch, connection).await
+            {
                 Err(e) if e.code() == "SNAPSHOT_REPLACED" => {}
                 pulled => break pulled?,
             }

@@ -25,6 +25,7 @@ use super::replica_check::ReplicaCheck;
 use super::tolerance::Tolerance;
 use super::webhooks::Webhooks;
 use crate::consensus::Consensus;
+use crate::databases::Databases;
 use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::lease_arbiter::LeaseArbiter;
@@ -42,6 +43,7 @@ pub struct Reporter {
     backups: Arc<BackupService>,
     arbiter: Arc<LeaseArbiter>,
     webhooks: Arc<Webhooks>,
+    databases: Arc<Databases>,
     replica: Arc<Replica>,
     counters: Arc<Counters>,
     recorded: Mutex<Exporter>,
@@ -57,6 +59,7 @@ impl Reporter {
         backups: &Arc<BackupService>,
         arbiter: &Arc<LeaseArbiter>,
         webhooks: &Arc<Webhooks>,
+        databases: &Arc<Databases>,
         counters: Arc<Counters>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -68,6 +71,7 @@ impl Reporter {
             replica: replica.clone(),
             arbiter: arbiter.clone(),
             webhooks: webhooks.clone(),
+            databases: databases.clone(),
             counters,
             recorded: Mutex::default(),
         })
@@ -93,10 +97,12 @@ impl Reporter {
                 && !problems.get(id).is_some_and(|problem| problem.slows_replication())
         });
         let is_dial_out = self.replica.is_dial_out();
-        let (local, remote) = self.replica.read_lease.reads();
+        let (local, remote) = self.replica.read_lease().reads();
         Status {
             local_read_percent: (100 * local).checked_div(local + remote).map(|share| share as u32),
             failures_tolerated: (!is_dial_out).then(|| tolerance.failures()),
+            database_warning: self.databases.warning(),
+            commit_error: self.databases.commit_error(),
             failover_warning: self.failover_warning(&tolerance),
             can_stop: is_dial_out || tolerance.can_stop(self.replica.node_id()),
             node_id: self.replica.node_id().to_owned(),
@@ -242,7 +248,7 @@ impl Reporter {
             Member {
                 application: application.map(str::to_owned),
                 has_read_lease: match me {
-                    true => self.replica.read_lease.index().is_some(),
+                    true => self.replica.read_lease().index().is_some(),
                     false => answer.is_some_and(|a| a.has_read_lease),
                 },
                 reachable: if me { Some(true) } else { asked.map(Option::is_some) },
@@ -306,7 +312,7 @@ impl Reporter {
     fn counted(&self) -> Totals<'_> {
         let traffic = self.replica.identity.traffic();
         let transfers = self.consensus.transfers();
-        let (local_reads, remote_reads) = self.replica.read_lease.reads();
+        let (local_reads, remote_reads) = self.replica.read_lease().reads();
         Totals {
             local_reads,
             remote_reads,

@@ -44,7 +44,7 @@ impl Writes {
     }
 
     async fn ask_leader(&self, index: u64, deadline: Instant) -> Result<()> {
-        self.replica.read_lease.require(index);
+        self.replica.read_lease().require(index);
         let (read_lease, timeout_ms) = (self.read_lease.id(), remaining_ms(deadline));
         let request = proto::AcknowledgeRequest { index, read_lease, timeout_ms };
         let local = || self.handle_acknowledge(request, deadline);
@@ -107,7 +107,7 @@ impl Writes {
     /// On the writing node, makes reads under its lease include `results`.
     pub(super) fn require(&self, results: &[CommandResult]) {
         let index = results.iter().map(log_index).max();
-        self.replica.read_lease.require(index.unwrap_or(0));
+        self.replica.read_lease().require(index.unwrap_or(0));
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) const MAX_ATTEMPT: Duration = Duration::from_secs(5);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request to the leader.
-pub(super) struct Request {
+pub(crate) struct Request {
     pub method: Method,
     pub body: Bytes,
     /// The ID by which a read is cancelled; 0 for other requests.
@@ -109,7 +109,7 @@ impl Router {
     }
 
     /// As [`Router::on_leader`], and sets `unknown` if an attempt before the last may have taken effect.
-    pub(super) async fn track_attempts<T, Fut>(
+    pub(crate) async fn track_attempts<T, Fut>(
         &self,
         unknown: &mut bool,
         deadline: Instant,
@@ -336,7 +336,7 @@ pub(super) fn outcome<T>(
 }
 
 pub(super) fn is_write(method: Method) -> bool {
-    matches!(method, Method::Execute | Method::ExecuteGroup)
+    matches!(method, Method::Execute | Method::ExecuteGroup | Method::CommitPages)
 }
 
 /// Whether the same request may succeed if it is tried again now.
@@ -371,7 +371,7 @@ pub(super) fn no_answer(node: &str) -> Error {
     Error::new(ErrorKind::Timeout, "TIMEOUT", format!("node {node} did not respond in time"))
 }
 
-pub(super) fn maybe_applied(reason: &str) -> Error {
+pub(crate) fn maybe_applied(reason: &str) -> Error {
     Error::new(
         ErrorKind::Timeout,
         if InjectedBug::DenyUnknownEffect.is_active() {

@@ -251,8 +251,8 @@ impl Reads {
         if level != Consistency::Acknowledged {
             return Ok(self.shared_round(deadline).await?.committed);
         }
-        let (leased, asked) = (self.replica.read_lease.index(), env::now());
-        self.replica.read_lease.count_read(leased.is_some());
+        let (leased, asked) = (self.replica.read_lease().index(), env::now());
+        self.replica.read_lease().count_read(leased.is_some());
         if let Some(index) = leased {
             return self.replica.check_running().map(|()| index.max(session));
         }

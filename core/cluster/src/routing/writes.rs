@@ -11,6 +11,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
+use quorumlite_sqlite::fence::may_change_holder;
 use quorumlite_sqlite::leases::is_claim;
 use quorumlite_sqlite::{Fence, Key, Step, precheck_statements, too_complex};
 use tokio::sync::{RwLockReadGuard, oneshot};
@@ -39,10 +40,13 @@ pub const MAX_STATEMENTS: usize = 100_000;
 /// Executes each write exactly once, on this node if it leads and otherwise through the leader.
 pub struct Writes {
     pub(super) consensus: Arc<Consensus>,
-    pub(super) router: Arc<Router>,
+    pub(crate) router: Arc<Router>,
     pub(super) replica: Arc<Replica>,
     pub(crate) arbiter: Arc<LeaseArbiter>,
-    pub(super) read_lease: Arc<ReadLeaseKeeper>,
+    pub(crate) read_lease: Arc<ReadLeaseKeeper>,
+    /// On the leader, keeps a change of a fenced lock's holder and fenced pages from being in flight
+    /// together.
+    pub(crate) fenced_locks: Arc<tokio::sync::RwLock<()>>,
     pub(super) request_ids: Arc<RequestIds>,
 }
 
@@ -59,6 +63,7 @@ impl Writes {
             router: router.clone(),
             replica: replica.clone(),
             arbiter: arbiter.clone(),
+            fenced_locks: Arc::default(),
             read_lease: read_lease.clone(),
             request_ids,
         })
@@ -202,6 +207,11 @@ impl Writes {
     /// Named locks must be renewed while a transaction holds the write lock.
     async fn admit(&self, statements: &[Statement], deadline: Instant) -> Result<Admission> {
         match is_claim(statements) {
+            true if may_change_holder(statements) => {
+                let guard =
+                    env::timeout_at(deadline, self.fenced_locks.clone().write_owned()).await;
+                Ok(Admission::Leased(guard.map_err(|_| deadline_exceeded())?.into()))
+            }
             true => Ok(Admission::Exempt),
             false => self.arbiter.admit(None, deadline).await,
         }

@@ -54,6 +54,11 @@ impl Writer {
         copied.map(|()| limit == frames)
     }
 
+    /// Checkpoints, and starts the WAL from its beginning. Returns false if a snapshot prevents that.
+    pub fn rewind_wal(&mut self) -> Result<bool> {
+        Ok(self.checkpoint()? && self.restart_wal(false)?)
+    }
+
     /// Checkpoints, and empties the WAL file. Returns false if a snapshot prevents that.
     pub fn truncate_wal(&mut self) -> Result<bool> {
         Ok(self.checkpoint()? && self.restart_wal(true)?)
@@ -66,6 +71,7 @@ impl Writer {
         if !self.truncate_wal()? {
             return Ok(false);
         }
+        self.position.map_or(Ok(()), |position| self.files.checksums.set_seal(position))?;
         self.guard_sync(|writer| writer.files.wal.sync().and(writer.files.checksums.0.sync()))?;
         self.files.remove_wal_if_unused(&self.paths).map(|()| true)
     }

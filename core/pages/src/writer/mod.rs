@@ -11,7 +11,6 @@ use quorumlite_base::host::folder::TrackedPath;
 
 pub use self::transaction::Transaction;
 use crate::checksum_file::Stamp;
-use crate::delta::Commit;
 use crate::error::{Error, Result};
 use crate::file::at;
 use crate::files::{Files, Paths};
@@ -67,37 +66,6 @@ impl Writer {
         &self.checksums
     }
 
-    /// Applies consecutive commits of the log, as one transaction. It skips those that the files
-    /// already have, so it can be given the log from the last synced position on.
-    ///
-    /// If [`Writer::position`] is still `None` after the end of the log, the files are damaged or were
-    /// changed by another program.
-    ///
-    /// # Errors
-    /// `ChecksumMismatch`, `DamagedPage`, `Malformed` or `Io`. Then no page has changed.
-    pub fn apply(&mut self, commits: &[Commit<'_>]) -> Result<()> {
-        for commit in commits.iter().rev() {
-            if self.position.is_none() {
-                self.identify(commit.position)?;
-            }
-        }
-        let (Some(position), Some(last)) = (self.position, commits.last()) else { return Ok(()) };
-        let is_contradicted = |commit: &Commit| {
-            commit.position.index == position.index && commit.position.checksum != position.checksum
-        };
-        if commits.iter().any(is_contradicted) {
-            return Err(Error::ChecksumMismatch);
-        }
-        if last.position.index <= position.index {
-            return Ok(());
-        }
-        let mut transaction = self.begin()?;
-        for commit in commits.iter().filter(|commit| commit.position.index > position.index) {
-            transaction.apply(commit.delta)?;
-        }
-        transaction.commit(last.position)
-    }
-
     /// Makes `position` the current one if it has the checksum of the files, and returns whether it
     /// has. This is also how an existing file is adopted.
     pub fn identify(&mut self, position: Position) -> Result<bool> {
@@ -127,6 +95,33 @@ impl Writer {
     /// `Io`, with the error of `quorumlite_base::host::folder::replaced`.
     pub fn check_paths(&self) -> Result<()> {
         self.tracked.iter().try_for_each(|file| file.check().map_err(at(file.path())))
+    }
+
+    /// Whether the WAL has frames that the database file lacks.
+    pub fn has_unmerged_frames(&self) -> bool {
+        self.files.index.backfilled() < self.state.frames
+    }
+
+    pub(crate) fn has_failed_sync(&self) -> bool {
+        self.has_failed_sync
+    }
+
+    /// Whether the database file, and whether its WAL and index, are still those that were opened.
+    pub(crate) fn is_in_place(&self) -> (bool, bool) {
+        let is_in_place = |file: &TrackedPath| file.check().is_ok();
+        let (database, others) = self.tracked.split_at(1);
+        (database.iter().all(is_in_place), others.iter().all(is_in_place))
+    }
+
+    /// The database file as this writer has left it, unless a checkpoint has failed.
+    pub(crate) fn stamp(&self) -> Option<Stamp> {
+        self.stamp
+    }
+
+    /// Checkpoints after the WAL has been deleted, while its frames can still be read.
+    pub(crate) fn save_deleted_wal(&mut self) -> Result<bool> {
+        self.tracked.truncate(1);
+        self.checkpoint()
     }
 
     /// Tells the readers that the current content is that of `position`.

@@ -31,8 +31,8 @@ pub struct Transaction<'a> {
 }
 
 impl Writer {
-    /// Begins a transaction, for a commit that is too large for [`Writer::apply`], or to install pages
-    /// of another replica. The current position need not be known.
+    /// Begins a transaction, to apply commits or to install pages of another replica. The current
+    /// position need not be known.
     pub fn begin(&mut self) -> Result<Transaction<'_>> {
         self.check_not_failed()?;
         self.restart_wal(false)?;

@@ -7,6 +7,7 @@ use std::path::Path;
 use fastrand::Rng;
 use quorumlite_pages::{DeltaEncoder, Error, Pages, Reader, Writer};
 
+use crate::history::Replay;
 use crate::history::{History, Image, connect, paths, rows};
 
 /// Flips a bit as a disk would, without changing the modification time.

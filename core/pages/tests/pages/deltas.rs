@@ -2,9 +2,11 @@
 
 use fastrand::Rng;
 use quorumlite_pages::{
-    Commit, Delta, DeltaEncoder, Error, Pages, Position, Reader, Shape, Writer, page_checksum,
+    Delta, DeltaEncoder, Error, Pages, Position, Reader, Shape, Writer, page_checksum,
 };
 
+use crate::history::Commit;
+use crate::history::Replay;
 use crate::history::{History, Image, connect, paths, rows};
 
 #[test]

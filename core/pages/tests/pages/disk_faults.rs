@@ -10,6 +10,7 @@ use quorumlite_pages::{Error, Pages, Paths, Position, Reader, Result, Writer};
 use quorumlite_sim_disk::calls::{Fault, Watch};
 use quorumlite_sim_disk::model::{Disk, Loss, Mark, Op, Random};
 
+use crate::history::Replay;
 use crate::history::{History, Image, connect, rows};
 
 const COMMITS: u64 = 16;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use fastrand::Rng;
 use quorumlite_pages::{
-    Commit, Delta, DeltaEncoder, Pages, Paths, Position, Reader, Result, Shape, Writer,
+    Delta, DeltaEncoder, Error, Pages, Paths, Position, Reader, Result, Shape, Writer,
     page_checksum,
 };
 use rusqlite::Connection;
@@ -189,5 +189,42 @@ pub fn rows(connection: &Connection) -> String {
             "SELECT count(*) || ifnull(group_concat(n || substr(text, -1) || length(text)), '') FROM t",
         ),
         false => String::new(),
+    }
+}
+
+/// An entry of a log.
+#[derive(Clone, Copy)]
+pub struct Commit<'a> {
+    pub delta: Delta<'a>,
+    pub position: Position,
+}
+
+pub trait Replay {
+    /// Applies consecutive commits as one transaction, and skips those that the files already have.
+    fn apply(&mut self, commits: &[Commit<'_>]) -> Result<()>;
+}
+
+impl Replay for Writer {
+    fn apply(&mut self, commits: &[Commit<'_>]) -> Result<()> {
+        for commit in commits.iter().rev() {
+            if self.position().is_none() {
+                self.identify(commit.position)?;
+            }
+        }
+        let (Some(position), Some(last)) = (self.position(), commits.last()) else { return Ok(()) };
+        let is_contradicted = |commit: &Commit| {
+            commit.position.index == position.index && commit.position.checksum != position.checksum
+        };
+        if commits.iter().any(is_contradicted) {
+            return Err(Error::ChecksumMismatch);
+        }
+        if last.position.index <= position.index {
+            return Ok(());
+        }
+        let mut transaction = self.begin()?;
+        for commit in commits.iter().filter(|commit| commit.position.index > position.index) {
+            transaction.apply(commit.delta)?;
+        }
+        transaction.commit(last.position)
     }
 }

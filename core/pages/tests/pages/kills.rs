@@ -9,6 +9,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use quorumlite_pages::{Reader, Writer};
 
+use crate::history::Replay;
 use crate::history::{History, connect, paths, rows};
 
 const DIRECTORY: &str = "QUORUMLITE_TEST_PAGES";

@@ -5,6 +5,7 @@ use std::fs;
 use quorumlite_pages::{Error, Pages, Position, Reader, Writer};
 use rusqlite::ErrorCode;
 
+use crate::history::Replay;
 use crate::history::{History, Image, connect, paths, rows};
 
 const INSERT: &str = "INSERT INTO t(n, text) VALUES (1, 'from another program')";

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use fastrand::Rng;
 use quorumlite_pages::{Error, Reader};
 
+use crate::history::Replay;
 use crate::history::{History, connect, paths, rows};
 
 #[test]

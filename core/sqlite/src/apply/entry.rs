@@ -42,6 +42,8 @@ pub enum EntryKind {
     Engine { feature_version: u32, engine: Engine },
     /// One step of replacing the database with a file.
     Load(LoadStep),
+    /// Sets the state of a database that is replicated as pages, or removes it from the catalog.
+    Catalog { name: String, state: Option<Bytes> },
 }
 
 impl Entry {
@@ -61,6 +63,7 @@ impl Entry {
             | EntryKind::ResetClock(_)
             | EntryKind::FeatureVersion(_)
             | EntryKind::Engine { .. }
+            | EntryKind::Catalog { .. }
             | EntryKind::Load(_) => &[],
         }
     }

@@ -27,7 +27,7 @@ use crate::state::meta::{Applied, Owner};
 use crate::state::record::{CommandResult, result_dropped, size_of_rows};
 use crate::state::settings::Switches;
 use crate::state::storage_pragmas::auto_vacuum;
-use crate::state::{meta, outboxes, settings};
+use crate::state::{catalog, meta, outboxes, settings};
 use crate::storage::database::Shared;
 use crate::storage::integrity::IntegrityCache;
 use crate::vfs::disk_full;
@@ -131,6 +131,14 @@ impl Writer {
     /// The applied state.
     pub fn applied(&self) -> Applied {
         self.applied.clone()
+    }
+
+    /// The databases that are replicated as pages.
+    ///
+    /// # Errors
+    /// The replica cannot be read.
+    pub fn catalog(&self) -> Result<crate::Catalog> {
+        catalog::load(connection(&self.conn)?)
     }
 
     /// The ID of the data directory, if stored.
@@ -512,6 +520,9 @@ impl Writer {
                         *self.shared.written.lock() = WriteHistory::after(at.index);
                     }
                     entry_results.push(result.map_err(|e| e.with_index(at.index)));
+                }
+                EntryKind::Catalog { name, state } => {
+                    catalog::store(connection(&self.conn)?, name, state.as_deref())?;
                 }
                 // The leader decided to void nothing.
                 EntryKind::Void { index: 0, .. } => {}

@@ -5,9 +5,10 @@
 //! depend on how long the write was delayed (Kleppmann, "How to do distributed locking", 2016).
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::Statement;
 use rusqlite::Connection;
 
-use crate::exec::leases::Lease;
+use crate::exec::leases::{Lease, LeaseAges, claimed, is_renewal};
 
 /// The [`Claim::holder`](crate::leases::Claim::holder) of one of [`FENCED_LOCKS`]. It is different
 /// for each acquisition.
@@ -31,7 +32,27 @@ pub(crate) fn refusal(conn: &Connection, fence: Option<Fence>) -> Result<Option<
             return Ok(None);
         }
     }
+    Ok(Some(instance_replaced()))
+}
+
+/// The error for a write whose fence no longer has the lock.
+pub fn instance_replaced() -> Error {
     let message = "this instance of the application is no longer the active one, so its write was \
                    not applied: send the request to the active instance";
-    Ok(Some(Error::new(ErrorKind::Forbidden, "INSTANCE_REPLACED", message)))
+    Error::new(ErrorKind::Forbidden, "INSTANCE_REPLACED", message)
+}
+
+/// Whether `statements` may give one of [`FENCED_LOCKS`] another holder.
+pub fn may_change_holder(statements: &[Statement]) -> bool {
+    let is_fenced = |(name, _): (String, _)| FENCED_LOCKS.contains(&&*name);
+    statements
+        .iter()
+        .any(|statement| !is_renewal(statement) && claimed(statement).is_some_and(is_fenced))
+}
+
+impl LeaseAges {
+    /// Whether `fence` has one of [`FENCED_LOCKS`] in the applied state.
+    pub fn is_fence(&self, fence: Fence) -> bool {
+        FENCED_LOCKS.iter().any(|name| self.holder(name) == Some(fence))
+    }
 }

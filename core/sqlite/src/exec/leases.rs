@@ -237,6 +237,10 @@ impl LeaseAges {
         }
     }
 
+    pub(super) fn holder(&self, name: &str) -> Option<i64> {
+        self.0.lock().get(name).map(|seen| seen.lease.holder)
+    }
+
     fn age(&self, name: &str) -> Option<Age> {
         self.0.lock().get(name).map(Seen::age)
     }
@@ -275,6 +279,10 @@ pub(crate) fn claimed(statement: &Statement) -> Option<(String, i64)> {
     let (claim, _) =
         [TAKE, RENEW, RELEASE].contains(&&*statement.sql).then(|| Claim::of(statement))??;
     Some((claim.name, claim.holder))
+}
+
+pub(super) fn is_renewal(statement: &Statement) -> bool {
+    statement.sql == RENEW
 }
 
 fn key(name: &str) -> String {

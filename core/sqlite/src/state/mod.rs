@@ -2,6 +2,7 @@
 //! deduplication table and idempotency keys.
 
 pub(crate) mod active_settings;
+pub(crate) mod catalog;
 pub(crate) mod client;
 pub(crate) mod dedup;
 pub(crate) mod hashing;

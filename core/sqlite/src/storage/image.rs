@@ -259,6 +259,14 @@ pub fn verify_image(path: &Path) -> Result<Applied> {
     load_applied(&conn)
 }
 
+/// The catalog in a file that has passed [`verify_image`].
+///
+/// # Errors
+/// The file cannot be read.
+pub fn catalog_of(path: &Path) -> Result<crate::Catalog> {
+    crate::state::catalog::load(&open_image(path)?)
+}
+
 /// As [`verify_image`], for a file whose pages the caller has checked.
 pub(crate) fn verify_metadata(path: &Path) -> Result<Applied> {
     load_applied(&open_image(path)?)

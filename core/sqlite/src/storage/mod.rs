@@ -17,6 +17,7 @@ pub(crate) mod image;
 pub(crate) mod image_file;
 pub(crate) mod integrity;
 pub(crate) mod placeholders;
+pub(crate) mod plain_file;
 pub(crate) mod private_copy;
 mod scrub;
 pub(crate) mod space;

@@ -117,6 +117,10 @@ pub(crate) struct Status {
     pub active_node: Option<String>,
     #[prost(uint32, optional, tag = "64973896")]
     pub local_read_percent: Option<u32>,
+    #[prost(string, optional, tag = "77091638")]
+    pub database_warning: Option<String>,
+    #[prost(string, optional, tag = "52106972")]
+    pub commit_error: Option<String>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -177,6 +181,8 @@ impl From<quorumlite_base::status::Status> for Status {
             disk_free_bytes: from.disk_free_bytes,
             active_node: from.active_node,
             local_read_percent: from.local_read_percent,
+            database_warning: from.database_warning,
+            commit_error: from.commit_error,
         }
     }
 }
@@ -395,6 +401,8 @@ impl From<Status> for quorumlite_base::status::Status {
             disk_free_bytes: from.disk_free_bytes,
             active_node: from.active_node,
             local_read_percent: from.local_read_percent,
+            database_warning: from.database_warning,
+            commit_error: from.commit_error,
         }
     }
 }

@@ -72,6 +72,18 @@ pub fn connect(dir: &Path, name: &str) -> io::Result<Stream> {
     }
 }
 
+/// A connection whose reads and writes block.
+pub type SyncStream = std::fs::File;
+
+/// As [`connect`], for a thread that has no runtime.
+pub fn connect_blocking(dir: &Path, name: &str) -> io::Result<SyncStream> {
+    match SyncStream::options().read(true).write(true).open(address(dir, name)?) {
+        Ok(pipe) => check_owner(&pipe).map(|()| pipe),
+        Err(e) if is_one_of(&e, &[ERROR_PIPE_BUSY]) => Err(io::ErrorKind::WouldBlock.into()),
+        Err(e) => Err(e),
+    }
+}
+
 /// Not needed on Windows, where the pipe is not a file that could break a copy of the directory.
 pub struct WakeSocket(Infallible);
 

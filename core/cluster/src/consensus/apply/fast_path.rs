@@ -60,10 +60,12 @@ impl FastPath {
         sync: Duration,
     ) -> Option<FastPathAction> {
         let [entry @ Entry { payload: Payload::Normal(data), .. }] = entries else { return None };
-        if !self.is_single_node.load(Ordering::Relaxed) || !codec::is_commands(data) {
+        let is_commands = codec::is_commands(data);
+        if !self.is_single_node.load(Ordering::Relaxed) || !is_commands && !codec::is_pages(&data.0)
+        {
             return None;
         }
-        if data.0.len() >= LARGE_ENTRY && sync < SLOW_SYNC {
+        if is_commands && data.0.len() >= LARGE_ENTRY && sync < SLOW_SYNC {
             return Some(FastPathAction::ApplyAhead(entry.clone()));
         }
         (entry.log_id.index == applied + 1).then_some(FastPathAction::WriteLog)

@@ -6,6 +6,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::env::{InjectedBug, simulation};
 use quorumlite_base::error::{Error, Result};
+use quorumlite_pages::proto::State;
 use quorumlite_sqlite::{
     Applied, CommandResult, Condition, Database, EntryKind, Position, Writer, is_disk_full,
 };
@@ -15,6 +16,7 @@ use super::batch_cache::BatchCache;
 use super::deferred;
 use super::deferred::{Caller, Deferred};
 use super::fast_path::Inbox;
+use super::pages::PageApplier;
 use super::pause::{POLL_INTERVAL, Pause};
 use super::queue::{ApplyFailure, ReadyImage, ToApply, Work};
 use super::replica_hashes::ReplicaHashes;
@@ -38,6 +40,7 @@ pub(crate) struct ApplyLoop {
     pub(crate) transaction_entries: usize,
     pub(crate) deferred: Deferred,
     pub(crate) pause: Pause,
+    pub(crate) pages: PageApplier,
 }
 
 impl ApplyLoop {
@@ -93,6 +96,7 @@ impl ApplyLoop {
         if self.failure.get().is_none() {
             self.writer.finish();
         }
+        self.pages.store.close();
     }
 
     fn next_work(&mut self) -> Option<Work> {
@@ -134,6 +138,8 @@ impl ApplyLoop {
         };
         let closed = startup_check::close_gap(self.deferred.log(), &applied);
         self.guarded(|_| closed)?;
+        let reset = self.pages.reset(&self.writer);
+        self.guarded(|_| reset)?;
         self.pause.image_index = applied.position.map(|position| position.index);
         self.database.health().update(|condition| *condition = Condition::default());
         self.advanced();
@@ -238,6 +244,7 @@ impl ApplyLoop {
     fn advanced(&mut self) {
         self.pause.end(&self.database);
         self.writer.measure_space();
+        self.pages.store.apply(&[], self.writer.applied.index());
         self.applied.send_replace(self.writer.applied.index());
     }
 
@@ -247,6 +254,10 @@ impl ApplyLoop {
     }
 
     fn apply(&mut self, entries: Vec<ToApply>) {
+        let changed = self
+            .guarded(|_| Ok(()))
+            .and_then(|()| self.pages.apply(entries.iter().map(|it| &it.0)));
+        let Ok(changed) = self.guarded(|_| changed) else { return };
         let mut responders = Vec::with_capacity(entries.len());
         let mut decoded = Vec::with_capacity(entries.len());
         for (entry, responder) in entries {
@@ -274,6 +285,9 @@ impl ApplyLoop {
             }
         }
         self.commit(decoded, responders);
+        for change in changed.iter().filter_map(|(_, changes)| changes.first()) {
+            self.pages.store.limit_wal(&change.database);
+        }
     }
 
     /// Decodes the entry for the writer, and returns whether a replica check follows it.
@@ -384,6 +398,12 @@ pub(crate) fn decode(entry: types::Entry) -> Result<(quorumlite_sqlite::Entry, b
                 EntryKind::Engine { feature_version, engine }
             }
             Decoded::Load(step) => EntryKind::Load(step),
+            Decoded::Pages(change) if change.is_chunk => EntryKind::Blank,
+            Decoded::Pages(change) => {
+                let state = State { index: position.index, ..change.result() };
+                let state = state.exists().then(|| codec::encode(&state));
+                EntryKind::Catalog { name: change.database, state }
+            }
             Decoded::Commands(batch) => {
                 check = batch.check_replicas;
                 commands(batch)

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_sqlite::{Command, Engine, LoadAction, LoadStep};
+use quorumlite_pages::proto::{Change, Changes, State};
+use quorumlite_sqlite::{Catalog, Command, Engine, LoadAction, LoadStep};
 
 use super::command::command_from_proto;
 use super::message::{decode, malformed};
@@ -29,6 +30,7 @@ const ENTRY_ANSWERS: u8 = 10;
 /// Commands that include those of a holder of the write lock.
 const ENTRY_LOCKED: u8 = 11;
 const ENTRY_ENGINE: u8 = 12;
+const ENTRY_PAGES: u8 = 13;
 const COMMANDS: [u8; 6] = [
     ENTRY_COMMANDS,
     ENTRY_TRANSACTIONS,
@@ -65,7 +67,8 @@ pub(crate) fn payload_to_bytes(payload: &Payload) -> Bytes {
 }
 
 /// The entry kinds that are opaque to Raft.
-const NORMAL: [u8; 11] = [
+const NORMAL: [u8; 12] = [
+    ENTRY_PAGES,
     ENTRY_COMMANDS,
     ENTRY_TRANSACTIONS,
     ENTRY_KEYS,
@@ -211,12 +214,34 @@ pub(crate) fn installs(data: &EntryData) -> bool {
     data.0.first() == Some(&ENTRY_LOAD) && matches!(step(), Some(Act::Install(_) | Act::Vacuum(_)))
 }
 
+pub(crate) fn changes_to_entry(changes: &Changes) -> EntryData {
+    to_entry(ENTRY_PAGES, changes)
+}
+
+/// Whether the entry with this body has pages.
+pub(crate) fn is_pages(body: &[u8]) -> bool {
+    body.first() == Some(&ENTRY_PAGES)
+}
+
+/// The changes in the entry with this body. Other kinds of entry have none.
+pub(crate) fn changes_of(body: &Bytes) -> Result<Vec<Change>> {
+    match is_pages(body) {
+        true => Ok(decode::<Changes>(body.slice(1..), "an entry with pages")?.changes),
+        false => Ok(Vec::new()),
+    }
+}
+
+/// Decodes the states in a catalog.
+pub(crate) fn catalog(rows: Catalog) -> Result<Vec<(String, State)>> {
+    rows.into_iter().map(|(name, state)| Ok((name, decode(state.into(), "the catalog")?))).collect()
+}
+
 /// The entry's timestamp, if its kind has one.
 pub(crate) fn time_of(body: &Bytes) -> Option<i64> {
     match *body.first()? {
         ENTRY_LOAD => Some(proto::LoadEntry::decode(body.slice(1..)).ok()?.timestamp_us),
-        // Both messages start with the same field; the commands are skipped.
-        kind if kind == ENTRY_CLOCK || COMMANDS.contains(&kind) => {
+        // These messages start with the same field; the others are skipped.
+        kind if kind == ENTRY_CLOCK || kind == ENTRY_PAGES || COMMANDS.contains(&kind) => {
             Some(proto::ClockEntry::decode(body.slice(1..)).ok()?.timestamp_us)
         }
         _ => None,
@@ -236,6 +261,8 @@ pub enum Decoded {
     Engine(u32, Engine),
     /// See [`proto::LoadEntry`].
     Load(LoadStep),
+    /// The last change of an entry with pages.
+    Pages(Change),
 }
 
 /// Decodes an entry that is opaque to Raft.
@@ -261,6 +288,9 @@ pub(crate) fn decode_entry(data: EntryData) -> Result<Decoded> {
         Some(&ENTRY_LOAD) => {
             Decoded::Load(load_step_from_proto(decode(body(), "a step of a load")?)?)
         }
+        Some(&ENTRY_PAGES) => Decoded::Pages(
+            changes_of(&data.0)?.pop().ok_or_else(|| malformed("an entry with pages"))?,
+        ),
         _ => Decoded::Commands(batch_from_entry(data)?),
     })
 }
@@ -357,8 +387,7 @@ mod tests {
     /// An entry from a newer version is not corruption.
     #[test]
     fn an_unknown_entry_kind_requires_an_upgrade() {
-        let unknown =
-            payload_from_bytes(Bytes::from_static(&[ENTRY_ENGINE + 1, 8, 1])).unwrap_err();
+        let unknown = payload_from_bytes(Bytes::from_static(&[ENTRY_PAGES + 1, 8, 1])).unwrap_err();
         assert_eq!((unknown.kind(), unknown.code()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
         assert!(unknown.message().contains("Upgrade this node"), "{unknown}");
         let empty = payload_from_bytes(Bytes::new()).unwrap_err();

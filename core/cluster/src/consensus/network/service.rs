@@ -15,7 +15,9 @@ use quorumlite_base::env;
 use quorumlite_base::env::{InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::status::SnapshotProgress;
+use quorumlite_pages::store::Store;
 use quorumlite_sqlite::{Database, FeatureVersions};
+use quorumlite_transport::Client;
 use tokio::sync::watch;
 
 use super::client::Network;
@@ -23,9 +25,12 @@ use super::timestamps::FollowerClock;
 use crate::consensus::handle::RaftHandle;
 use crate::consensus::integrity::history::History;
 use crate::consensus::member::DirectoryId;
+use crate::consensus::member::MemberEntry;
+use crate::consensus::network::addresses::Addresses;
 use crate::consensus::propose::space::check_append;
 use crate::consensus::read::freshness::Freshness;
 use crate::consensus::read_leases::ReadLeases;
+use crate::consensus::snapshot::databases::MemberSource;
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::receive::SnapshotReceiver;
 use crate::consensus::timing::{APPEND_TIMEOUT, LEADER_TIMEOUT, READ_LEASE_WAIT};
@@ -52,6 +57,9 @@ pub struct RaftService {
     leader_quorum_age_ms: AtomicU64,
     history: Arc<History>,
     transfers: Transfers,
+    store: Arc<Store>,
+    client: Client,
+    addresses: Addresses,
     /// What this build can apply.
     feature_versions: FeatureVersions,
 }
@@ -81,10 +89,16 @@ impl RaftService {
         raft: RaftHandle,
         incoming: SnapshotReceiver,
         network: Network,
+        store: Arc<Store>,
         feature_versions: FeatureVersions,
     ) -> Self {
-        let Network { database, freshness, read_leases, history, transfers, .. } = network;
+        let Network {
+            database, freshness, read_leases, history, transfers, client, addresses, ..
+        } = network;
         RaftService {
+            store,
+            client,
+            addresses,
             raft,
             incoming,
             database,
@@ -381,6 +395,10 @@ impl RaftService {
             self.incoming.deliver(id, arrived.snapshot)?;
             return self.snapshot_response(self.vote());
         }
+        let members = types::members(arrived.snapshot.meta.last_membership.membership());
+        let sources =
+            self.sources(members.into_iter(), Some(arrived.vote.leader_id.voted_for.as_str()));
+        self.incoming.fetch_databases(&self.store, &arrived.snapshot, &sources).await?;
         // Raft counts the answer as a confirmation of the leader, like that of an append.
         self.read_leases.extend_horizon(READ_LEASE_WAIT);
         let response =
@@ -388,6 +406,23 @@ impl RaftService {
         self.incoming.remove_seed();
         self.transfers.install(&self.raft.node_id);
         self.snapshot_response(response.vote)
+    }
+
+    /// The other `members` as sources of databases, beginning with the `leader`.
+    pub(in crate::consensus) fn sources(
+        &self,
+        members: impl Iterator<Item = MemberEntry>,
+        leader: Option<&str>,
+    ) -> Vec<MemberSource> {
+        let source = |MemberEntry { node_id, info, .. }| {
+            let address =
+                self.addresses.get(&NodeId::from(node_id.as_str())).unwrap_or(info.address);
+            MemberSource { client: self.client.clone(), node_id, address }
+        };
+        let others = members.filter(|member| member.node_id != self.raft.node_id.as_str());
+        let mut sources: Vec<_> = others.map(source).collect();
+        sources.sort_by_key(|source| Some(source.node_id.as_str()) != leader);
+        sources
     }
 
     fn snapshot_response(&self, vote: Vote) -> Result<Bytes> {

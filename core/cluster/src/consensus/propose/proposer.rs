@@ -21,7 +21,7 @@ use tokio::sync::{
 use tracing::Instrument;
 
 use super::pacing::{Pacing, Slot, yield_while_growing};
-use super::space::SpaceCheck;
+use super::space::{SpaceCheck, may_add_data};
 use crate::consensus::apply::batch_cache::BatchCache;
 use crate::consensus::clock::Clock;
 use crate::consensus::codec;
@@ -303,7 +303,8 @@ impl ProposerTask {
                             && commands + next.commands.len() <= MAX_COMMANDS =>
                 {
                     let size = next.queue_permit.bytes as u64;
-                    if let Err(e) = self.space.admit(&self.database, &next.commands, size) {
+                    let adds_data = || next.commands.iter().any(|it| may_add_data(&it.command));
+                    if let Err(e) = self.space.admit(&self.database, adds_data, size) {
                         let _ = next.reply.send(Err(e));
                         continue;
                     }
@@ -396,7 +397,7 @@ pub(super) fn skipped() -> Error {
         .with_effect(Effect::Unknown)
 }
 
-fn not_written(e: &ClientWriteError<TypeConfig>) -> Error {
+pub(super) fn not_written(e: &ClientWriteError<TypeConfig>) -> Error {
     let leader = match e {
         // It was never appended.
         ClientWriteError::ForwardToLeader(f) => return not_leader(f.leader_id.clone()),

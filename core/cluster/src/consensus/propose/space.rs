@@ -10,8 +10,6 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::{Command, Database, mentions, no_space, tokens, verb};
 
-use crate::consensus::codec::Proposed;
-
 /// Smaller commands and smaller changes of the free space need no new measurement.
 const SMALL_BYTES: u64 = 64 << 10;
 /// A shortage becomes final after this time, in which the nodes purge their logs.
@@ -58,7 +56,7 @@ impl VoterSpace {
 }
 
 impl SpaceCheck {
-    /// Admits `commands`, and counts their `bytes` until [`SpaceCheck::answered`].
+    /// Admits a write, and counts its `bytes` until [`SpaceCheck::answered`].
     ///
     /// # Errors
     /// `SQLITE_FULL` without an index, which the router does not report as final for a request that
@@ -66,10 +64,9 @@ impl SpaceCheck {
     pub(super) fn admit(
         &self,
         database: &Database,
-        commands: &[Proposed],
+        adds_data: impl Fn() -> bool,
         bytes: u64,
     ) -> Result<()> {
-        let adds_data = || commands.iter().any(|proposed| may_add_data(&proposed.command));
         let usage = database.usage();
         if usage.quota.is_some_and(|quota| usage.used > quota) && adds_data() {
             return Err(no_space(
@@ -129,7 +126,7 @@ pub(crate) async fn check_append(database: &Database, bytes: usize) -> Result<()
 
 /// Locks and acknowledgements are pragmas. `CREATE … IF NOT EXISTS` passes, because applications
 /// run it when they start.
-fn may_add_data(command: &Command) -> bool {
+pub(super) fn may_add_data(command: &Command) -> bool {
     command.locked.as_ref().is_some_and(|locked| locked.chunk.is_some())
         || command.statements.iter().any(|statement| {
             let sql = statement.sql.as_str();

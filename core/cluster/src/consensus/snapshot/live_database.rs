@@ -29,6 +29,8 @@ pub(crate) struct LiveDatabase {
     index: u64,
     /// Set if the receiver asked for the transfer, outside Raft.
     pub(crate) request: Option<PagesRequest>,
+    /// The receiver fetches the files of the catalog before it answers.
+    pub(crate) has_databases: bool,
 }
 
 impl LiveDatabase {
@@ -38,7 +40,7 @@ impl LiveDatabase {
         log: LogRetention,
         index: u64,
     ) -> Self {
-        LiveDatabase { database, queue, log, index, request: None }
+        LiveDatabase { database, queue, log, index, request: None, has_databases: false }
     }
 
     /// Retains the log that the receiver needs next. `None` if it was purged meanwhile.

@@ -1,6 +1,7 @@
 //! Sending and receiving snapshots of the database.
 
 pub(super) mod data;
+pub(super) mod databases;
 pub(super) mod io;
 pub(super) mod live_database;
 pub(super) mod old_copy;

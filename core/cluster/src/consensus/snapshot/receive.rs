@@ -126,6 +126,15 @@ impl SnapshotReceiver {
         self.progress.lock().clone()
     }
 
+    /// Adds to the progress of the last transfer.
+    pub(super) fn add_progress(&self, total: u64, present: u64, received: u64) {
+        if let Some(progress) = &mut *self.progress.lock() {
+            progress.present_bytes += present;
+            progress.total_bytes = progress.present_bytes.max(progress.total_bytes + total);
+            progress.received_bytes += received;
+        }
+    }
+
     /// Why this node cannot receive a snapshot: a full disk, say.
     pub(crate) fn last_error(&self) -> Option<Error> {
         self.last_error.lock().clone()

@@ -190,7 +190,9 @@ impl SnapshotSender<'_> {
         }
         self.live.database.health().check_sound().map_err(CallError::NotSent)?;
         let end = proto::SnapshotEnd { transfer: self.transfer };
-        self.post(Method::SnapshotEnd, codec::encode(&end), read).await?.wait().await
+        // Each of the receiver's requests for pages has a timeout of its own.
+        let timeout = if self.live.has_databases { env::FOREVER } else { read };
+        self.post(Method::SnapshotEnd, codec::encode(&end), timeout).await?.wait().await
     }
 
     async fn post(

@@ -28,6 +28,7 @@ use crate::consensus::apply::batch_cache::BatchCache;
 use crate::consensus::apply::deferred;
 use crate::consensus::apply::deferred::Deferred;
 use crate::consensus::apply::fast_path::{FastPath, Inbox};
+use crate::consensus::apply::pages::PageApplier;
 use crate::consensus::apply::queue::{ApplyFailure, ApplyQueue, ToApply, Work};
 use crate::consensus::apply::replica_hashes::ReplicaHashes;
 use crate::consensus::apply::worker::ApplyLoop;
@@ -64,6 +65,7 @@ pub(crate) struct StateMachine {
     batch_cache: BatchCache,
     retention: LogRetention,
     events: Events,
+    pub(crate) pages: PageApplier,
 }
 
 /// Waits for the apply thread to end.
@@ -80,7 +82,7 @@ impl ApplyThread {
 }
 
 impl StateMachine {
-    /// Starts the apply thread. `incoming` is the location of received snapshots.
+    /// Starts the apply thread. `incoming` is the folder of the data directory for received snapshots.
     pub(crate) fn start(
         database: Database,
         mut writer: Writer,
@@ -99,7 +101,9 @@ impl StateMachine {
         let (applied_tx, applied) = watch::channel(index);
         let failure = ApplyFailure(Arc::new(watch::Sender::new(None)));
         let (hashes, batch_cache) = (ReplicaHashes::default(), BatchCache::default());
+        let pages = PageApplier::open(incoming.parent().unwrap_or(&incoming), &writer, log)?;
         let apply = ApplyLoop {
+            pages: pages.clone(),
             writer,
             inbox: Inbox::new(queue),
             applied: applied_tx,
@@ -131,6 +135,7 @@ impl StateMachine {
             batch_cache,
             retention: LogRetention::default(),
             events: Events::default(),
+            pages,
         };
         Ok((machine, ApplyThread(thread)))
     }
@@ -328,12 +333,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // Concurrent receivers share one image. Report its index, or openraft would resume at the
         // wrong entry.
         let applied = self.database.image_applied().unwrap_or_else(|| self.database.applied());
-        let live = LiveDatabase::new(
+        let mut live = LiveDatabase::new(
             self.database.clone(),
             self.queue(),
             self.retention(),
             applied.index(),
         );
+        live.has_databases = !self.pages.store.is_empty();
         let meta = snapshot_meta(&applied).map_err(storage_error)?;
         Ok(Some(Snapshot { meta, snapshot: SnapshotData::Live(live) }))
     }

@@ -76,6 +76,21 @@ public object ErrorCode {
      * voided and has none yet.
      */
     public const val OUTBOX_ORDER: String = "OUTBOX_ORDER"
+    /**
+     * With `run --pages`, a transaction lost the write lock in a failover, or built on a commit
+     * that then failed. Nothing was applied.
+     */
+    public const val COMMIT_CONFLICT: String = "COMMIT_CONFLICT"
+    /**
+     * With `run --pages`, a transaction could not continue to read after its file was repaired
+     * or its commit failed.
+     */
+    public const val SNAPSHOT_LOST: String = "SNAPSHOT_LOST"
+    /**
+     * With `run --pages`, the database was deleted or replaced after this connection had opened
+     * it.
+     */
+    public const val DATABASE_REPLACED: String = "DATABASE_REPLACED"
     /** A lock was lost before its release; a write that it guarded was not applied. */
     public const val LOCK_LOST: String = "LOCK_LOST"
     /** Another file was loaded into the cluster during this load, which changed nothing. */
@@ -105,6 +120,16 @@ public object ErrorCode {
     public const val NO_QUORUM: String = "NO_QUORUM"
     /** Another membership change is in progress. */
     public const val MEMBERSHIP_CHANGING: String = "MEMBERSHIP_CHANGING"
+    /**
+     * With `run --pages`, a file is locked by another program, cannot be opened, or is being
+     * copied.
+     */
+    public const val DATABASE_UNAVAILABLE: String = "DATABASE_UNAVAILABLE"
+    /**
+     * With `run --pages`, the process that holds the node is gone, or this user may not use its
+     * data directory.
+     */
+    public const val NODE_UNREACHABLE: String = "NODE_UNREACHABLE"
     /** This node stopped after a local error. */
     public const val NODE_STOPPED: String = "NODE_STOPPED"
     /** This replica is quarantined until it has repaired itself. */
@@ -529,6 +554,11 @@ public object ErrorCode {
      * from.
      */
     public const val CONFIG_IMPORT_DIFFERS: String = "CONFIG_IMPORT_DIFFERS"
+    /**
+     * A `--database` of `run --pages` is invalid or differs from the running node's, or the
+     * application's SQLite cannot use the extension.
+     */
+    public const val CONFIG_DATABASES: String = "CONFIG_DATABASES"
     /** A path or environment variable for redirecting SQLite is missing or unusable. */
     public const val CONFIG_REDIRECT: String = "CONFIG_REDIRECT"
     /**
@@ -607,6 +637,11 @@ public object ErrorCode {
     public const val CORRUPTION_VOIDED: String = "CORRUPTION_VOIDED"
     /** The directory's identity file is damaged, missing or from a newer release. */
     public const val CORRUPTION_IDENTITY: String = "CORRUPTION_IDENTITY"
+    /**
+     * With `run --pages`, a file is damaged, missing, or was changed by another program. The
+     * other databases continue.
+     */
+    public const val CORRUPTION_PAGES: String = "CORRUPTION_PAGES"
     /** A received snapshot is damaged; the node keeps its old state. */
     public const val CORRUPTION_SNAPSHOT: String = "CORRUPTION_SNAPSHOT"
     /** A received snapshot is damaged; the node keeps its old state. */

@@ -592,6 +592,13 @@ public data class Status(
      * opened. `null` before the first such read.
      */
     val localReadPercent: Int?,
+    /**
+     * With `quorumlite run --pages`, a problem with one of the application's files: it is
+     * damaged, has no place on this machine, or was kept aside.
+     */
+    val databaseWarning: String?,
+    /** With `quorumlite run --pages`, why this node's last commit failed, if it did. */
+    val commitError: String?,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -650,6 +657,8 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     diskFreeBytes = diskFreeBytes?.toLong(),
     activeNode = activeNode,
     localReadPercent = localReadPercent?.toInt(),
+    databaseWarning = databaseWarning,
+    commitError = commitError,
 )
 
 /** A member of the cluster. */

@@ -1,0 +1,275 @@
+//! Decides what to do with a file that differs from the log, and runs the store's periodic work.
+//!
+//! | the file | while the active instance runs here | otherwise |
+//! |---|---|---|
+//! | is new | is adopted | is adopted |
+//! | was replaced or changed | is adopted in place of the database | is damaged, unless the only member had sealed it |
+//! | was deleted | drops the database | is damaged |
+//!
+//! A damaged file is fetched from another node. If it may have another program's data, it is kept aside.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_pages::ChangeEncoder;
+use quorumlite_pages::proto::{Change, FetchRequest, Lock, Opened};
+use quorumlite_pages::store::{Found, Store};
+use quorumlite_sqlite::{Fence, prepare_plain_file};
+
+use super::Databases;
+use super::commits::result_of;
+use crate::consensus::{blocking, codec, fetch_database, with_callback};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The log is kept for about this long before the files are synced.
+const SYNC_INTERVAL: Duration = Duration::from_secs(2);
+/// The places are searched for new files in at most this share of the time.
+const SCAN_SHARE: u32 = 50;
+/// A file that nobody has opened is left alone for this long, because it may still be changing.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// This node may take this long to catch up with one that asks for pages.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What goes into the log for a file.
+enum Action {
+    /// Whether it replaces a database, and must first pass a check.
+    Adopt(bool),
+    Drop,
+}
+
+impl Databases {
+    /// Makes the file of `name` readable.
+    ///
+    /// # Errors
+    /// `CORRUPTION_PAGES` if no node has a sound copy; why it could not be adopted or repaired in time.
+    pub(super) async fn open(self: &Arc<Self>, name: &str, deadline: Instant) -> Result<Opened> {
+        loop {
+            if let Ok(Found::Ready(opened)) = self.inspect(name).await {
+                return Ok(opened);
+            }
+            match self.reconcile(name, deadline).await {
+                Ok(()) if env::now() < deadline + self.timeout => {}
+                Ok(()) => return Err(quorumlite_pages::Error::Locked.into()),
+                Err(e) if e.retryable() && env::now() < deadline => {
+                    env::sleep(RETRY_INTERVAL).await
+                }
+                Err(e) => return Err(e),
+            }
+        }
+    }
+
+    async fn inspect(&self, name: &str) -> Result<Found> {
+        let name = name.to_owned();
+        self.on_store(move |store| store.inspect(&name)).await?
+    }
+
+    async fn on_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Result<T> {
+        let store = self.store.clone();
+        blocking(move || Ok(work(&store))).await
+    }
+
+    /// Makes one attempt to bring the file of `name` and the log into agreement.
+    async fn reconcile(self: &Arc<Self>, name: &str, deadline: Instant) -> Result<()> {
+        // After a power cut, the file may have commits that this node has not applied again yet.
+        self.refresh(Consistency::Linearizable, deadline).await?;
+        let mut found = self.inspect(name).await;
+        if self.action(&found).is_some() {
+            let wait_us = deadline.saturating_duration_since(env::now()).as_micros() as u64;
+            let request = Lock { is_early: false, wait_us };
+            let ticket = self.lock(name, self.locks.next_number(), request, deadline).await?;
+            let ticket = ticket.ok_or(quorumlite_pages::Error::Locked)?;
+            if let (_, Some(predecessor)) = self.grant(&ticket, deadline).await? {
+                _ = result_of(&predecessor).await;
+            }
+            found = self.inspect(name).await;
+            if let Some((action, fence)) = self.action(&found) {
+                let commit = async |change: Change| {
+                    result_of(&self.submit(&ticket, change, (fence, true, self.timeout))?).await
+                };
+                let (store, name) = (self.store.clone(), name.to_owned());
+                match action {
+                    Action::Drop => {
+                        return commit(ChangeEncoder::drop(&name, store.state(&name))?).await;
+                    }
+                    Action::Adopt(checks) => {
+                        let adopt = move |send: &dyn Fn(Change) -> Result<()>| {
+                            store.adopt(&name, |path| prepare_plain_file(path, checks), send)
+                        };
+                        match with_callback(adopt, commit).await {
+                            Err(e)
+                                if checks
+                                    && matches!(e.code(), "CORRUPTION_PAGES" | "SQLITE_NOTADB") => {
+                            }
+                            adopted => return adopted,
+                        }
+                    }
+                }
+            }
+        }
+        match found {
+            Ok(Found::Ready(_) | Found::New) => Ok(()),
+            Err(error) if error.kind() != ErrorKind::Corruption => Err(error),
+            Ok(Found::Deleted(error) | Found::Changed { error, .. }) | Err(error) => {
+                self.repair(name, error).await
+            }
+        }
+    }
+
+    /// The table at the top of this file. An action has the fence of the active instance.
+    fn action(&self, found: &Result<Found>) -> Option<(Action, Option<Fence>)> {
+        let active = self.active.lock().first().copied();
+        match found {
+            Ok(Found::New) => Some((Action::Adopt(false), None)),
+            Ok(Found::Deleted(_)) => Some((Action::Drop, active?)),
+            Ok(Found::Changed { is_recent: true, .. }) if active.is_some() => {
+                Some((Action::Adopt(true), active?))
+            }
+            Ok(Found::Changed { was_sealed, .. })
+                if *was_sealed && self.has_only_copy()
+                    || InjectedBug::AdoptChangedFile.is_active() =>
+            {
+                Some((Action::Adopt(true), None))
+            }
+            _ => None,
+        }
+    }
+
+    fn has_only_copy(&self) -> bool {
+        !self.replica.is_dial_out() && self.replica.consensus.membership.others().next().is_none()
+    }
+
+    /// Fetches the file of `name`, which has the problem `error`.
+    async fn repair(&self, name: &str, error: Error) -> Result<()> {
+        let owned = name.to_owned();
+        self.on_store(move |store| store.reject(&owned)).await?;
+        let (target, progress) = ((name, 0), &|_, _| {});
+        let fetched = match self.replica.uplink.as_ref().map(|uplink| uplink.connection()) {
+            _ if self.has_only_copy() => return Err(self.explain(error)),
+            Some(Some(member)) => fetch_database(&self.store, target, &[&*member], progress).await,
+            Some(None) => Err(self.replica.no_leader()),
+            None => {
+                fetch_database(
+                    &self.store,
+                    target,
+                    &self.replica.consensus.other_sources(),
+                    progress,
+                )
+                .await
+            }
+        };
+        fetched.map_err(|cause| {
+            let error = error.with_advice(format_args!(
+                "no other node has provided a copy ({})",
+                cause.message()
+            ));
+            error.with_retryable(cause.kind() != ErrorKind::Corruption)
+        })
+    }
+
+    /// Adds what the user can do about the problem `error`.
+    pub(super) fn explain(&self, error: Error) -> Error {
+        match (error.kind(), self.has_only_copy()) {
+            (ErrorKind::Corruption, true) => error.with_advice(format_args!(
+                "no other node has a copy, and nothing was changed. Put the right file back or restore a \
+                 backup. To continue with the files as they are, stop the application and move {} away",
+                self.store.places().dir().display()
+            )),
+            (ErrorKind::Corruption, false) => error.with_advice("this node is fetching it from another"),
+            _ => error,
+        }
+    }
+
+    /// Deals with the files that have a problem, or that other programs touched at least `delay` ago.
+    pub(super) async fn check_files(self: &Arc<Self>, delay: Duration) -> Result<()> {
+        let mut names = self.on_store(Store::find_touched).await?;
+        if !names.is_empty() {
+            // Removing the data directory too must not drop the databases on the other nodes.
+            env::sleep(delay).await;
+            self.replica.consensus.database().check_files()?;
+        }
+        names.extend(self.store.problems().into_iter().map(|(name, _)| name));
+        for name in names {
+            // The failure stays the database's problem.
+            _ = self.reconcile(&name, env::now() + CHECK_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Adopts the SQLite files in the places that have not changed for `min_age`.
+    ///
+    /// # Errors
+    /// That of the first file that was not adopted.
+    pub(super) async fn adopt_new_files(self: &Arc<Self>, min_age: Duration) -> Result<()> {
+        let mut result = Ok(());
+        for name in self.on_store(move |store| store.find_new(min_age)).await? {
+            let patience = if min_age.is_zero() { self.timeout } else { CHECK_INTERVAL };
+            result = result.and(self.open(&name, env::now() + patience).await.map(drop));
+        }
+        result
+    }
+
+    /// Runs until it is dropped.
+    pub(super) async fn keep_checking(self: &Arc<Self>, scrub_interval: Duration) {
+        let (mut next_scan, mut next_scrub, mut unscrubbed) =
+            (env::now(), env::now() + scrub_interval, Vec::new());
+        loop {
+            self.pause(CHECK_INTERVAL).await;
+            _ = self.check_files(SETTLE_TIME).await;
+            if env::now() >= next_scan && !self.active.lock().is_empty() {
+                let begun = env::now();
+                if let Err(error) = self.adopt_new_files(SETTLE_TIME).await {
+                    tracing::warn!(%error, "a new file is not replicated yet");
+                }
+                next_scan = env::now()
+                    + (env::since(begun) * SCAN_SHARE).min(scrub_interval).min(60 * CHECK_INTERVAL);
+            }
+            if env::now() >= next_scrub && unscrubbed.is_empty() {
+                (next_scrub, unscrubbed) = (env::now() + scrub_interval, self.store.catalog());
+            }
+            if let Some((name, _)) = unscrubbed.pop() {
+                _ = self.on_store(move |store| store.scrub(&name)).await;
+            }
+        }
+    }
+
+    /// Runs until it is dropped.
+    pub(super) async fn keep_syncing(&self) {
+        loop {
+            self.pause(SYNC_INTERVAL).await;
+            _ = self.on_store(Store::sync).await;
+        }
+    }
+
+    /// Waits for `interval`. A node without work waits for more, since a phone should not wake up for it.
+    async fn pause(&self, interval: Duration) {
+        let mut applied = self.replica.consensus.apply.applied();
+        loop {
+            applied.mark_unchanged();
+            let has_work = !self.store.places().is_empty() || self.store.has_work();
+            if !has_work && (self.store.is_empty() || self.replica.is_dial_out()) {
+                _ = applied.changed().await;
+            }
+            env::sleep(interval).await;
+            if has_work || !self.store.is_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Answers a node that asks for pages.
+    pub(crate) async fn serve_pages(&self, body: Bytes) -> Result<Bytes> {
+        let request: FetchRequest = codec::decode(body, "a request for pages")?;
+        self.replica.wait_applied(request.min_index, env::now() + CATCH_UP_TIMEOUT).await?;
+        self.on_store(move |store| store.serve(&request))
+            .await?
+            .map(|response| codec::encode(&response))
+    }
+}

@@ -1,0 +1,204 @@
+//! [`LeaseTable`]: the leader's queue for the write lock of each database.
+//!
+//! Leases are not in the log. Safety does not depend on them: of two holders, one gets a conflict.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use quorumlite_base::sync::Mutex;
+use tokio::sync::watch;
+
+use super::locks::LEASE_TIME;
+use crate::proto::{DatabaseLease, LeaseStatus, LeasesRequest, LeasesResponse};
+use crate::replica::Replica;
+
+/// The longest time for which the answer to a request is delayed.
+const RENEW_INTERVAL: Duration = Duration::from_millis(400);
+/// A new leader grants nothing for this long, so that the holders of earlier leases can report them.
+const GRACE_TIME: Duration = Duration::from_millis(100);
+
+pub(crate) struct LeaseTable {
+    replica: Arc<Replica>,
+    /// Identifies this run of the node in its own requests.
+    pub(super) instance: u64,
+    state: Mutex<State>,
+    changed: watch::Sender<()>,
+}
+
+#[derive(Default)]
+struct State {
+    term: u64,
+    /// The end of the grace time.
+    opens: Option<Instant>,
+    /// The highest index that a node has reported.
+    index: u64,
+    /// By instance.
+    nodes: BTreeMap<u64, Node>,
+    /// By database. The first lease of each is the one that is held.
+    queues: BTreeMap<String, VecDeque<Queued>>,
+}
+
+struct Node {
+    node_id: String,
+    sequence: u64,
+    expiry: Instant,
+    /// The database of each lease, by its ID.
+    leases: BTreeMap<u64, String>,
+}
+
+struct Queued {
+    instance: u64,
+    id: u64,
+    /// The node has been told that it holds the lease, by this leader or an earlier one.
+    is_granted: bool,
+}
+
+impl LeaseTable {
+    pub(super) fn new(replica: &Arc<Replica>) -> LeaseTable {
+        let (instance, (state, changed)) = (env::random::u64().unwrap_or(0), Default::default());
+        LeaseTable { replica: replica.clone(), instance, state, changed }
+    }
+
+    /// Replaces the leases of the sender, and waits briefly for their status to change.
+    ///
+    /// # Errors
+    /// `NOT_LEADER`.
+    pub(crate) async fn handle(&self, request: &LeasesRequest) -> Result<LeasesResponse> {
+        let consensus = &self.replica.consensus;
+        let (term, deadline) = (consensus.leadership.leading_term()?, env::now() + RENEW_INTERVAL);
+        let mut changed = self.changed.subscribe();
+        {
+            let mut state = self.state.lock();
+            if state.term < term {
+                let grace = if consensus.membership.others().next().is_some() {
+                    GRACE_TIME
+                } else {
+                    Duration::ZERO
+                };
+                *state = State { term, opens: Some(env::now() + grace), ..State::default() };
+            }
+            state.update(request);
+        }
+        self.changed.send_replace(());
+        loop {
+            changed.mark_unchanged();
+            let wake = {
+                let mut state = self.state.lock();
+                if state.remove_nodes(|node| node.expiry <= env::now()) {
+                    self.changed.send_replace(());
+                }
+                let statuses: Vec<_> = request
+                    .leases
+                    .iter()
+                    .map(|it| state.status(request.instance, it) as i32)
+                    .collect();
+                let is_latest = state
+                    .nodes
+                    .get(&request.instance)
+                    .is_some_and(|it| it.sequence == request.sequence);
+                let is_news =
+                    !request.leases.iter().map(|lease| lease.status).eq(statuses.iter().copied());
+                if is_news || !is_latest || statuses.is_empty() || env::now() >= deadline {
+                    return Ok(LeasesResponse {
+                        index: state.index.max(consensus.store().applied()),
+                        statuses,
+                    });
+                }
+                let expiries = state.nodes.values().map(|node| node.expiry);
+                expiries
+                    .chain(state.opens.filter(|opens| *opens > env::now()))
+                    .fold(deadline, Instant::min)
+            };
+            let mut leader = consensus.leadership.watch_leader();
+            tokio::select! {
+                biased;
+                _ = changed.changed() => {}
+                _ = leader.changed(wake) => {}
+            }
+            if consensus.leadership.leading_term()? != term {
+                return Err(crate::routing::leader::replaced());
+            }
+        }
+    }
+
+    /// Ends the leases of a node that has closed a connection. If it is alive, it reports them again.
+    pub(crate) fn disconnected(&self, node_id: &str) {
+        if self.state.lock().remove_nodes(|node| node.node_id == node_id) {
+            self.changed.send_replace(());
+        }
+    }
+}
+
+impl State {
+    fn update(&mut self, request: &LeasesRequest) {
+        let LeasesRequest { instance, sequence, .. } = *request;
+        self.index = self.index.max(request.index);
+        if self.nodes.get(&instance).is_some_and(|node| node.sequence > sequence) {
+            return;
+        }
+        let leases = request.leases.iter().map(|it| (it.id, it.database.clone())).collect();
+        let node = Node {
+            node_id: request.node_id.clone(),
+            sequence,
+            expiry: env::now() + LEASE_TIME,
+            leases,
+        };
+        let before = self.nodes.insert(instance, node).map(|node| node.leases).unwrap_or_default();
+        for (id, database) in &before {
+            if !self.nodes[&instance].leases.contains_key(id) {
+                self.dequeue(database, instance, *id);
+            }
+        }
+        for lease in request.leases.iter().filter(|lease| !before.contains_key(&lease.id)) {
+            let queue = self.queues.entry(lease.database.clone()).or_default();
+            let is_free = queue.front().is_none_or(|first| !first.is_granted);
+            let is_granted = is_free && lease.status() != LeaseStatus::Waiting;
+            queue.insert(
+                if is_granted { 0 } else { queue.len() },
+                Queued { instance, id: lease.id, is_granted },
+            );
+        }
+    }
+
+    fn status(&mut self, instance: u64, lease: &DatabaseLease) -> LeaseStatus {
+        let is_open = self.opens.is_none_or(|opens| env::now() >= opens);
+        let Some(queue) = self.queues.get_mut(&lease.database) else { return LeaseStatus::Waiting };
+        let is_contended = queue.len() > 1;
+        match queue.front_mut() {
+            Some(first)
+                if (first.instance, first.id) == (instance, lease.id)
+                    && (first.is_granted || is_open) =>
+            {
+                first.is_granted = true;
+                if is_contended { LeaseStatus::Recalled } else { LeaseStatus::Held }
+            }
+            _ => LeaseStatus::Waiting,
+        }
+    }
+
+    /// Returns whether any node `is_gone`.
+    fn remove_nodes(&mut self, is_gone: impl Fn(&Node) -> bool) -> bool {
+        let gone: Vec<_> =
+            self.nodes.iter().filter(|(_, node)| is_gone(node)).map(|(id, _)| *id).collect();
+        for instance in &gone {
+            for (id, database) in
+                self.nodes.remove(instance).into_iter().flat_map(|node| node.leases)
+            {
+                self.dequeue(&database, *instance, id);
+            }
+        }
+        !gone.is_empty()
+    }
+
+    fn dequeue(&mut self, database: &str, instance: u64, id: u64) {
+        if let Some(queue) = self.queues.get_mut(database) {
+            queue.retain(|queued| (queued.instance, queued.id) != (instance, id));
+            if queue.is_empty() {
+                self.queues.remove(database);
+            }
+        }
+    }
+}

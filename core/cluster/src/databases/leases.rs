@@ -1,0 +1,128 @@
+//! Gets, renews and releases this node's leases of write locks.
+//!
+//! One request lists all of them, so an idle node sends nothing, a lost request needs no special care,
+//! and a new leader learns the leases from their holders.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+
+use super::Databases;
+use super::locks::{LEASE_TIME, STALL_TIME};
+use crate::consensus::codec;
+use crate::proto::{DatabaseLease, LeaseStatus, LeasesRequest, LeasesResponse, Method};
+
+/// A lease is released after this long without a transaction, or at once beyond [`MAX_IDLE_LEASES`].
+const IDLE_TIME: Duration = Duration::from_secs(1);
+const MAX_IDLE_LEASES: usize = 256;
+/// A change does not wait for the answer to the previous request, unless this many are unanswered.
+const MAX_IN_FLIGHT: usize = 8;
+/// How long a node that closes waits for the leader to release its leases.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
+
+impl Databases {
+    /// Runs until it is dropped.
+    pub(super) async fn keep_leases(self: &Arc<Self>) {
+        let (mut in_flight, mut sent, mut answered) = (FuturesUnordered::new(), 0, 0);
+        let mut has_leases = false;
+        loop {
+            let sends = tokio::select! {
+                biased;
+                Some((request, at, response)) = in_flight.next() => {
+                    let LeasesRequest { sequence, .. } = request;
+                    match response {
+                        Ok(response) if sequence > answered => {
+                            answered = sequence;
+                            self.accept(request, &response, at);
+                        }
+                        Ok(_) => {}
+                        Err(_) => env::sleep(STALL_TIME).await,
+                    }
+                    sequence == sent && has_leases
+                }
+                () = self.locks.leases_changed.notified(), if in_flight.len() < MAX_IN_FLIGHT => true,
+                () = env::sleep(STALL_TIME), if has_leases => self.tidy_leases(),
+            };
+            if sends {
+                self.tidy_leases();
+                let request = self.leases_request();
+                (sent, has_leases) = (request.sequence, !request.leases.is_empty());
+                in_flight.push(async move {
+                    let at = env::now();
+                    let response = self.send_leases(&request, at + LEASE_TIME).await;
+                    (request, at, response)
+                });
+            }
+        }
+    }
+
+    /// Spares the other nodes the wait for the leases of a node that closes.
+    pub(super) async fn release_leases(&self) {
+        let mut request = self.leases_request();
+        if !std::mem::take(&mut request.leases).is_empty() {
+            _ = self.send_leases(&request, env::now() + RELEASE_TIMEOUT).await;
+        }
+    }
+
+    async fn send_leases(
+        &self,
+        request: &LeasesRequest,
+        deadline: Instant,
+    ) -> Result<LeasesResponse> {
+        let (body, local) = (codec::encode(request), || self.lease_table.handle(request));
+        self.writes.router.call_leader(deadline, Method::LeaseDatabases, body, local).await
+    }
+
+    fn leases_request(&self) -> LeasesRequest {
+        let all = self.locks.all();
+        let leases = all.iter().filter_map(|(name, lock)| {
+            let lease = lock.lease.as_ref()?;
+            Some(DatabaseLease {
+                database: name.clone(),
+                id: lease.id,
+                status: lease.status as i32,
+            })
+        });
+        LeasesRequest {
+            node_id: self.replica.node_id().to_owned(),
+            instance: self.lease_table.instance,
+            sequence: self.locks.next_number(),
+            index: self.replica.read_lease().required().max(self.store.applied()),
+            leases: leases.collect(),
+        }
+    }
+
+    /// Takes over the leader's answer to a request that was sent `at` that time.
+    fn accept(&self, request: LeasesRequest, response: &LeasesResponse, at: Instant) {
+        for (asked, status) in request.leases.into_iter().zip(response.statuses()) {
+            self.locks.change(&asked.database, |lock| {
+                let Some(lease) = lock.lease.as_mut().filter(|lease| lease.id == asked.id) else {
+                    return;
+                };
+                if lease.status == LeaseStatus::Waiting && status != LeaseStatus::Waiting {
+                    (lease.granted, lock.index) = (env::now(), lock.index.max(response.index));
+                }
+                (lease.status, lease.renewed) = (status, at);
+            });
+        }
+    }
+
+    /// Releases idle leases, and revokes the early locks for which other nodes wait. Returns whether it
+    /// has released any.
+    fn tidy_leases(&self) -> bool {
+        let mut all = self.locks.all();
+        let before = all.len();
+        all.retain(|_, lock| {
+            if lock.lease.as_ref().is_some_and(|lease| lease.status == LeaseStatus::Recalled) {
+                self.locks.revoke_early(lock);
+                self.locks.pass_on(lock);
+            }
+            !lock.is_idle() || before <= MAX_IDLE_LEASES && env::since(lock.moved.0) < IDLE_TIME
+        });
+        all.len() < before
+    }
+}

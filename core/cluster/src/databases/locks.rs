@@ -1,0 +1,296 @@
+//! [`Locks`]: the write lock of each database within this node, first come first served.
+//!
+//! The lock passes on as soon as a commit is queued. The next holder gets the **pending** commits with
+//! the lock and builds on them, so that many commits share one sync.
+//!
+//! A transaction that will probably write takes an **early** lock before its first read. Such a guess
+//! must not keep anybody waiting: it is given up if the holder stalls, and revoked for a real writer.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::error::Result;
+use quorumlite_base::sync::{Mutex, MutexGuard};
+use quorumlite_pages::proto::{Change, Grant, State};
+use quorumlite_pages::store::Store;
+use quorumlite_sqlite::Fence;
+use tokio::sync::{Notify, watch};
+
+use crate::proto::LeaseStatus;
+
+/// A holder that keeps the lock for this long has stalled.
+pub(super) const STALL_TIME: Duration = Duration::from_millis(100);
+/// An early lock waits this long for the lease, besides round trips.
+const EARLY_LEASE_WAIT: Duration = Duration::from_millis(250);
+/// It waits this long for the commit of the previous holder.
+const EARLY_COMMIT_WAIT: Duration = Duration::from_secs(1);
+/// While another node waits, transactions begin for this long after the lease was granted.
+const TIME_SLICE: Duration = Duration::from_millis(20);
+/// A lease expires this long after its last renewal.
+pub(super) const LEASE_TIME: Duration = Duration::from_secs(2);
+/// The lock does not pass on while more bytes are pending, since each holder gets a copy of them.
+const MAX_PENDING_BYTES: usize = 256 << 10;
+
+/// The result of a commit, once it is acknowledged or has failed.
+pub(super) type Outcome = watch::Sender<Option<Result<()>>>;
+
+pub(super) struct Locks {
+    store: Arc<Store>,
+    pub(super) needs_lease: bool,
+    /// Only those that are in use, or were a moment ago.
+    all: Mutex<BTreeMap<String, Lock>>,
+    next_number: AtomicU64,
+    /// Signals that the node needs another set of leases.
+    pub(super) leases_changed: Notify,
+}
+
+pub(super) struct Lock {
+    /// The holder's ticket, and when it got the lock.
+    holder: Option<(u64, Instant)>,
+    /// By ticket.
+    waiters: BTreeMap<u64, Waiter>,
+    /// When the lock or the database last made progress, and the database's version then.
+    pub(super) moved: (Instant, u64),
+    /// The commits that this node has not applied yet, oldest first.
+    pub(super) pending: VecDeque<Pending>,
+    /// How many of them are on their way to the leader.
+    pub(super) in_flight: usize,
+    pub(super) lease: Option<Lease>,
+    /// The log index that must be applied before a holder begins.
+    pub(super) index: u64,
+}
+
+struct Waiter {
+    is_early: bool,
+    granted: Arc<Notify>,
+}
+
+pub(super) struct Pending {
+    pub(super) change: Change,
+    pub(super) fence: Option<Fence>,
+    pub(super) keeps_lock: bool,
+    pub(super) timeout: Duration,
+    pub(super) outcome: Outcome,
+}
+
+pub(super) struct Lease {
+    pub(super) id: u64,
+    pub(super) status: LeaseStatus,
+    pub(super) granted: Instant,
+    pub(super) renewed: Instant,
+}
+
+/// How long a request for the lock waits.
+pub(super) struct Patience {
+    pub(super) is_early: bool,
+    /// For a holder on this node that has stalled.
+    pub(super) local: Duration,
+    /// For another node.
+    pub(super) remote: Duration,
+    pub(super) round_trip: Duration,
+}
+
+/// A place in the queue, and then the lock. Dropping it gives up both.
+pub(super) struct Ticket {
+    locks: Arc<Locks>,
+    pub(super) name: String,
+    number: u64,
+}
+
+impl Locks {
+    pub(super) fn new(store: Arc<Store>, needs_lease: bool) -> Arc<Locks> {
+        let (all, next_number, leases_changed) =
+            (Mutex::default(), AtomicU64::new(1), Notify::new());
+        Arc::new(Locks { store, needs_lease, all, next_number, leases_changed })
+    }
+
+    /// A number that is greater than all earlier ones.
+    pub(super) fn next_number(&self) -> u64 {
+        self.next_number.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Waits for the lock of `name`. A request that is repeated with the same `number` keeps its place.
+    pub(super) async fn acquire(
+        self: &Arc<Self>,
+        name: &str,
+        number: u64,
+        patience: Patience,
+    ) -> Option<Ticket> {
+        let (granted, start) = (Arc::new(Notify::new()), env::now());
+        let ticket = Ticket { locks: self.clone(), name: name.to_owned(), number };
+        let waiter = Waiter { is_early: patience.is_early, granted: granted.clone() };
+        self.change(name, |lock| _ = lock.waiters.insert(number, waiter));
+        loop {
+            let limit = self.change(name, |lock| {
+                if !patience.is_early && !lock.is_held_by(number) {
+                    self.revoke_early(lock);
+                    self.pass_on(lock);
+                }
+                (!lock.is_held_by(number)).then(|| {
+                    let version = self.store.state(name).version;
+                    if version != lock.moved.1 {
+                        lock.moved = (env::now(), version);
+                    }
+                    patience.limit(lock, start)
+                })
+            });
+            match limit {
+                None => return Some(ticket),
+                Some(limit) if limit <= env::now() => return None,
+                Some(limit) => {
+                    _ = env::timeout_at(limit.min(env::now() + STALL_TIME), granted.notified())
+                        .await
+                }
+            }
+        }
+    }
+
+    /// Calls `change` on the lock of `name`, and then passes that on if possible.
+    pub(super) fn change<T>(&self, name: &str, change: impl FnOnce(&mut Lock) -> T) -> T {
+        let mut all = self.all.lock();
+        let lock = match all.get_mut(name) {
+            Some(lock) => lock,
+            None => all.entry(name.to_owned()).or_insert(Lock {
+                holder: None,
+                waiters: BTreeMap::new(),
+                moved: (env::now(), self.store.state(name).version),
+                pending: VecDeque::new(),
+                in_flight: 0,
+                lease: None,
+                index: 0,
+            }),
+        };
+        let result = change(lock);
+        self.pass_on(lock);
+        if lock.is_idle() && lock.lease.is_none() {
+            all.remove(name);
+        }
+        result
+    }
+
+    pub(super) fn all(&self) -> MutexGuard<'_, BTreeMap<String, Lock>> {
+        self.all.lock()
+    }
+
+    /// Grants a free lock to the first waiter, or else gives up or requests the lease.
+    pub(super) fn pass_on(&self, lock: &mut Lock) {
+        if lock.holder.is_some() {
+            return;
+        }
+        let is_over = |lease: &mut Lease| {
+            lease.status == LeaseStatus::Recalled
+                && (lock.waiters.is_empty() || env::since(lease.granted) >= TIME_SLICE)
+        };
+        if lock.lease.as_mut().is_some_and(is_over) {
+            if !lock.pending.is_empty() {
+                return;
+            }
+            lock.lease = None;
+            self.leases_changed.notify_one();
+        }
+        if self.needs_lease && lock.lease.is_none() && !lock.waiters.is_empty() {
+            let (id, now) = (self.next_number(), env::now());
+            lock.lease =
+                Some(Lease { id, status: LeaseStatus::Waiting, granted: now, renewed: now });
+            lock.moved.0 = now;
+            self.leases_changed.notify_one();
+        }
+        let bytes = lock.pending.iter().map(|it| it.change.delta.len()).sum::<usize>();
+        let is_blocked = bytes > MAX_PENDING_BYTES || lock.pending.iter().any(|it| it.keeps_lock);
+        if (!self.needs_lease || lock.has_lease())
+            && !is_blocked
+            && let Some((number, waiter)) = lock.waiters.pop_first()
+        {
+            lock.moved.0 = env::now();
+            lock.holder = Some((number, lock.moved.0));
+            if waiter.is_early {
+                self.store.memory().add_early_lock(number);
+            }
+            waiter.granted.notify_one();
+        }
+    }
+
+    /// Takes an early lock from a holder that has stalled without confirming it.
+    pub(super) fn revoke_early(&self, lock: &mut Lock) {
+        lock.holder.take_if(|(number, since)| {
+            env::since(*since) >= STALL_TIME
+                && !InjectedBug::KeepEarlyLock.is_active()
+                && self.store.memory().take_early_lock(*number)
+        });
+    }
+}
+
+impl Lock {
+    fn is_held_by(&self, number: u64) -> bool {
+        self.holder.is_some_and(|(holder, _)| holder == number)
+    }
+
+    fn has_lease(&self) -> bool {
+        let is_valid =
+            |it: &Lease| it.status != LeaseStatus::Waiting && env::since(it.renewed) < LEASE_TIME;
+        self.lease.as_ref().is_some_and(is_valid)
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.holder.is_none() && self.waiters.is_empty() && self.pending.is_empty()
+    }
+
+    /// The state after the pending commits, if there are any.
+    pub(super) fn head(&self) -> Option<State> {
+        self.pending.iter().rev().find(|it| !it.change.is_chunk).map(|it| it.change.result())
+    }
+}
+
+impl Patience {
+    /// When a request that began at `start` gives up, unless the lock makes progress.
+    fn limit(&self, lock: &Lock, start: Instant) -> Instant {
+        match (lock.holder, self.is_early) {
+            (Some(_), _) => (lock.moved.0 + STALL_TIME).max(start + self.local),
+            (None, true) if lock.pending.is_empty() => {
+                lock.moved.0 + EARLY_LEASE_WAIT + 4 * self.round_trip
+            }
+            (None, true) => lock.moved.0 + EARLY_COMMIT_WAIT,
+            (None, false) => start + self.local.max(self.remote),
+        }
+    }
+}
+
+impl Ticket {
+    /// Whether this has the lock. If so, it cannot be revoked any more.
+    pub(super) fn confirm(&self) -> bool {
+        self.locks.change(&self.name, |lock| self.confirm_in(lock))
+    }
+
+    pub(super) fn confirm_in(&self, lock: &Lock) -> bool {
+        self.locks.store.memory().take_early_lock(self.number);
+        lock.is_held_by(self.number)
+    }
+
+    /// Describes the lock for its holder, with the outcome of the last pending commit. Returns the log
+    /// index instead if this node, which has `applied` up to some index, must first reach that.
+    pub(super) fn grant(&self, applied: u64) -> Result<(Grant, Option<Outcome>), u64> {
+        self.locks.change(&self.name, |lock| {
+            if lock.index > applied {
+                return Err(lock.index);
+            }
+            let head = lock.head().unwrap_or_else(|| self.locks.store.state(&self.name));
+            let pending = lock.pending.iter().map(|it| it.change.clone()).collect();
+            let outcome = lock.pending.back().map(|it| it.outcome.clone());
+            Ok((Grant { head: Some(head), pending, early: self.number }, outcome))
+        })
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.locks.change(&self.name, |lock| {
+            lock.waiters.remove(&self.number);
+            if self.confirm_in(lock) {
+                (lock.holder, lock.moved.0) = (None, env::now());
+            }
+        });
+    }
+}

@@ -1,0 +1,313 @@
+//! [`Places`]: the files, folders and patterns in which a machine keeps its databases.
+//!
+//! A database's **name** is its path relative to the **root**: the first place if that is a folder,
+//! and otherwise the folder that contains it. Machines can therefore keep the root anywhere. A name
+//! that belongs to no place is never used as a path: that database is kept in the data directory.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Component, Path, PathBuf};
+
+use glob::{MatchOptions, Pattern};
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::folder::FileId;
+use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::host::private::{self, Existing};
+use quorumlite_base::host::{absolute, system};
+use sha2::{Digest, Sha256};
+
+use crate::file::at;
+use crate::files::Paths;
+
+/// Has the root, relative to the data directory, and then one pattern on each line.
+const FILE: &str = "quorumlite.places";
+/// The part of the data directory with the checksums, and the databases that have no place.
+pub(crate) const FOLDER: &str = "databases";
+/// No database has a file or folder with this ending in its name.
+pub(crate) const RESERVED_SUFFIX: &str = ".quorumlite";
+const MAX_NAME_BYTES: usize = 1024;
+/// Ends a cycle of symbolic links.
+const MAX_LINKS: u32 = 40;
+
+const MATCHING: MatchOptions = MatchOptions {
+    case_sensitive: true,
+    require_literal_separator: true,
+    require_literal_leading_dot: false,
+};
+
+/// Maps the names of databases to paths on this machine, and back.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Places {
+    dir: PathBuf,
+    root: PathBuf,
+    /// Relative to the root, sorted.
+    patterns: Vec<Pattern>,
+}
+
+impl Places {
+    /// Interprets the user's arguments. One with `*` or `?` is a pattern, in which `**` stands for any
+    /// folders. One that is a folder or ends with a slash stands for all files below it.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_DATABASES`).
+    pub fn parse(arguments: &[PathBuf]) -> Result<Places> {
+        let mut places = None::<Places>;
+        for argument in arguments {
+            let invalid = |reason: &dyn std::fmt::Display| {
+                let message = format!("cannot replicate {}: {reason}", argument.display());
+                Error::config("CONFIG_DATABASES", message)
+            };
+            let text = argument.to_str().filter(|text| !text.is_empty() && !text.contains('\n'));
+            let text = text.ok_or_else(|| invalid(&"the path must be one line of UTF-8"))?;
+            let (fixed, rest) = match text.find(['*', '?']) {
+                Some(at) => {
+                    text.split_at(text[..at].rfind(std::path::is_separator).map_or(0, |i| i + 1))
+                }
+                None if text.ends_with(std::path::is_separator) || argument.is_dir() => {
+                    (text, "**/*")
+                }
+                None => (text, ""),
+            };
+            let fixed = resolve(&Path::new(".").join(fixed));
+            let Places { root, patterns, .. } = places.get_or_insert_with(|| {
+                let (root, dir) = match fixed.parent().filter(|_| rest.is_empty()) {
+                    Some(folder) => (folder.to_owned(), with_suffix(&fixed, RESERVED_SUFFIX)),
+                    None => (fixed.clone(), fixed.join(RESERVED_SUFFIX)),
+                };
+                Places { dir: resolve(&dir), root, patterns: Vec::new() }
+            });
+            let fixed = relative(root, &fixed);
+            let fixed =
+                fixed.ok_or_else(|| invalid(&"it must be on the drive of the first database"))?;
+            let parts = [Pattern::escape(&fixed), rest.replace(std::path::MAIN_SEPARATOR, "/")];
+            let pattern = parts.join("/");
+            patterns.push(Pattern::new(pattern.trim_matches('/')).map_err(|e| invalid(&e))?);
+            patterns.sort();
+            patterns.dedup();
+        }
+        places.ok_or_else(|| Error::config("CONFIG_DATABASES", "no database was specified"))
+    }
+
+    /// The places that were saved in the data directory `dir`. There are none if nobody did.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_DATABASES`) if the file is damaged; disk errors.
+    pub fn load(dir: &Path) -> Result<Places> {
+        let path = dir.join(FILE);
+        let text = match MemoryFolder::is_memory_path(dir) {
+            true => String::new(),
+            false => match fs::read_to_string(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+                read => read.map_err(at(&path))?,
+            },
+        };
+        let mut lines = text.lines();
+        let root = lines.next().map_or_else(|| dir.to_owned(), |root| resolve(&dir.join(root)));
+        let patterns = lines.map(Pattern::new).collect::<Result<_, _>>().map_err(|error| {
+            let message = format!("{} is damaged ({error}): delete it", path.display());
+            Error::config("CONFIG_DATABASES", message)
+        })?;
+        Ok(Places { dir: dir.to_owned(), root, patterns })
+    }
+
+    /// Stores the places in the data directory, which must exist. They apply from the node's next start.
+    pub fn save(&self) -> Result<()> {
+        let root = relative(&self.dir, &self.root).unwrap_or(self.root.display().to_string());
+        let lines = [root.as_str()].into_iter().chain(self.patterns.iter().map(Pattern::as_str));
+        let text: String = lines.flat_map(|line| [line, "\n"]).collect();
+        let (path, new) = (self.dir.join(FILE), with_suffix(&self.dir.join(FILE), ".new"));
+        let saved = private::create_file(&new, Existing::Truncate)
+            .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))
+            .and_then(|()| system::rename(&new, &path))
+            .and_then(|()| system::sync_dir(&self.dir));
+        Ok(saved.map_err(at(&path))?)
+    }
+
+    /// The node's data directory.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Whether this machine keeps all databases in its data directory.
+    pub fn is_empty(&self) -> bool {
+        self.patterns.is_empty()
+    }
+
+    pub(crate) fn is_in_memory(&self) -> bool {
+        MemoryFolder::is_memory_path(&self.dir)
+    }
+
+    /// Whether this has the root and every place of `other`.
+    pub fn includes(&self, other: &Places) -> bool {
+        self.root == other.root && other.patterns.iter().all(|it| self.patterns.contains(it))
+    }
+
+    /// The name of the database at `path`, which must be [resolved](resolve), if it is in a place.
+    pub fn name_of(&self, path: &Path) -> Option<String> {
+        relative(&self.root, path).filter(|name| self.has_place(name))
+    }
+
+    /// Whether the database `name` belongs to a place.
+    pub fn has_place(&self, name: &str) -> bool {
+        // A wildcard must not stand for `..`.
+        let matches = |pattern: &Pattern| {
+            parents(pattern.as_str()) == parents(name) && pattern.matches_with(name, MATCHING)
+        };
+        is_valid_name(name) && self.patterns.iter().any(matches)
+    }
+
+    /// The files of the database `name`.
+    pub fn paths(&self, name: &str) -> Paths {
+        let database = match self.has_place(name) {
+            true => self.join(name),
+            false => self.private_path(name, "db"),
+        };
+        Paths { database, checksums: self.private_path(name, "checksums") }
+    }
+
+    /// A file for the database `name` in the data directory.
+    pub(crate) fn private_path(&self, name: &str, extension: &str) -> PathBuf {
+        let hash = Sha256::digest(name);
+        let hash: String = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+        self.dir.join(FOLDER).join(hash).with_extension(extension)
+    }
+
+    /// The folder of each place that all of its databases are below, and how deep they can be.
+    pub(crate) fn folders(&self) -> impl Iterator<Item = (PathBuf, usize)> {
+        self.patterns.iter().map(|pattern| {
+            let parts: Vec<_> = pattern.as_str().split('/').collect();
+            let is_fixed = |part: &&&str| !part.contains(['*', '?', '[']);
+            let fixed = parts[..parts.len() - 1].iter().take_while(is_fixed).count();
+            let depth = if parts.contains(&"**") { usize::MAX } else { parts.len() - fixed };
+            (self.join(&parts[..fixed].join("/")), depth)
+        })
+    }
+
+    /// Identifies the innermost folder of a place that contains the database `name`, if that exists.
+    pub(crate) fn folder_id(&self, name: &str) -> Option<FileId> {
+        let (path, folders) = (self.join(name), self.folders().map(|(folder, _)| folder));
+        FileId::of_target(&folders.filter(|folder| path.starts_with(folder)).max()?).ok()
+    }
+
+    /// The names of all regular files in the places. Not all of them need be databases.
+    pub(crate) fn list(&self) -> impl Iterator<Item = String> {
+        let walk = |(folder, depth)| {
+            let is_reserved = |name: &str| name.ends_with(RESERVED_SUFFIX);
+            let entries = walkdir::WalkDir::new(folder).max_depth(depth).sort_by_file_name();
+            entries
+                .into_iter()
+                .filter_entry(move |it| !it.file_name().to_str().is_none_or(is_reserved))
+        };
+        let entries = self.folders().flat_map(walk).flatten();
+        entries.filter(|it| it.file_type().is_file()).filter_map(|it| self.name_of(it.path()))
+    }
+
+    fn join(&self, name: &str) -> PathBuf {
+        let mut path = self.root.clone();
+        for part in name.split('/').filter(|part| !part.is_empty()) {
+            match part {
+                ".." => _ = path.pop(),
+                part => path.push(part),
+            }
+        }
+        path
+    }
+}
+
+/// Whether `name` is a normalized relative path, and not that of one of SQLite's or our own files.
+pub(crate) fn is_valid_name(name: &str) -> bool {
+    let is_ordinary = |part: &str| {
+        let is_single = Path::new(part).components().eq([Component::Normal(part.as_ref())]);
+        is_single
+            && !part.trim_end_matches("-wal").ends_with(RESERVED_SUFFIX)
+            && !part.contains(if cfg!(windows) { &['\0', ':'][..] } else { &['\0'] })
+    };
+    name.len() <= MAX_NAME_BYTES
+        && name.split('/').skip(parents(name)).all(is_ordinary)
+        && !["-wal", "-shm", "-journal"].iter().any(|suffix| name.ends_with(suffix))
+}
+
+/// How many times `name` begins with `../`.
+fn parents(name: &str) -> usize {
+    (name.len() - name.trim_start_matches("../").len()) / "../".len()
+}
+
+/// The way from the folder `from` to `to`, with `/` between its parts.
+fn relative(from: &Path, to: &Path) -> Option<String> {
+    let (up, rest) =
+        from.ancestors().enumerate().find_map(|(up, it)| Some((up, to.strip_prefix(it).ok()?)))?;
+    let parts = std::iter::repeat_n(Some(".."), up).chain(rest.iter().map(|part| part.to_str()));
+    Some(parts.collect::<Option<Vec<_>>>()?.join("/"))
+}
+
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut path = path.as_os_str().to_owned();
+    path.push(suffix);
+    path.into()
+}
+
+/// The absolute path without symbolic links. Neither the file nor its folders need to exist.
+pub fn resolve(path: &Path) -> PathBuf {
+    follow(&absolute(path.to_owned()), &mut 0)
+}
+
+fn follow(path: &Path, links: &mut u32) -> PathBuf {
+    if let Ok(existing) = system::canonicalize(path) {
+        return existing;
+    }
+    let Some(parent) = path.parent() else { return path.to_owned() };
+    let mut resolved = follow(parent, links);
+    match (fs::read_link(path), path.file_name()) {
+        (Ok(target), _) if *links < MAX_LINKS => {
+            *links += 1;
+            return follow(&resolved.join(target), links);
+        }
+        (_, Some(name)) => resolved.push(name),
+        // The path ends in `..`.
+        (_, None) => _ = resolved.pop(),
+    }
+    resolved
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn places(root: &Path, arguments: &[&str]) -> Places {
+        Places::parse(&arguments.iter().map(|it| root.join(it)).collect::<Vec<_>>()).unwrap()
+    }
+
+    #[test]
+    fn names_do_not_depend_on_where_a_machine_keeps_its_files() {
+        for root in [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()] {
+            let root = resolve(root.path());
+            let places = places(&root, &["server/[a].db", "users/", "server/logs/*.db"]);
+            assert_eq!(places.dir(), root.join("server/[a].db.quorumlite"));
+            for (path, name) in [
+                ("server/[a].db", Some("[a].db")),
+                ("server/a.db", None),
+                ("users/x/y/store", Some("../users/x/y/store")),
+                ("users/x-wal", None),
+                ("server/logs/1.db", Some("logs/1.db")),
+                ("server/logs/old/1.db", None),
+            ] {
+                assert_eq!(places.name_of(&root.join(path)).as_deref(), name, "{path}");
+                name.inspect(|name| assert_eq!(places.paths(name).database, root.join(path)));
+            }
+            fs::create_dir_all(places.dir()).unwrap();
+            places.save().unwrap();
+            assert_eq!(Places::load(places.dir()).unwrap(), places);
+        }
+    }
+
+    #[test]
+    fn no_name_leads_out_of_the_places() {
+        let root = tempfile::tempdir().unwrap();
+        let places = places(root.path(), &["data/"]);
+        let names = ["../x", "a/../../x", "/etc/x", "a//b", "./a", "a/", "", "..", "a\0b"];
+        for name in names.into_iter().chain([".quorumlite/node", "a/b.quorumlite/x"]) {
+            let folder = places.paths(name).database.parent().unwrap().to_owned();
+            assert_eq!(folder, places.dir().join(FOLDER), "{name:?}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The messages about databases, generated from `proto/*.proto`, and their methods.
+//!
+//! Adjacent versions must read the same log. Add fields; never renumber or reuse them.
+
+#![allow(missing_docs, reason = "the comments are in the .proto files")]
+
+use std::ops::Range;
+
+use prost::Message;
+use quorumlite_base::error::{Effect, Error, ErrorKind};
+
+use crate::delta::Delta;
+use crate::page::{Position, Shape};
+use crate::places::is_valid_name;
+
+include!("../proto/generated.rs");
+
+/// The name of the socket in the data directory on which the node accepts [`Request`]s.
+pub const SOCKET: &str = "quorumlite.vfs";
+/// A commit with more changed bytes than this is sent in chunks.
+pub const CHUNK_BYTES: usize = 1 << 20;
+/// The largest message on the socket.
+pub const MAX_FRAME_BYTES: usize = 4 * CHUNK_BYTES;
+
+/// The bytes of the first page that ordinary commits change: the size, the free list and counters
+/// (<https://www.sqlite.org/fileformat2.html#the_database_header>).
+const BOOKKEEPING: [Range<usize>; 2] = [24..40, 92..100];
+
+impl State {
+    pub fn exists(&self) -> bool {
+        self.page_count > 0
+    }
+
+    pub fn shape(&self) -> Shape {
+        Shape { page_size: self.page_size, page_count: self.page_count }
+    }
+
+    pub fn position(&self) -> Position {
+        Position { index: self.index, version: self.version, checksum: self.checksum }
+    }
+
+    /// Whether its commit creates, replaces or drops the database, and so needs no earlier pages.
+    pub fn is_independent(&self) -> bool {
+        self.id == self.version || !self.exists()
+    }
+}
+
+impl Change {
+    /// The state after the commit.
+    pub fn result(&self) -> State {
+        self.state.unwrap_or_default()
+    }
+
+    /// The ranges of [`Delta::ranges`]. There are none if the delta is malformed.
+    pub fn ranges(&self) -> impl Iterator<Item = (u32, usize, &[u8])> {
+        Delta::parse(&self.delta).into_iter().flat_map(|delta| delta.ranges())
+    }
+
+    /// Whether it changes the schema or a setting. Every transaction reads those from the first page.
+    pub fn changes_header(&self) -> bool {
+        let is_bookkeeping = |start: usize, length: usize| {
+            BOOKKEEPING.iter().any(|range| range.start <= start && start + length <= range.end)
+        };
+        let mut first_page = self.ranges().take_while(|(number, ..)| *number == 1);
+        self.result().is_independent()
+            || first_page.any(|(_, offset, bytes)| !is_bookkeeping(offset, bytes.len()))
+    }
+
+    /// Whether every replica can apply it to a database in the state `base`.
+    pub fn fits(&self, base: &State) -> bool {
+        let state = self.result();
+        let has_valid_delta = match state.exists() {
+            true => Delta::parse(&self.delta).is_ok_and(|delta| delta.shape() == state.shape()),
+            false => !self.is_chunk && self.chunks == 0,
+        };
+        has_valid_delta
+            && is_valid_name(&self.database)
+            && state.version != 0
+            && self.base_checksum == base.checksum
+            && (state.is_independent() || (state.id, state.page_size) == (base.id, base.page_size))
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure {
+            kind: error.kind().as_str().to_owned(),
+            code: error.code().to_owned(),
+            message: error.message().to_owned(),
+            may_be_applied: error.effect() == Effect::Unknown,
+        }
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Error {
+        let kind = ErrorKind::from_name(&failure.kind).unwrap_or(ErrorKind::Unavailable);
+        let effect = if failure.may_be_applied { Effect::Unknown } else { Effect::None };
+        Error::new(kind, failure.code, failure.message).with_effect(effect)
+    }
+}
+
+/// Encodes a message for the socket: its length as 4 little-endian bytes, and then the message.
+pub fn frame(message: &impl Message) -> Vec<u8> {
+    let length = message.encoded_len();
+    let mut frame = Vec::with_capacity(4 + length);
+    frame.extend((length as u32).to_le_bytes());
+    message.encode_raw(&mut frame);
+    frame
+}
+
+/// Removes the first frame from `received` and decodes it. Returns `None` if it is incomplete.
+///
+/// # Errors
+/// `InvalidData`.
+pub fn take_frame<M: Message + Default>(received: &mut Vec<u8>) -> std::io::Result<Option<M>> {
+    let Some((length, rest)) = received.split_first_chunk() else { return Ok(None) };
+    let length = u32::from_le_bytes(*length) as usize;
+    if length > MAX_FRAME_BYTES {
+        return Err(std::io::ErrorKind::InvalidData.into());
+    }
+    let Some(body) = rest.get(..length) else { return Ok(None) };
+    let message = M::decode(body).map_err(|_| std::io::ErrorKind::InvalidData)?;
+    received.drain(..4 + length);
+    Ok(Some(message))
+}

@@ -1,0 +1,141 @@
+//! [`SharedMemory`]: what a connection in any process needs to know without asking the node.
+
+use std::ops::Deref;
+use std::path::Path;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::SeqCst;
+
+use memmap2::MmapRaw;
+use quorumlite_base::env;
+use quorumlite_base::host::private::{self, Existing};
+use quorumlite_base::read_lease::ReadLease;
+
+use crate::error::{Error, Result};
+use crate::file::{File, at};
+
+const FILE: &str = "quorumlite-shm";
+const EARLY_LOCKS: usize = 256;
+
+/// The content of the memory. All zeros are a valid state, in which nothing may be read.
+#[repr(C)]
+pub struct Shared {
+    /// The node's right to read without asking the leader.
+    pub read_lease: ReadLease,
+    owner: AtomicU64,
+    applied: AtomicU64,
+    epoch: AtomicU64,
+    /// The number of each early lock that is neither confirmed nor revoked, in the slot that it names.
+    early_locks: [AtomicU64; EARLY_LOCKS],
+}
+
+/// A [`Shared`] in a file of the data directory, or on the heap if no other process needs it.
+pub struct SharedMemory(Storage);
+
+enum Storage {
+    Mapped(MmapRaw),
+    Private(Box<Shared>),
+}
+
+impl SharedMemory {
+    /// Memory for this process alone.
+    pub fn private() -> SharedMemory {
+        let zero = || AtomicU64::new(0);
+        let early_locks = std::array::from_fn(|_| zero());
+        let (read_lease, owner, applied, epoch) = (ReadLease::default(), zero(), zero(), zero());
+        let shared = Shared { read_lease, owner, applied, epoch, early_locks };
+        SharedMemory(Storage::Private(shared.into()))
+    }
+
+    /// Takes over the memory of the data directory `dir`, and ends all that the last owner allowed.
+    pub fn create(dir: &Path) -> Result<SharedMemory> {
+        let path = dir.join(FILE);
+        private::create_file(&path, Existing::Keep).map_err(at(&path))?;
+        let file = File::open_existing(&path, true)?;
+        // A write through the mapping could not report a full disk.
+        let length = file.len()?;
+        file.write(length, &vec![0; size_of::<Shared>().saturating_sub(length as usize)])?;
+        let memory = SharedMemory(Storage::Mapped(file.map(size_of::<Shared>())?));
+        let owner = env::random::u64().map_err(std::io::Error::other).map_err(at(&path))?;
+        memory.read_lease.reset();
+        memory.applied.store(0, SeqCst);
+        memory.early_locks.iter().for_each(|slot| slot.store(0, SeqCst));
+        memory.epoch.store(owner, SeqCst);
+        memory.owner.store(owner, SeqCst);
+        Ok(memory)
+    }
+
+    /// Maps the memory of the node in `dir`.
+    ///
+    /// # Errors
+    /// `NotOpen` if no node has created it; `Io`.
+    pub fn open(dir: &Path) -> Result<SharedMemory> {
+        let file = File::open_existing(&dir.join(FILE), true)?;
+        match file.len()? >= size_of::<Shared>() as u64 {
+            true => Ok(SharedMemory(Storage::Mapped(file.map(size_of::<Shared>())?))),
+            false => Err(Error::NotOpen),
+        }
+    }
+}
+
+impl Deref for SharedMemory {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        match &self.0 {
+            // SAFETY: the mapping is aligned, large enough and lives as long as `self`. `Shared`
+            // consists of atomic integers, so any content is valid and others may change it.
+            Storage::Mapped(map) => unsafe { &*map.as_ptr().cast() },
+            Storage::Private(shared) => shared,
+        }
+    }
+}
+
+impl Shared {
+    /// A random number that differs for each start of the node.
+    pub fn owner(&self) -> u64 {
+        self.owner.load(SeqCst)
+    }
+
+    /// Whether the node has a read lease, and its files have all that the lease requires. Call this
+    /// before taking a snapshot, and compare the [`epoch`](Shared::epoch) afterwards.
+    #[inline]
+    pub fn is_fresh(&self) -> bool {
+        self.read_lease.index().is_some_and(|index| index <= self.applied.load(SeqCst))
+    }
+
+    /// See [`Shared::set_applied`].
+    pub fn applied(&self) -> u64 {
+        self.applied.load(SeqCst)
+    }
+
+    /// Says that every file has the log up to `index`, unless the epoch has changed for it.
+    pub fn set_applied(&self, index: u64) {
+        self.applied.store(index, SeqCst);
+    }
+
+    /// A number that changes when some file is replaced or falls behind the log. Every connection must
+    /// then ask the node for its database again.
+    #[inline]
+    pub fn epoch(&self) -> u64 {
+        self.epoch.load(SeqCst)
+    }
+
+    pub(crate) fn next_epoch(&self) {
+        self.epoch.fetch_add(1, SeqCst);
+    }
+
+    /// Registers the early lock `number`, which is not 0. Returns false if its slot is in use.
+    pub fn add_early_lock(&self, number: u64) -> bool {
+        self.slot(number).compare_exchange(0, number, SeqCst, SeqCst).is_ok()
+    }
+
+    /// Removes the early lock `number`, and returns whether it was still there. Its holder calls this
+    /// to confirm it, and the node to revoke it, so only one of them succeeds.
+    pub fn take_early_lock(&self, number: u64) -> bool {
+        number != 0 && self.slot(number).compare_exchange(number, 0, SeqCst, SeqCst).is_ok()
+    }
+
+    fn slot(&self, number: u64) -> &AtomicU64 {
+        &self.early_locks[number as usize % EARLY_LOCKS]
+    }
+}

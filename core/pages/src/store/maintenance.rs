@@ -1,0 +1,230 @@
+//! Syncs, checkpoints and closes the files, so that the log can be purged and idle databases cost nothing.
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use quorumlite_base::host::private::{self, Existing};
+
+use super::replay::{create_folder, stamp_at};
+use super::{Database, File, Store};
+use crate::error::Error;
+use crate::file::at;
+use crate::places::FOLDER;
+use crate::writer::Writer;
+
+/// A database without users is closed after this long without a commit.
+const IDLE_TIME: Duration = Duration::from_secs(5);
+/// The log keeps the chunks of an unfinished commit for this long after the last one.
+const UPLOAD_TIME: Duration = Duration::from_secs(120);
+/// A WAL is rewound when it has grown by this many bytes.
+const CHECKPOINT_BYTES: u64 = 8 << 20;
+/// A checkpoint waits this long for short transactions to end. Longer ones only delay it.
+const CHECKPOINT_WAIT: Duration = Duration::from_millis(20);
+const CHECKPOINT_POLL: Duration = Duration::from_micros(200);
+
+impl Store {
+    /// The log index up to which no file needs the log. This does not block.
+    pub fn synced_index(&self) -> u64 {
+        let applied = self.applied.load(SeqCst);
+        let needed = self.all().into_iter().filter_map(|it| it.history.lock().first_needed());
+        needed.map(|index| index - 1).fold(applied, u64::min)
+    }
+
+    /// Makes the applied commits durable, closes idle databases, and returns [`Store::synced_index`].
+    pub fn sync(&self) -> u64 {
+        let mut stored = self.synced.lock();
+        for database in self.all() {
+            self.sync_database(&database, IDLE_TIME);
+        }
+        self.expire_served();
+        let is_unused =
+            |it: &Arc<Database>| Arc::strong_count(it) == 1 && it.history.lock().is_empty();
+        self.open.lock().retain(|it| it.file.try_lock().is_none_or(|file| file.writer.is_some()));
+        self.databases.lock().retain(|_, database| !is_unused(database));
+        self.store_synced(&mut stored)
+    }
+
+    /// Syncs and closes all databases. Later calls fail or do nothing.
+    pub fn close(&self) {
+        let mut stored = self.synced.lock();
+        self.served.lock().clear();
+        for database in self.all() {
+            self.sync_database(&database, Duration::ZERO);
+        }
+        self.store_synced(&mut stored);
+        self.is_closed.store(true, SeqCst);
+        self.all().iter().for_each(|database| database.file.lock().writer = None);
+        self.open.lock().clear();
+    }
+
+    /// Rewinds the WAL of `name` if it has become large. No commit can be applied meanwhile, which lets
+    /// the last frames be copied even if readers never pause.
+    pub fn limit_wal(&self, name: &str) {
+        let database = self.database(name);
+        let mut file = database.file.lock();
+        let bytes = file.writer.as_ref().map_or(0, |writer| writer.wal_bytes());
+        file.stuck_at = file.stuck_at.min(bytes);
+        if bytes >= file.stuck_at + CHECKPOINT_BYTES {
+            let is_rewound =
+                self.on_writer(&database, &mut file, |it| retry(it, Writer::rewind_wal));
+            // The next attempt comes sooner, because most of the frames are already copied.
+            file.stuck_at =
+                if let Ok(true) = is_rewound { 0 } else { bytes - CHECKPOINT_BYTES / 2 };
+        }
+    }
+
+    /// Copies the WAL of `name` into its database file, and also empties it if `truncates`. Returns
+    /// false if a snapshot prevents that.
+    ///
+    /// # Errors
+    /// Those of [`Writer::checkpoint`].
+    pub fn checkpoint(&self, name: &str, truncates: bool) -> Result<bool> {
+        let database = self.database(name);
+        let mut file = database.file.lock();
+        let is_due =
+            |it: &Writer| if truncates { it.wal_bytes() > 0 } else { it.has_unmerged_frames() };
+        if !file.writer.as_deref().is_some_and(is_due) {
+            return Ok(true);
+        }
+        let checkpoint = if truncates { Writer::truncate_wal } else { Writer::checkpoint };
+        self.on_writer(&database, &mut file, |writer| retry(writer, checkpoint))
+    }
+
+    /// Closes the database if it has been idle for `idle_time`, and otherwise syncs it.
+    fn sync_database(&self, database: &Arc<Database>, idle_time: Duration) {
+        database.history.lock().expire_upload(UPLOAD_TIME);
+        let mut file = database.file.lock();
+        let (is_dirty, is_sound) = {
+            let history = database.history.lock();
+            (!history.unsynced.is_empty(), history.problem.is_none())
+        };
+        let has_no_users = database.users.load(SeqCst) == 0 || idle_time.is_zero();
+        let closes = (file.writer.is_some() || file.is_evicted)
+            && has_no_users
+            && file.used.is_none_or(|used| env::since(used) >= idle_time);
+        if !is_sound || !is_dirty && !closes {
+            return;
+        }
+        let (used, last) =
+            (file.used, database.history.lock().unsynced.last().map(|it| it.state.index));
+        if self.update(database, &mut file, &[]).is_err() {
+            return;
+        }
+        (file.used, file.is_evicted) = (used, false);
+        let is_replica = file.writer.as_ref().is_some_and(|writer| writer.position().is_some());
+        if is_replica && is_dirty && self.on_writer(database, &mut file, Writer::sync).is_err() {
+            return;
+        }
+        database.history.lock().unsynced.retain(|commit| Some(commit.state.index) > last);
+        // A file that another program has touched stays open, until it is inspected.
+        let path = self.places.paths(&database.name).database;
+        let is_untouched =
+            |it: &mut Box<Writer>| it.is_in_place().0 && it.stamp() == stamp_at(&path);
+        if let Some(writer) =
+            file.writer.take_if(|it| closes && is_untouched(it)).filter(|_| is_replica)
+        {
+            if let Err(error) = writer.close() {
+                tracing::warn!(%error, "a database was not closed cleanly");
+            }
+            file.seen = stamp_at(&path).zip(file.seen.map(|(_, version)| version));
+        }
+    }
+
+    /// Runs `work` on the writer. If that fails, so does the database.
+    fn on_writer<T>(
+        &self,
+        database: &Database,
+        file: &mut File,
+        work: impl FnOnce(&mut Writer) -> crate::Result<T>,
+    ) -> Result<T> {
+        let writer = file.writer.as_mut().ok_or(Error::NotOpen)?;
+        let result = work(writer);
+        let (is_in_place, is_usable) =
+            (writer.is_in_place() == (true, true), !writer.has_failed_sync());
+        file.seen = writer.stamp().zip(file.seen.map(|(_, version)| version)).or(file.seen);
+        result.map_err(|error| {
+            let error: quorumlite_base::error::Error = error.into();
+            match error.code() {
+                // The files are as they were, or the next inspection finds out what has happened.
+                "SQLITE_FULL" if is_usable => return error,
+                _ if !is_in_place => return error,
+                "CORRUPTION_PAGES" => file.is_damaged = true,
+                _ => file.writer = None,
+            }
+            self.fail(database, error)
+        })
+    }
+
+    /// The file that says from which log index a restart must look for commits that the files lack.
+    fn synced_path(&self) -> PathBuf {
+        self.places.dir().join(FOLDER).join("synced")
+    }
+
+    /// Makes the next start look at the log, even if the catalog has no database.
+    pub(super) fn note_use(&self) {
+        if !self.is_used.swap(true, SeqCst)
+            && create_folder(&self.places.dir().join(FOLDER)).is_err()
+        {
+            self.is_used.store(false, SeqCst);
+        }
+    }
+
+    /// Returns the stored index, which is at most `applied`.
+    pub(super) fn load_synced(&self, applied: u64, has_databases: bool) -> Result<u64> {
+        if self.places.is_in_memory() || !has_databases && !self.places.dir().join(FOLDER).exists()
+        {
+            return Ok(applied);
+        }
+        self.note_use();
+        let index = match std::fs::read(self.synced_path()).unwrap_or_default().as_chunks() {
+            ([index, inverse], [])
+                if u64::from_le_bytes(*index) == !u64::from_le_bytes(*inverse) =>
+            {
+                u64::from_le_bytes(*index)
+            }
+            _ => 0,
+        };
+        // The entries after `applied` come again, and may take a file back to an earlier state.
+        if index > applied {
+            self.write_synced(applied)?.sync_all().map_err(at(&self.synced_path()))?;
+        }
+        *self.synced.lock() = index.min(applied);
+        Ok(index.min(applied))
+    }
+
+    /// The file needs no sync, because an older value only lengthens the next start.
+    fn store_synced(&self, stored: &mut u64) -> u64 {
+        let index = self.synced_index();
+        let is_due = index > *stored && self.is_used.load(SeqCst) && !self.is_closed.load(SeqCst);
+        if is_due && self.write_synced(index).is_ok() {
+            *stored = index;
+        }
+        index
+    }
+
+    fn write_synced(&self, index: u64) -> crate::Result<std::fs::File> {
+        let (path, bytes) = (self.synced_path(), [index, !index].map(u64::to_le_bytes));
+        let mut file = private::create_file(&path, Existing::Keep).map_err(at(&path))?;
+        file.write_all(bytes.as_flattened()).map(|()| file).map_err(at(&path))
+    }
+}
+
+/// Repeats `attempt` until it returns true, for at most [`CHECKPOINT_WAIT`] after the first.
+fn retry(
+    writer: &mut Writer,
+    attempt: fn(&mut Writer) -> crate::Result<bool>,
+) -> crate::Result<bool> {
+    let mut deadline = None;
+    while !attempt(writer)? {
+        if env::now() >= *deadline.get_or_insert_with(|| env::now() + CHECKPOINT_WAIT) {
+            return Ok(false);
+        }
+        env::block_for(CHECKPOINT_POLL);
+    }
+    Ok(true)
+}

@@ -1,0 +1,362 @@
+//! [`Store`]: keeps the files of many databases equal to one log.
+//!
+//! The log decides the [`State`] of each database, and its file follows. Each database remembers which
+//! log entries its file may lack after a power cut. One procedure (`replay.rs`) applies those, whether
+//! they have just committed, the node has restarted, or a full disk has room again. If they are not
+//! enough, the database has a **problem**: it cannot be read on this node until its pages are fetched
+//! from another (`transfer.rs`). The other databases continue.
+//!
+//! A database that is not in use has no open file. Unless stated otherwise, the methods block.
+
+mod external;
+mod history;
+mod maintenance;
+mod replay;
+mod transfer;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::folder::FileId;
+use quorumlite_base::sync::Mutex;
+
+pub use self::external::Found;
+use self::history::History;
+use self::transfer::Served;
+use crate::checksum_file::Stamp;
+use crate::places::Places;
+use crate::proto::{Change, State};
+use crate::shared_memory::SharedMemory;
+use crate::writer::Writer;
+
+/// The changes in the log entry with an index. They all belong to one database.
+pub type Entry = (u64, Vec<Change>);
+/// Returns the changes in the committed log entry with an index. Other kinds of entry have none.
+pub type ReadEntry = Box<dyn Fn(u64) -> Result<Vec<Change>> + Send + Sync>;
+
+/// The databases of one node.
+pub struct Store {
+    places: Places,
+    memory: Arc<SharedMemory>,
+    read_entry: ReadEntry,
+    databases: Mutex<BTreeMap<String, Arc<Database>>>,
+    /// Those that may have a writer, in the order in which they are closed if there are too many.
+    open: Mutex<VecDeque<Arc<Database>>>,
+    /// The last log index that the histories include.
+    applied: AtomicU64,
+    /// The value in the file `synced`. It is locked during a sync.
+    synced: Mutex<u64>,
+    served: Mutex<BTreeMap<u64, Served>>,
+    /// What the user should know about the last file that was kept aside.
+    notice: Mutex<Option<String>>,
+    /// The data directory has the folder for databases.
+    is_used: AtomicBool,
+    is_closed: AtomicBool,
+}
+
+/// `history` is locked only briefly, and may be locked while `file` is.
+struct Database {
+    name: String,
+    history: Mutex<History>,
+    file: Mutex<File>,
+    /// The number of [`User`]s.
+    users: AtomicUsize,
+}
+
+#[derive(Default)]
+struct File {
+    writer: Option<Box<Writer>>,
+    /// A [`Loan`] has the writer.
+    is_lent: bool,
+    /// A page does not match its checksum.
+    is_damaged: bool,
+    /// The writer was dropped to make room, and must be opened again to be closed properly.
+    is_evicted: bool,
+    used: Option<Instant>,
+    /// The size of the WAL in bytes when a checkpoint last could not rewind it.
+    stuck_at: u64,
+    /// The database file when it was last known to be right, and its version then.
+    seen: Option<(Stamp, u64)>,
+    /// The folder of its place then. Another one there means that a volume is missing.
+    folder: Option<FileId>,
+    /// Set when another program has touched the file since then: whether our WAL had frames.
+    touched: Option<bool>,
+}
+
+/// Keeps a database's files open, so that connections can read them.
+pub struct User(Arc<Database>);
+
+/// The writer of a database, for work that takes too long to block the log. Commits wait in the
+/// history meanwhile, and are applied when this is dropped.
+struct Loan<'a> {
+    store: &'a Store,
+    database: Arc<Database>,
+    writer: Option<Box<Writer>>,
+}
+
+impl Store {
+    /// Starts with the `catalog` of all databases at the log index `applied`. The log must have the
+    /// entries after `purged`. This opens no database.
+    ///
+    /// # Errors
+    /// Disk errors in the data directory.
+    pub fn open(
+        places: Places,
+        catalog: Vec<(String, State)>,
+        (purged, applied): (u64, u64),
+        read_entry: ReadEntry,
+    ) -> Result<Store> {
+        let memory = match places.is_empty() {
+            true => SharedMemory::private(),
+            false => SharedMemory::create(places.dir())?,
+        };
+        let store = Store {
+            places,
+            memory: memory.into(),
+            read_entry,
+            databases: Mutex::default(),
+            open: Mutex::default(),
+            applied: AtomicU64::new(applied),
+            synced: Mutex::default(),
+            served: Mutex::default(),
+            notice: Mutex::default(),
+            is_used: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
+        };
+        let synced = store.load_synced(applied, !catalog.is_empty())?.max(purged);
+        for index in synced + 1..=applied {
+            // The catalog shows below which databases an unreadable entry has changed.
+            store.record(index, &(store.read_entry)(index).unwrap_or_default());
+        }
+        let states = catalog.into_iter().collect::<BTreeMap<_, _>>();
+        states.keys().for_each(|name| drop(store.database(name)));
+        for database in store.all() {
+            let state = states.get(&database.name).copied().unwrap_or_default();
+            database.history.lock().skip_to(state, synced);
+        }
+        store.memory.set_applied(applied);
+        Ok(store)
+    }
+
+    /// Where the databases are. This does not block.
+    pub fn places(&self) -> &Places {
+        &self.places
+    }
+
+    /// The memory that the node shares with connections. This does not block.
+    pub fn memory(&self) -> &Arc<SharedMemory> {
+        &self.memory
+    }
+
+    /// Applies the log up to the index `last`, of which `entries` are those with changes. Entries that
+    /// were applied before are skipped. A failure becomes the problem of its database.
+    pub fn apply(&self, entries: &[Entry], last: u64) {
+        let applied = self.applied.load(SeqCst);
+        let mut changed = BTreeMap::new();
+        for (index, changes) in entries.iter().filter(|(index, _)| *index > applied) {
+            changed.extend(self.record(*index, changes).map(|it| (it.name.clone(), it)));
+        }
+        self.applied.fetch_max(last, SeqCst);
+        for database in changed.values() {
+            self.note_use();
+            let mut file = database.file.lock();
+            if file.is_lent {
+                self.memory.next_epoch();
+            } else if database.history.lock().problem.is_none() {
+                _ = self.update(database, &mut file, entries);
+            }
+        }
+        self.memory.set_applied(applied.max(last));
+    }
+
+    /// Continues from the `catalog` at the log index `applied`, without the entries before it. The
+    /// files should have been [fetched](Store::fetch) by then.
+    pub fn reset(&self, catalog: Vec<(String, State)>, applied: u64) {
+        let states = catalog.into_iter().collect::<BTreeMap<_, _>>();
+        states.keys().for_each(|name| drop(self.database(name)));
+        let skip = |database: &Arc<Database>| {
+            let state = states.get(&database.name).copied().unwrap_or_default();
+            database.history.lock().skip_to(state, applied)
+        };
+        // A repair may install an older catalog, whose later entries the files already have.
+        if applied > self.applied.load(SeqCst) {
+            let changed: Vec<_> = self.all().into_iter().filter(skip).collect();
+            self.applied.store(applied, SeqCst);
+            self.memory.next_epoch();
+            for database in changed {
+                _ = self.update(&database, &mut database.file.lock(), &[]);
+            }
+            self.memory.set_applied(applied);
+        }
+    }
+
+    /// The state of the database `name` according to the log. This does not block.
+    pub fn state(&self, name: &str) -> State {
+        let database = self.databases.lock().get(name).cloned();
+        database.map(|database| database.history.lock().state).unwrap_or_default()
+    }
+
+    /// How many chunks of the commit `version` the log has, if the last one is younger than `max_age`.
+    /// This does not block.
+    pub fn chunks(&self, name: &str, version: u64, max_age: Duration) -> u32 {
+        let database = self.databases.lock().get(name).cloned();
+        database.map_or(0, |database| database.history.lock().chunks(version, max_age))
+    }
+
+    /// The last log index that the states include. This does not block.
+    pub fn applied(&self) -> u64 {
+        self.applied.load(SeqCst)
+    }
+
+    /// The name and the state of every database. This does not block.
+    pub fn catalog(&self) -> Vec<(String, State)> {
+        let states = self.all().into_iter().map(|it| (it.name.clone(), it.history.lock().state));
+        states.filter(|(_, state)| state.exists()).collect()
+    }
+
+    /// The size of all databases in bytes. This does not block.
+    pub fn bytes(&self) -> u64 {
+        self.all().iter().map(|database| database.history.lock().state.shape().bytes()).sum()
+    }
+
+    /// The name of the first database that `is_wanted`. This does not block.
+    pub fn find(&self, is_wanted: impl Fn(&str) -> bool) -> Option<String> {
+        let is_found = |it: &Arc<Database>| is_wanted(&it.name) && it.history.lock().state.exists();
+        self.all().into_iter().find(is_found).map(|database| database.name.clone())
+    }
+
+    /// Whether any database is open, unsynced or has a problem. This does not block.
+    pub fn has_work(&self) -> bool {
+        !self.open.lock().is_empty()
+            || self.synced_index() < self.applied()
+            || !self.problems().is_empty()
+    }
+
+    /// Whether the store knows of no database. This does not block.
+    pub fn is_empty(&self) -> bool {
+        self.databases.lock().is_empty()
+    }
+
+    /// The name and the cause for each database that cannot be read. This does not block.
+    pub fn problems(&self) -> Vec<(String, Error)> {
+        let problem =
+            |it: Arc<Database>| Some((it.name.clone(), it.history.lock().problem.clone()?));
+        self.all().into_iter().filter_map(problem).collect()
+    }
+
+    /// Says which file was last kept aside, and why. This does not block.
+    pub fn notice(&self) -> Option<String> {
+        self.notice.lock().clone()
+    }
+
+    /// Keeps the files of `name` open once they are. This does not block.
+    pub fn add_user(&self, name: &str) -> User {
+        let database = self.database(name);
+        database.users.fetch_add(1, SeqCst);
+        User(database)
+    }
+
+    /// Adds an entry to the history of its database in one step, because a file's position cannot lie
+    /// within an entry.
+    fn record(&self, index: u64, changes: &[Change]) -> Option<Arc<Database>> {
+        let database = self.database(&changes.first()?.database);
+        let mut history = database.history.lock();
+        for (slot, change) in changes.iter().enumerate() {
+            if history.record((index, slot), change) {
+                self.memory.next_epoch();
+            }
+        }
+        drop(history);
+        Some(database)
+    }
+
+    fn database(&self, name: &str) -> Arc<Database> {
+        let mut databases = self.databases.lock();
+        if let Some(database) = databases.get(name) {
+            return database.clone();
+        }
+        let (history, file, users) = Default::default();
+        let database = Arc::new(Database { name: name.to_owned(), history, file, users });
+        databases.insert(name.to_owned(), database.clone());
+        database
+    }
+
+    fn all(&self) -> Vec<Arc<Database>> {
+        self.databases.lock().values().cloned().collect()
+    }
+
+    /// Records why `database` cannot be read, and makes its connections notice.
+    fn fail(&self, database: &Database, error: Error) -> Error {
+        let path = self.places.paths(&database.name).database;
+        let error = error.context(path.display());
+        if database.history.lock().problem.replace(error.clone()).is_none() {
+            tracing::warn!(%error, "a database cannot be used on this node");
+            self.memory.next_epoch();
+        }
+        error
+    }
+
+    fn lend(&self, name: &str) -> Result<Loan<'_>> {
+        let database = self.database(name);
+        let mut file = database.file.lock();
+        self.check_available(&file)?;
+        file.is_lent = true;
+        let writer = file.writer.take();
+        drop(file);
+        Ok(Loan { store: self, database, writer })
+    }
+
+    fn check_available(&self, file: &File) -> Result<()> {
+        match (self.is_closed.load(SeqCst), file.is_lent) {
+            (true, _) => Err(Error::closed()),
+            (_, true) => {
+                Err(unavailable("the database is being copied between nodes: retry later"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl User {
+    /// The name of the database.
+    pub fn name(&self) -> &str {
+        &self.0.name
+    }
+
+    /// Drops this, and returns the name of the database if that has no user now.
+    pub fn leave(self) -> Option<String> {
+        let database = self.0.clone();
+        drop(self);
+        (database.users.load(SeqCst) == 0).then(|| database.name.clone())
+    }
+}
+
+impl Drop for User {
+    fn drop(&mut self) {
+        self.0.users.fetch_sub(1, SeqCst);
+    }
+}
+
+impl Drop for Loan<'_> {
+    fn drop(&mut self) {
+        let mut file = self.database.file.lock();
+        (file.is_lent, file.used) = (false, Some(env::now()));
+        if let Some(writer) = self.writer.take().filter(|_| !self.store.is_closed.load(SeqCst)) {
+            self.store.keep_open(&self.database, &mut file, writer);
+        }
+        _ = self.store.update(&self.database, &mut file, &[]);
+    }
+}
+
+fn unavailable(message: &str) -> Error {
+    Error::new(ErrorKind::Unavailable, "DATABASE_UNAVAILABLE", message)
+}
+
+fn damaged(message: &str) -> Error {
+    Error::new(ErrorKind::Corruption, "CORRUPTION_PAGES", message)
+}

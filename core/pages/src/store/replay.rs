@@ -1,0 +1,326 @@
+//! Brings the file of a database to the state in its history.
+//!
+//! The checksum of the file says which commits it already has. A file whose content matches no state
+//! that the log has had may hold another program's data, so it is never overwritten or deleted.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::UNIX_EPOCH;
+
+use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::error::Result;
+use quorumlite_base::host::private::{self, Existing};
+use quorumlite_base::host::system;
+
+use super::history::Commit;
+use super::{Database, Entry, File, Store, damaged};
+use crate::checksum_file::Stamp;
+use crate::delta::Delta;
+use crate::error::Error;
+use crate::file::at;
+use crate::files::{Paths, remove};
+use crate::page::{EmptyDatabase, Pages, Position, Shape, empty_database};
+use crate::places::{RESERVED_SUFFIX, resolve, with_suffix};
+use crate::proto::State;
+use crate::writer::Writer;
+
+/// Beyond this many open databases, those without a user are closed at once. Each has five descriptors.
+const MAX_OPEN: usize = 128;
+
+impl Store {
+    /// Applies what the file lacks, and records the outcome as the database's problem. `recent` are
+    /// entries that need not be read from the log.
+    pub(super) fn update(
+        &self,
+        database: &Arc<Database>,
+        file: &mut File,
+        recent: &[Entry],
+    ) -> Result<()> {
+        self.check_available(file)?;
+        file.used = Some(env::now());
+        match self.replay(database, file, recent) {
+            Ok(()) => {
+                let seen = |it: &Writer| Some((it.stamp()?, it.position()?.version));
+                if file.seen.is_none() || file.touched.is_some() {
+                    file.folder = self.places.folder_id(&database.name);
+                }
+                (file.seen, file.touched) = (file.writer.as_deref().and_then(seen), None);
+                database.history.lock().problem = None;
+                Ok(())
+            }
+            Err(error) => Err(self.fail(database, error)),
+        }
+    }
+
+    fn replay(&self, database: &Arc<Database>, file: &mut File, recent: &[Entry]) -> Result<()> {
+        // Read first, so that the history includes it.
+        let applied = self.applied.load(SeqCst);
+        if file.writer.is_none() {
+            self.open_writer(database, file)?;
+        }
+        let position = file.writer.as_ref().and_then(|writer| writer.position());
+        let (state, commits) = {
+            let history = database.history.lock();
+            let is_present = |it: &Commit| position.is_some_and(|at| it.state.index <= at.index);
+            let present = history.unsynced.partition_point(is_present);
+            (history.state, history.unsynced[present..].to_vec())
+        };
+        if file.is_damaged && commits.iter().all(|commit| !commit.state.is_independent()) {
+            return Err(damaged("a page does not match its checksum"));
+        }
+        // After a power cut or a transfer, the file can have commits that are not applied yet.
+        let is_ahead = position.is_some_and(|at| at.index > applied);
+        if commits.is_empty() && (is_ahead || !state.exists() || position == Some(state.position()))
+        {
+            return Ok(());
+        }
+
+        let checksum = file.writer.as_ref().map(|writer| writer.checksum());
+        let first_base = commits.first().map_or(state.position(), |commit| commit.base);
+        let results = commits.iter().map(|commit| commit.state.position());
+        let states: Vec<_> = [first_base].into_iter().chain(results).collect();
+        let mut matched = states.iter().rposition(|it| Some(it.checksum) == checksum);
+        if InjectedBug::PublishUnverified.is_active() && checksum.is_some() {
+            matched = matched.or(Some(0));
+        }
+        let restart = commits.iter().rposition(|commit| commit.state.is_independent());
+        let start =
+            matched.filter(|_| !file.is_damaged).max(restart).ok_or_else(|| match checksum {
+                Some(_) => damaged("the file is damaged, or another program has changed it"),
+                None => damaged("the file is missing or is not the database"),
+            })?;
+        let is_ours = matched.is_some() || position.is_some();
+        let paths = self.places.paths(&database.name);
+        if !state.exists() {
+            (file.writer, file.is_damaged) = (None, false);
+            return drop_files(&paths, is_ours);
+        }
+        let commits = &commits[start..];
+        if commits.iter().any(|commit| commit.parts.is_empty()) {
+            return Err(damaged("the file lacks commits that are no longer in this node's log"));
+        }
+        if restart == Some(start) {
+            let old = file.writer.take().filter(|_| is_ours);
+            let writer = self.writer_for(&paths, old, state.page_size)?;
+            self.keep_open(database, file, writer);
+            file.is_damaged = false;
+        }
+        let Some(writer) = &mut file.writer else { return Err(Error::NotOpen.into()) };
+        let written = self.write(writer, commits, state, recent);
+        match &written {
+            Err(error) if error.code() == "CORRUPTION_PAGES" => file.is_damaged = true,
+            // After a failed sync, only a new writer can continue.
+            Err(_) => file.writer = None,
+            Ok(()) => {}
+        }
+        written
+    }
+
+    /// Applies `commits`, which lead to `state`, as one transaction.
+    fn write(
+        &self,
+        writer: &mut Writer,
+        commits: &[Commit],
+        state: State,
+        recent: &[Entry],
+    ) -> Result<()> {
+        let mut position = state.position();
+        if commits.is_empty() {
+            if InjectedBug::PublishUnverified.is_active() {
+                position.checksum = writer.checksum();
+            }
+            return Ok(writer.identify(position).map(drop)?);
+        }
+        let (mut transaction, mut read) = (writer.begin()?, None::<Entry>);
+        for commit in commits {
+            if commit.state.is_independent() {
+                transaction.resize(Shape { page_count: 1, ..state.shape() })?;
+                transaction.put(1, &empty_database(state.page_size))?;
+            }
+            for &(index, slot) in &commit.parts {
+                let entry = recent.binary_search_by_key(&index, |entry| entry.0).ok();
+                let changes = match (entry, &read) {
+                    (Some(at), _) => &recent[at].1,
+                    (None, Some((known, changes))) if *known == index => changes,
+                    (None, _) => &read.insert((index, (self.read_entry)(index)?)).1,
+                };
+                let change = changes.get(slot).ok_or(Error::Malformed)?;
+                transaction.apply(Delta::parse(&change.delta)?)?;
+            }
+        }
+        Ok(transaction.commit(position)?)
+    }
+
+    /// Opens the file, if there is one that can be a replica.
+    fn open_writer(&self, database: &Arc<Database>, file: &mut File) -> Result<()> {
+        let paths = self.places.paths(&database.name);
+        let (synced, is_known) = {
+            let history = database.history.lock();
+            let first = history.unsynced.first().map(|commit| commit.base);
+            (first.unwrap_or(history.state.position()), !history.is_empty())
+        };
+        if is_known || paths.checksums.exists() {
+            self.move_to_place(&database.name, &paths)?;
+            if let Some(writer) = self.open_existing(&paths, Some(synced))? {
+                self.keep_open(database, file, writer);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `None` unless the file is a database in WAL mode.
+    pub(super) fn open_existing(
+        &self,
+        paths: &Paths,
+        synced: Option<Position>,
+    ) -> Result<Option<Box<Writer>>> {
+        if stamp_at(&paths.database).is_none() {
+            return Ok(None);
+        }
+        self.prepare_folders(paths)?;
+        match Writer::open(paths, synced) {
+            Err(Error::NotADatabase | Error::NotWal) => Ok(None),
+            opened => Ok(Some(opened?.into())),
+        }
+    }
+
+    /// Returns a writer whose content may be overwritten with pages of `page_size`. That is `own` if
+    /// possible. Without it, any existing file is kept aside.
+    pub(super) fn writer_for(
+        &self,
+        paths: &Paths,
+        own: Option<Box<Writer>>,
+        page_size: u32,
+    ) -> Result<Box<Writer>> {
+        self.prepare_folders(paths)?;
+        match own {
+            Some(writer) if writer.shape().page_size == page_size => return Ok(writer),
+            Some(writer) => drop(writer),
+            None if self.holds_data(paths)? => self.keep_aside(paths)?,
+            None => {}
+        }
+        // An empty file is filled in place, because the application may have set its permissions.
+        if stamp_at(&paths.database).is_some() {
+            remove(&paths.database)?;
+        }
+        if !paths.database.exists() {
+            private::create_file(&paths.database, Existing::Keep).map_err(at(&paths.database))?;
+        }
+        Ok(Writer::create(paths, page_size)?.into())
+    }
+
+    /// Whether there is a file, other than one that was created just before a crash.
+    fn holds_data(&self, paths: &Paths) -> Result<bool> {
+        let is_new =
+            |it: Box<Writer>| it.checksum() == EmptyDatabase(it.shape().page_size).checksum();
+        let is_small = fs::metadata(&paths.database).is_ok_and(|found| found.len() <= 1 << 16);
+        let is_new = is_small && self.open_existing(paths, None)?.is_some_and(is_new);
+        Ok(stamp_at(&paths.database).is_some() && !is_new)
+    }
+
+    /// Renames the file and its journals, and tells the user.
+    pub(super) fn keep_aside(&self, paths: &Paths) -> Result<()> {
+        let time = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let kept = with_suffix(&paths.database, &format!(".kept-{time}{RESERVED_SUFFIX}"));
+        for suffix in ["-wal", "-journal", ""] {
+            let from = paths.beside(suffix);
+            if from.exists() {
+                system::rename(&from, with_suffix(&kept, suffix)).map_err(at(&from))?;
+            }
+        }
+        drop_files(paths, false)?;
+        let notice = format!(
+            "{} differed from the cluster's database, so this node no longer uses it. It is kept as \
+             {}: check it for changes that were made without Quorumlite, and then delete it",
+            paths.database.display(),
+            kept.display()
+        );
+        tracing::warn!("{notice}");
+        *self.notice.lock() = Some(notice);
+        Ok(())
+    }
+
+    /// Moves a database out of the data directory, where it was restored or kept before it had a place.
+    fn move_to_place(&self, name: &str, paths: &Paths) -> Result<()> {
+        let from = self.places.private_path(name, "db");
+        if from == paths.database || !from.exists() {
+            return Ok(());
+        }
+        self.prepare_folders(paths)?;
+        if stamp_at(&paths.database).is_some() {
+            self.keep_aside(paths)?;
+        }
+        // The database comes last, so that this is repeated after a crash.
+        for suffix in ["-wal", ""] {
+            let (from, to) = (with_suffix(&from, suffix), paths.beside(suffix));
+            if from.exists() && system::rename(&from, &to).is_err() {
+                // The place is on another volume.
+                let partial = with_suffix(&to, RESERVED_SUFFIX);
+                let copied = fs::copy(&from, &partial)
+                    .and_then(|_| fs::File::options().write(true).open(&partial)?.sync_all());
+                copied.and_then(|()| system::rename(&partial, &to)).map_err(at(&to))?;
+                paths.sync_folders()?;
+                remove(&from)?;
+            }
+        }
+        remove(&with_suffix(&from, "-shm"))?;
+        Ok(paths.sync_folders()?)
+    }
+
+    /// Creates the folders of `paths`, and checks that no link leads elsewhere.
+    fn prepare_folders(&self, paths: &Paths) -> Result<()> {
+        if resolve(&paths.database) != paths.database {
+            return Err(damaged("its path has a symbolic link: put the real file or folder there"));
+        }
+        [&paths.database, &paths.checksums]
+            .iter()
+            .filter_map(|it| it.parent())
+            .try_for_each(create_folder)
+    }
+
+    /// Makes `writer` that of `file`, and drops the writer of an unused database if too many are open.
+    pub(super) fn keep_open(&self, database: &Arc<Database>, file: &mut File, writer: Box<Writer>) {
+        (file.writer, file.is_evicted) = (Some(writer), false);
+        let mut open = self.open.lock();
+        open.retain(|other| !Arc::ptr_eq(other, database));
+        let mut excess = open.len().saturating_sub(MAX_OPEN);
+        open.retain(|other| {
+            let is_wanted = excess == 0 || other.users.load(SeqCst) > 0;
+            let Some(mut file) = (!is_wanted).then(|| other.file.try_lock()).flatten() else {
+                return true;
+            };
+            file.is_evicted |= file.writer.take().is_some();
+            excess -= 1;
+            false
+        });
+        open.push_back(database.clone());
+    }
+}
+
+/// Removes what belongs to a dropped database. Unless `is_ours`, the file is another one and stays.
+fn drop_files(paths: &Paths, is_ours: bool) -> Result<()> {
+    if is_ours || stamp_at(&paths.database).is_none() {
+        let own = [""].into_iter().filter(|_| is_ours);
+        own.chain(["-wal", "-shm"]).try_for_each(|suffix| remove(&paths.beside(suffix)))?;
+    }
+    // Without its checksums, a file that returned after a power cut would be adopted.
+    if let Some(folder) = paths.database.parent().filter(|folder| folder.exists()) {
+        system::sync_foreign_dir(folder).map_err(at(folder))?;
+    }
+    Ok(remove(&paths.checksums)?)
+}
+
+/// Creates `folder` and its parents durably.
+pub(super) fn create_folder(folder: &Path) -> Result<()> {
+    let Some(parent) = folder.parent().filter(|_| !folder.is_dir()) else { return Ok(()) };
+    create_folder(parent)?;
+    let created = private::create_dir_all(folder).and_then(|()| system::sync_foreign_dir(parent));
+    Ok(created.map_err(at(folder))?)
+}
+
+/// Returns `None` if the file is missing or empty, which SQLite does not tell apart.
+pub(super) fn stamp_at(path: &Path) -> Option<Stamp> {
+    fs::metadata(path).ok().filter(|found| found.len() > 0).as_ref().map(Stamp::from_metadata)
+}

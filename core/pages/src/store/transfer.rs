@@ -1,0 +1,190 @@
+//! Copies a database from another store. The receiver asks, and gets only the pages that differ.
+//!
+//! The source reads a snapshot as any reader does, and the receiver installs it as one transaction.
+//! Neither waits for the application's readers.
+
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, Result};
+
+use super::{Found, Store, User, unavailable};
+use crate::page::{Pages, Position, page_checksum};
+use crate::proto::{FetchRequest, FetchResponse, State};
+use crate::reader::Reader;
+
+/// The pages that one request compares.
+const PAGES_PER_REQUEST: usize = 4096;
+/// A response ends after this many bytes of pages.
+const RESPONSE_BYTES: usize = 1 << 20;
+/// A snapshot ends after this long without a request, or when there are more than [`MAX_SERVED`].
+const SERVE_TIME: Duration = Duration::from_secs(30);
+const MAX_SERVED: usize = 32;
+
+/// A snapshot between two requests.
+pub(super) struct Served {
+    reader: Reader,
+    state: State,
+    used: Instant,
+    user: User,
+}
+
+impl Store {
+    /// Answers another store.
+    ///
+    /// # Errors
+    /// The database's problem; `Unavailable` if the snapshot has ended.
+    pub fn serve(&self, request: &FetchRequest) -> Result<FetchResponse> {
+        let served = match request.snapshot {
+            0 => self.take_snapshot(&request.database)?,
+            id => Some(self.served.lock().remove(&id).ok_or_else(|| {
+                unavailable("the snapshot of the database has ended: the transfer starts again")
+            })?),
+        };
+        let Some(mut served) = served else { return Ok(FetchResponse::default()) };
+        let (state, mut next_page) = (served.state, request.first_page.max(1));
+        let (mut numbers, mut pages, mut page) = (Vec::new(), Vec::new(), state.shape().zeros());
+        let theirs = request.checksums.iter().chain(std::iter::repeat(&0)).take(PAGES_PER_REQUEST);
+        for (number, checksum) in (next_page..=state.page_count).zip(theirs) {
+            if pages.len() >= RESPONSE_BYTES {
+                break;
+            }
+            if let Err(error) = served.reader.read(number, &mut page) {
+                _ = self.verify(served.user.name());
+                return Err(error.into());
+            }
+            if page_checksum(number, &page) != *checksum {
+                numbers.push(number);
+                pages.extend_from_slice(&page);
+            }
+            next_page = number + 1;
+        }
+        let snapshot = env::random::u64().unwrap_or(state.version).max(1);
+        if next_page <= state.page_count {
+            let mut all = self.served.lock();
+            if all.len() >= MAX_SERVED {
+                let oldest = all.iter().min_by_key(|(_, served)| served.used).map(|(id, _)| *id);
+                all.retain(|id, _| Some(*id) != oldest);
+            }
+            all.insert(snapshot, Served { used: env::now(), ..served });
+        }
+        Ok(FetchResponse { snapshot, state: Some(state), numbers, pages: pages.into(), next_page })
+    }
+
+    /// Reads all pages of `name` as a reader does, so that damage is found before they are needed.
+    ///
+    /// # Errors
+    /// The database's problem.
+    pub fn scrub(&self, name: &str) -> Result<()> {
+        let Some(Served { mut reader, state, user: _user, .. }) = self.take_snapshot(name)? else {
+            return Ok(());
+        };
+        let mut page = state.shape().zeros();
+        let is_sound =
+            |number| self.is_closed.load(SeqCst) || reader.read(number, &mut page).is_ok();
+        if (1..=state.page_count).all(is_sound) {
+            return Ok(());
+        }
+        drop(reader);
+        self.verify(name)
+    }
+
+    fn take_snapshot(&self, name: &str) -> Result<Option<Served>> {
+        if !self.state(name).exists() {
+            return Ok(None);
+        }
+        let user = self.add_user(name);
+        let id = match self.inspect(name)? {
+            Found::Ready(opened) if opened.id != 0 => opened.id,
+            Found::Ready(_) | Found::New => return Ok(None),
+            Found::Deleted(error) | Found::Changed { error, .. } => return Err(error),
+        };
+        let mut reader = Reader::open(&self.places.paths(name))?;
+        let (Position { index, version, checksum }, shape) = (reader.begin()?, reader.shape());
+        let (page_size, page_count) = (shape.page_size, shape.page_count);
+        let state = State { id, version, checksum, index, page_size, page_count };
+        Ok(Some(Served { reader, state, used: env::now(), user }))
+    }
+
+    pub(super) fn expire_served(&self) {
+        self.served.lock().retain(|_, served| env::since(served.used) < SERVE_TIME);
+    }
+
+    /// Whether the file of `name` is known to have the commit `state`. This does not block.
+    pub fn has(&self, name: &str, state: &State) -> bool {
+        let database = self.database(name);
+        let history = database.history.lock();
+        history.state.index >= state.index && history.problem.is_none()
+    }
+
+    /// Makes the file of `name` a durable copy of another store's, which `call` asks. That store must
+    /// have the log up to `min_index`, and up to the last commit that this one knows.
+    ///
+    /// # Errors
+    /// Those of `call`; disk errors. The file is then unchanged, or has been kept aside.
+    pub fn fetch(
+        &self,
+        name: &str,
+        min_index: u64,
+        mut call: impl FnMut(FetchRequest) -> Result<FetchResponse>,
+    ) -> Result<()> {
+        self.note_use();
+        // This opens the writer. The database may well have a problem.
+        _ = self.inspect(name);
+        let mut loan = self.lend(name)?;
+        let (mut checksums, is_damaged) = (Vec::new(), loan.database.file.lock().is_damaged);
+        let position = loan.writer.as_ref().and_then(|writer| writer.position());
+        if let Some(writer) = loan.writer.as_mut().filter(|_| position.is_some()) {
+            checksums = writer.page_checksums().to_vec();
+            for number in if is_damaged { writer.find_damage()? } else { Vec::new() } {
+                checksums[number as usize - 1] ^= 1;
+            }
+        }
+        let min_index = min_index.max(self.state(name).index);
+        let request = |checksums: &[u64], snapshot, first_page: u32| {
+            let checksums = checksums.iter().skip(first_page as usize - 1).take(PAGES_PER_REQUEST);
+            let (database, checksums) = (name.to_owned(), checksums.copied().collect());
+            FetchRequest { database, min_index, snapshot, first_page, checksums }
+        };
+        let mut response = call(request(&checksums, 0, 1))?;
+        let Some(state) = response.state else { return Ok(()) };
+        let is_newer = position.is_some_and(|at| at.index > state.index);
+        if let Some(writer) = loan.writer.as_mut().filter(|_| !is_damaged)
+            && (is_newer || writer.identify(state.position())?)
+        {
+            return Ok(writer.sync()?);
+        }
+        if is_newer {
+            return Err(unavailable("the other node is behind this one: retry later"));
+        }
+
+        self.memory.next_epoch();
+        let own = loan.writer.take().filter(|_| position.is_some());
+        let paths = self.places.paths(name);
+        let writer = loan.writer.insert(self.writer_for(&paths, own, state.page_size)?);
+        let mut transaction = writer.begin()?;
+        transaction.resize(state.shape())?;
+        loop {
+            let pages = response.pages.chunks(state.page_size as usize);
+            response
+                .numbers
+                .iter()
+                .zip(pages)
+                .try_for_each(|(it, page)| transaction.put(*it, page))?;
+            let next_page = response.next_page;
+            if next_page > state.page_count {
+                break;
+            }
+            response = call(request(&checksums, response.snapshot, next_page.max(1)))?;
+            if response.next_page <= next_page {
+                return Err(Error::from(crate::Error::Malformed));
+            }
+        }
+        transaction.commit(state.position())?;
+        loan.database.file.lock().is_damaged = false;
+        writer.sync()?;
+        writer.rewind_wal()?;
+        Ok(())
+    }
+}

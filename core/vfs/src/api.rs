@@ -1,0 +1,101 @@
+//! [`Api`]: the functions of one copy of SQLite.
+
+use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ptr::null_mut;
+
+use rusqlite::ffi::{sqlite3, sqlite3_file, sqlite3_stmt, sqlite3_vfs};
+
+/// The first version with all of these functions.
+pub(crate) const MIN_VERSION: c_int = 3_032_000;
+
+/// A copy of the entries of `sqlite3_api_routines` that this crate uses.
+#[derive(Clone, Copy)]
+pub(crate) struct Api {
+    get_autocommit: unsafe extern "C" fn(*mut sqlite3) -> c_int,
+    malloc: unsafe extern "C" fn(c_int) -> *mut c_void,
+    pub(crate) vfs_find: unsafe extern "C" fn(*const c_char) -> *mut sqlite3_vfs,
+    pub(crate) vfs_register: unsafe extern "C" fn(*mut sqlite3_vfs, c_int) -> c_int,
+    next_stmt: unsafe extern "C" fn(*mut sqlite3, *mut sqlite3_stmt) -> *mut sqlite3_stmt,
+    sql: unsafe extern "C" fn(*mut sqlite3_stmt) -> *const c_char,
+    stmt_busy: unsafe extern "C" fn(*mut sqlite3_stmt) -> c_int,
+    stmt_readonly: unsafe extern "C" fn(*mut sqlite3_stmt) -> c_int,
+    pub(crate) uri_boolean: unsafe extern "C" fn(*const c_char, *const c_char, c_int) -> c_int,
+    pub(crate) database_file_object: unsafe extern "C" fn(*const c_char) -> *mut sqlite3_file,
+}
+
+/// A statement that has started and not finished.
+pub(crate) struct Running<'a> {
+    pub(crate) sql: &'a [u8],
+    pub(crate) is_read_only: bool,
+    /// It is part of a transaction that `BEGIN` or `SAVEPOINT` has opened.
+    pub(crate) is_in_transaction: bool,
+}
+
+impl Api {
+    /// Returns `None` if that SQLite is too old. The numbers are positions in `sqlite3ext.h`, to which
+    /// new versions only append.
+    ///
+    /// # Safety
+    /// `table` must be the `sqlite3_api_routines` that SQLite has passed to an extension.
+    pub(crate) unsafe fn from_table(table: *const *const c_void) -> Option<Api> {
+        unsafe fn entry<F>(table: *const *const c_void, position: usize) -> Option<F> {
+            // SAFETY: the table has a pointer to a function of the type `F` there, or null.
+            unsafe { table.add(position).cast::<Option<F>>().read() }
+        }
+        // SAFETY: every version has the first entry, and the check shows that it has the others.
+        unsafe {
+            let version: unsafe extern "C" fn() -> c_int = entry(table, 67)?;
+            (version() >= MIN_VERSION).then_some(())?;
+            Some(Api {
+                get_autocommit: entry(table, 60)?,
+                malloc: entry(table, 68)?,
+                vfs_find: entry(table, 141)?,
+                vfs_register: entry(table, 142)?,
+                next_stmt: entry(table, 152)?,
+                sql: entry(table, 153)?,
+                stmt_busy: entry(table, 184)?,
+                stmt_readonly: entry(table, 185)?,
+                uri_boolean: entry(table, 187)?,
+                database_file_object: entry(table, 251)?,
+            })
+        }
+    }
+
+    /// The running statements of `db`, the most recently prepared first.
+    ///
+    /// # Safety
+    /// `db` must be a connection of this SQLite that is calling the VFS for as long as `'a` lasts.
+    pub(crate) unsafe fn running<'a>(
+        &'a self,
+        db: *mut sqlite3,
+    ) -> impl Iterator<Item = Running<'a>> {
+        // SAFETY: during that call, the connection's statements and their texts do not change.
+        let next =
+            move |after| unsafe { Some((self.next_stmt)(db, after)).filter(|it| !it.is_null()) };
+        // SAFETY: as above.
+        let describe = move |statement| unsafe {
+            ((self.stmt_busy)(statement) != 0).then(|| {
+                let sql = (self.sql)(statement);
+                Running {
+                    sql: if sql.is_null() { &[] } else { CStr::from_ptr(sql).to_bytes() },
+                    is_read_only: (self.stmt_readonly)(statement) != 0,
+                    is_in_transaction: (self.get_autocommit)(db) == 0,
+                }
+            })
+        };
+        std::iter::successors(next(null_mut()), move |after| next(*after)).filter_map(describe)
+    }
+
+    /// A copy of `text` that SQLite will free, or null if there is no memory.
+    pub(crate) fn allocate(&self, text: &CStr) -> *mut c_char {
+        let bytes = text.to_bytes_with_nul();
+        // SAFETY: the copy has the size that was allocated.
+        unsafe {
+            let copy = (self.malloc)(bytes.len() as c_int).cast::<u8>();
+            if !copy.is_null() {
+                copy.copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());
+            }
+            copy.cast()
+        }
+    }
+}

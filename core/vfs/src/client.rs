@@ -1,0 +1,80 @@
+//! [`Client`]: makes the requests of one connection, and outlives the node's process.
+
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_pages::proto::request::Call;
+use quorumlite_pages::proto::{Reply, Request};
+
+use crate::link::{Connector, Link};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+#[derive(Default)]
+pub(crate) struct Client(Option<Box<dyn Link>>);
+
+impl Client {
+    pub(crate) fn is_connected(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Opens a link unless there is one.
+    pub(crate) fn connect(&mut self, connector: &Connector) -> Result<()> {
+        if self.0.is_none() {
+            self.0 = Some(connector().map_err(|cause| node_gone(&cause))?);
+        }
+        Ok(())
+    }
+
+    /// Sends a request that has no reply.
+    pub(crate) fn notify(&mut self, call: Call) {
+        _ = self.send(call, Duration::ZERO);
+    }
+
+    /// Sends a request, in which the node may wait `timeout` for other nodes, and returns its reply.
+    pub(crate) fn call(&mut self, call: Call, timeout: Duration) -> Result<Reply> {
+        let commits = matches!(&call, Call::Commit(it) if it.change.iter().any(|it| !it.is_chunk));
+        let reply = self.send(call, timeout)?.receive().map_err(|cause| {
+            self.0 = None;
+            match commits {
+                true => node_gone(&cause)
+                    .context("the commit may still take effect")
+                    .with_effect(Effect::Unknown),
+                false => node_gone(&cause),
+            }
+        })?;
+        reply.failure.clone().map_or(Ok(reply), |failure| Err(failure.into()))
+    }
+
+    fn send(&mut self, call: Call, timeout: Duration) -> Result<&mut Box<dyn Link>> {
+        let mut link = self.0.take().ok_or_else(|| node_gone(&"the connection was lost"))?;
+        let request = Request { timeout_ms: timeout.as_millis() as u64, call: Some(call) };
+        link.send(request).map_err(|cause| node_gone(&cause))?;
+        Ok(self.0.insert(link))
+    }
+}
+
+/// Whether to try again after `error`, because another process may take the node over. If so, this
+/// pauses first. `deadline` is set at the first failure, to keep the clock off the common path.
+pub(crate) fn should_retry(
+    error: &Error,
+    deadline: &mut Option<Instant>,
+    timeout: Duration,
+) -> bool {
+    let retries = matches!(error.code(), "NODE_UNREACHABLE" | "CLOSED")
+        && error.effect() == Effect::None
+        && env::now() < *deadline.get_or_insert_with(|| env::now() + timeout);
+    if retries {
+        env::block_for(RETRY_INTERVAL);
+    }
+    retries
+}
+
+fn node_gone(cause: &dyn std::fmt::Display) -> Error {
+    let message = format!(
+        "cannot reach the node that replicates this database ({cause}): check that `quorumlite run` \
+         is running, and that this user may use its data directory"
+    );
+    Error::new(ErrorKind::Unavailable, "NODE_UNREACHABLE", message)
+}

@@ -1,0 +1,528 @@
+//! [`Connection`]: the transactions of one SQLite connection on one database, in any journal mode.
+//!
+//! Invariants:
+//! - SQLite's page cache is dropped unless it holds the version that a transaction reads.
+//! - Only a transaction that has asked for the write lock sees a pending page, other than the first
+//!   one. It does not end before the outcome of that commit is known.
+//! - A commit names the version on which it ran, so safety does not depend on the lock.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::InjectedBug;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::folder::FileId;
+use quorumlite_base::host::fork;
+use quorumlite_pages::proto::request::Call;
+use quorumlite_pages::proto::{self, Change, Empty, Grant, Open};
+use quorumlite_pages::{ChangeEncoder, Pages, Paths, Shape, SharedMemory};
+
+use crate::client::{Client, should_retry};
+use crate::dirty_pages::split;
+use crate::mount::Mount;
+use crate::snapshot::Snapshot;
+
+/// A transaction that has taken the write lock early this often begins without it.
+const EARLY_ATTEMPTS: u32 = 3;
+/// A transaction does not begin if the files are replaced this often meanwhile.
+const BEGIN_ATTEMPTS: u32 = 100;
+const CACHE_WORDS: usize = 512;
+
+pub(crate) struct Connection {
+    mount: Arc<Mount>,
+    name: String,
+    paths: Paths,
+    client: Client,
+    /// The number of forks and the process ID when the descriptors were opened.
+    process: (u64, u32),
+    /// The node's memory, the epoch in which the files were opened, and the database file then.
+    opened: Option<(Arc<SharedMemory>, u64, Option<FileId>)>,
+    /// See `State::id`. Once it is set, this connection cannot use another database of the same name,
+    /// because SQLite would not notice that the schema differs.
+    id: u64,
+    snapshot: Snapshot,
+    /// The version that SQLite sees: that of the snapshot, or of its own later commit.
+    version: u64,
+    cache: Cache,
+    lock: Lock,
+    is_writing: bool,
+    /// Whether the snapshot's pending commits are known to have succeeded.
+    is_settled: bool,
+    has_read_pending: bool,
+}
+
+/// What SQLite's page cache may hold.
+struct Cache {
+    /// `None` if it must be dropped.
+    version: Option<u64>,
+    /// A bit for each page number, modulo their count.
+    pages: Box<[u64; CACHE_WORDS]>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lock {
+    Free,
+    /// The node may revoke it until it is confirmed with this number.
+    Early(u64),
+    Held,
+}
+
+/// Why a transaction cannot write.
+pub(crate) enum Refusal {
+    /// Another transaction has the write lock.
+    Busy,
+    /// Another has changed what this one may have read.
+    Stale,
+}
+
+impl Connection {
+    pub(crate) fn new(mount: Arc<Mount>, name: String) -> Connection {
+        Connection {
+            paths: mount.places.paths(&name),
+            mount,
+            name,
+            client: Client::default(),
+            process: (fork::count(), std::process::id()),
+            opened: None,
+            id: 0,
+            snapshot: Snapshot::default(),
+            version: 0,
+            cache: Cache { version: None, pages: Box::new([0; CACHE_WORDS]) },
+            lock: Lock::Free,
+            is_writing: false,
+            is_settled: false,
+            has_read_pending: false,
+        }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.paths.database
+    }
+
+    /// The shape of the last snapshot. It has zeros if the database does not exist.
+    pub(crate) fn shape(&self) -> Shape {
+        self.snapshot.shape()
+    }
+
+    pub(crate) fn is_writing(&self) -> bool {
+        self.is_writing
+    }
+
+    /// Takes a snapshot, and first the write lock if the transaction probably `writes`. Returns whether
+    /// SQLite must drop its page cache.
+    pub(crate) fn begin_read(&mut self, writes: bool) -> Result<bool> {
+        let writes = writes && !InjectedBug::LockLate.is_active();
+        self.begin(self.mount.options.consistency, writes)?;
+        let is_stale = self.cache.version.replace(self.version) != Some(self.version);
+        if is_stale {
+            self.cache.pages.fill(0);
+        }
+        Ok(is_stale)
+    }
+
+    /// Reads the header of the database as this node has it, outside a transaction.
+    pub(crate) fn peek(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
+        let read = self.begin(Consistency::None, false).and_then(|()| self.read(offset, buffer));
+        self.end_read();
+        read
+    }
+
+    fn begin(&mut self, consistency: Consistency, writes: bool) -> Result<()> {
+        self.leave_parent();
+        let (mut attempts, mut deadline) = (0, None);
+        loop {
+            let begun = self.try_begin(consistency, writes && attempts < EARLY_ATTEMPTS);
+            if let Ok(true) = begun {
+                (self.version, self.is_settled) = (self.snapshot.state.version, false);
+                return Ok(());
+            }
+            self.end_read();
+            self.opened = None;
+            match begun {
+                Err(e) if should_retry(&e, &mut deadline, self.mount.options.timeout) => {}
+                _ if attempts < BEGIN_ATTEMPTS && begun.is_ok() => attempts += 1,
+                _ => return begun.and(Err(quorumlite_pages::Error::NotOpen.into())),
+            }
+        }
+    }
+
+    /// Returns false if the files have changed meanwhile.
+    fn try_begin(&mut self, consistency: Consistency, writes: bool) -> Result<bool> {
+        let is_current =
+            |(memory, epoch, _): &(Arc<SharedMemory>, u64, _)| memory.epoch() == *epoch;
+        if !self.opened.as_ref().is_some_and(is_current) {
+            self.open(false)?;
+        }
+        self.refresh(consistency)?;
+        // Nothing announces a new database.
+        if !self.snapshot.has_files() {
+            self.open(false)?;
+        }
+        let grant = if writes { self.request_lock(true, None)? } else { None };
+        if grant.is_some() && self.has_moved() {
+            return Ok(false);
+        }
+        match self.snapshot.begin(self.id) {
+            Err(quorumlite_pages::Error::NotOpen) => return Ok(false),
+            begun => begun?,
+        }
+        Ok(self.opened.as_ref().is_some_and(is_current)
+            && grant.is_none_or(|grant| self.snapshot.overlay(grant)))
+    }
+
+    /// Waits until the files have what a read at `consistency` must include.
+    fn refresh(&mut self, consistency: Consistency) -> Result<()> {
+        let is_linearizable =
+            matches!(consistency, Consistency::Linearizable | Consistency::Strong);
+        match &self.opened {
+            _ if matches!(consistency, Consistency::None | Consistency::Session) => {}
+            Some((memory, ..)) if !is_linearizable && memory.is_fresh() => {
+                memory.read_lease.count_read(true);
+            }
+            _ => _ = self.call(Call::Refresh(is_linearizable))?,
+        }
+        Ok(())
+    }
+
+    /// Asks the node for the database, and opens its files. This ends the snapshot and the write lock.
+    fn open(&mut self, is_damaged: bool) -> Result<()> {
+        self.opened = None;
+        self.snapshot.set_files(None)?;
+        let opened = self.attach(is_damaged)?;
+        let file_id = FileId::at(self.path()).ok();
+        if opened.id != 0 {
+            self.snapshot.set_files(Some(self.mount.reader(&self.paths, &opened)?))?;
+        }
+        self.opened = Some((self.mount.memory(&opened)?, opened.epoch, file_id));
+        Ok(())
+    }
+
+    fn attach(&mut self, is_damaged: bool) -> Result<proto::Opened> {
+        self.lock = Lock::Free;
+        self.client.connect(&self.mount.connector)?;
+        let (database, fence) = (self.name.clone(), self.mount.options.fence);
+        let opened = self.call(Call::Open(Open { database, fence, is_damaged }))?.opened;
+        let opened = opened.unwrap_or_default();
+        if self.id != 0 && self.id != opened.id {
+            let message = "the database was deleted or replaced after this connection had opened it: \
+                           open a new connection";
+            return Err(Error::new(ErrorKind::Conflict, "DATABASE_REPLACED", message));
+        }
+        self.id = opened.id;
+        Ok(opened)
+    }
+
+    /// Whether another program has deleted or replaced the database file.
+    fn has_moved(&self) -> bool {
+        let is_other = |(.., id): &(_, _, Option<FileId>)| *id != FileId::at(self.path()).ok();
+        self.snapshot.has_files() && self.opened.as_ref().is_some_and(is_other)
+    }
+
+    /// In a forked child, forgets the descriptors, which belong to the parent.
+    fn leave_parent(&mut self) {
+        if self.process.0 != fork::count() {
+            let before = std::mem::replace(&mut self.process, (fork::count(), std::process::id()));
+            if before.1 != self.process.1 {
+                (self.client, self.snapshot, self.opened) = Default::default();
+                self.lock = Lock::Free;
+            }
+        }
+    }
+
+    pub(crate) fn end_read(&mut self) {
+        self.unlock();
+        self.snapshot.end();
+    }
+
+    /// Fills `buffer` from `offset` of the snapshot, with zeros beyond its end.
+    pub(crate) fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
+        let Shape { page_size, page_count } = self.shape();
+        for (number, within, part) in split(offset, buffer.len(), page_size.max(1) as usize) {
+            let part = &mut buffer[part];
+            if number > page_count {
+                part.fill(0);
+            } else if part.len() == page_size as usize {
+                self.read_page(number, part)?;
+            } else {
+                let mut page = vec![0; page_size as usize];
+                self.read_page(number, &mut page)?;
+                part.copy_from_slice(&page[within..][..part.len()]);
+            }
+        }
+        Ok(())
+    }
+
+    fn read_page(&mut self, number: u32, page: &mut [u8]) -> Result<()> {
+        self.cache.add(number);
+        // The first page has nothing of a pending commit but the size and the free list.
+        if !self.is_settled && number != 1 && self.snapshot.is_pending(number) {
+            match self.is_writing || InjectedBug::ReadPendingPages.is_active() {
+                true => self.has_read_pending = self.is_writing,
+                false => self.await_pending()?,
+            }
+        }
+        self.pin_again()?;
+        match self.snapshot.read(number, page) {
+            // The node fetches the page from another one. The transaction continues if nobody has
+            // committed meanwhile.
+            Err(quorumlite_pages::Error::DamagedPage(_)) => {
+                self.open(true).and_then(|()| self.pin_again())?;
+                Ok(self.snapshot.read(number, page)?)
+            }
+            read => Ok(read?),
+        }
+    }
+
+    /// Takes the snapshot again after it was given up, which needs the version to be the last one.
+    fn pin_again(&mut self) -> Result<()> {
+        if self.snapshot.is_pinned() {
+            return Ok(());
+        } else if !self.snapshot.has_files() {
+            self.open(false)?;
+        }
+        let state = self.snapshot.state;
+        let begun = self.snapshot.begin(self.id);
+        if self.snapshot.state.version != self.version {
+            self.snapshot.end();
+            self.snapshot.state = state;
+            begun?;
+            return Err(Error::new(
+                ErrorKind::Conflict,
+                "SNAPSHOT_LOST",
+                "the transaction has lost its snapshot: run it again",
+            ));
+        }
+        Ok(())
+    }
+
+    fn await_pending(&mut self) -> Result<()> {
+        let outcome = self.call(Call::AwaitPending(Empty {}));
+        // This transaction has written nothing, whatever becomes of the other.
+        outcome.map_err(|cause| {
+            let message = format!(
+                "the transaction ran after another one whose commit has not succeeded, so its results \
+                 and errors may be wrong: run it again. That commit failed with: {}",
+                cause.message()
+            );
+            Error::new(ErrorKind::Conflict, "COMMIT_CONFLICT", message)
+        })?;
+        self.is_settled = true;
+        Ok(())
+    }
+
+    /// Takes the write lock, and moves to the last version if that changes no page in SQLite's cache.
+    /// `busy` is SQLite's busy handler: it returns how long to wait, or `None` to give up.
+    pub(crate) fn begin_write(
+        &mut self,
+        mut busy: impl FnMut() -> Option<Duration>,
+    ) -> Result<Result<(), Refusal>> {
+        let is_confirmed = match (self.lock, &self.opened) {
+            (Lock::Early(number), Some((memory, ..))) => memory.take_early_lock(number),
+            _ => false,
+        };
+        if !is_confirmed {
+            let mut wait = None;
+            let grant = loop {
+                if let Some(grant) = self.lock_again(wait)? {
+                    break grant;
+                }
+                wait = busy();
+                if wait.is_none() {
+                    return Ok(Err(Refusal::Busy));
+                }
+            };
+            let moved = self.move_to(grant);
+            if !matches!(moved, Ok(true)) {
+                self.unlock();
+                return moved.map(|_| Err(Refusal::Stale));
+            }
+        }
+        (self.lock, self.is_writing, self.has_read_pending) = (Lock::Held, true, false);
+        Ok(Ok(()))
+    }
+
+    fn move_to(&mut self, grant: Grant) -> Result<bool> {
+        if self.has_moved() {
+            self.opened = None;
+            return Ok(false);
+        } else if self.pin_again().is_err()
+            || !self.snapshot.advance(grant, self.version, |number| self.cache.has(number))?
+        {
+            return Ok(false);
+        }
+        if self.version != self.snapshot.state.version {
+            // The cache is valid, but `PRAGMA data_version` must change, which it does when that is dropped.
+            (self.version, self.cache.version) = (self.snapshot.state.version, None);
+        }
+        self.is_settled = false;
+        Ok(true)
+    }
+
+    /// Requests the write lock within a transaction, also from a node that has restarted since.
+    fn lock_again(&mut self, wait: Option<Duration>) -> Result<Option<Grant>> {
+        let mut deadline = None;
+        loop {
+            let attached =
+                if self.client.is_connected() { Ok(()) } else { self.attach(false).map(drop) };
+            match attached.and_then(|()| self.request_lock(false, wait)) {
+                Err(e) if should_retry(&e, &mut deadline, self.mount.options.timeout) => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// The first request has no `wait`, and may wait for other nodes until the timeout.
+    fn request_lock(&mut self, is_early: bool, wait: Option<Duration>) -> Result<Option<Grant>> {
+        let lock = proto::Lock { is_early, wait_us: wait.unwrap_or_default().as_micros() as u64 };
+        let timeout = if wait.is_none() { self.mount.options.timeout } else { Duration::ZERO };
+        self.lock = Lock::Free;
+        let grant = self.client.call(Call::Lock(lock), timeout)?.grant;
+        self.lock = grant.as_ref().map_or(Lock::Free, |grant| Lock::Early(grant.early));
+        Ok(grant)
+    }
+
+    fn unlock(&mut self) {
+        if std::mem::replace(&mut self.lock, Lock::Free) != Lock::Free {
+            self.client.notify(Call::Unlock(Empty {}));
+        }
+    }
+
+    /// Commits the pages `numbers`, which must increase, and waits until that is acknowledged. `read`
+    /// provides them. Unless the transaction `keeps_reading`, it gives up its snapshot meanwhile, because
+    /// the WAL could never be rewound if waiting writers held theirs.
+    pub(crate) fn commit(
+        &mut self,
+        shape: Shape,
+        numbers: impl IntoIterator<Item = u32>,
+        mut read: impl FnMut(u32, &mut [u8]) -> Result<()>,
+        keeps_reading: bool,
+    ) -> Result<()> {
+        let (base, timeout) = (self.snapshot.state, self.mount.options.timeout);
+        let replaces = shape.page_size != base.page_size;
+        let mut numbers = numbers.into_iter().peekable();
+        let mut old_header = [0; 100];
+        if numbers.peek() == Some(&1) && !replaces {
+            self.read(0, &mut old_header)?;
+        }
+        let read = |number, page: &mut [u8]| {
+            self.cache.add(number);
+            read(number, page)?;
+            if number == 1 {
+                // The journal mode and the change counter are private to each connection.
+                page[18..20].fill(2);
+                page[24..28].copy_from_slice(&old_header[24..28]);
+                page[92..96].copy_from_slice(&old_header[92..96]);
+            }
+            Ok(())
+        };
+        let send = |chunk| self.client.call(commit_call(chunk, true), timeout).map(drop);
+        let old = (!replaces).then_some(&mut self.snapshot as &mut dyn Pages);
+        let encoded =
+            ChangeEncoder { database: &self.name, base, shape }.encode(old, numbers, read, send);
+        let change = encoded.inspect_err(|error| {
+            if error.code() == "CORRUPTION_PAGES" {
+                _ = self.open(true);
+            }
+        })?;
+        let state = change.result();
+        if state.checksum == base.checksum && change.chunks == 0 {
+            // Any of its pages may be like the pending one that it overwrites.
+            self.has_read_pending |= self.is_writing;
+            return Ok(());
+        } else if !self.is_writing {
+            let message =
+                "SQLite wrote without asking for the lock: do not use locking_mode=EXCLUSIVE";
+            return Err(Error::config("CONFIG_DATABASES", message));
+        }
+        if !keeps_reading || replaces {
+            self.snapshot.end();
+        }
+        self.has_read_pending = false;
+        self.send_commit(change)?;
+        self.cache.version = self.cache.version.map(|_| state.version);
+        (self.id, self.version, self.is_settled) = (state.id, state.version, true);
+        if !self.snapshot.is_pinned() {
+            self.snapshot.state = state;
+        }
+        if replaces {
+            self.snapshot.set_files(None)?;
+            self.opened = None;
+        }
+        // Otherwise the files may have later commits by the time that the transaction reads again.
+        if replaces && keeps_reading {
+            _ = self.pin_again();
+        }
+        Ok(())
+    }
+
+    /// If the node was gone before it received the commit, the next one gets it.
+    fn send_commit(&mut self, change: Change) -> Result<()> {
+        let (options, mut deadline) = (self.mount.options, None);
+        loop {
+            self.lock = Lock::Free;
+            match self.call(commit_call(change.clone(), !options.early_unlock)) {
+                Err(e) if should_retry(&e, &mut deadline, options.timeout) => {
+                    self.lock_again(None)?.ok_or(e)?;
+                }
+                result => return result.map(drop),
+            }
+        }
+    }
+
+    /// Releases the write lock.
+    ///
+    /// # Errors
+    /// The transaction has read pending pages and not committed, and their commit has failed.
+    pub(crate) fn end_write(&mut self) -> Result<()> {
+        self.is_writing = false;
+        self.unlock();
+        match std::mem::take(&mut self.has_read_pending) && self.snapshot.has_pending() {
+            true => self.await_pending(),
+            false => Ok(()),
+        }
+    }
+
+    /// Makes SQLite drop its page cache when the next transaction begins.
+    pub(crate) fn invalidate_cache(&mut self) {
+        self.cache.version = None;
+    }
+
+    /// Copies the real WAL into the real database file, and empties it if `truncates`. Returns whether
+    /// that is complete.
+    pub(crate) fn checkpoint(&mut self, truncates: bool) -> Result<bool> {
+        self.peek(0, &mut [])?;
+        match self.call(Call::Checkpoint(truncates)) {
+            Err(error) if error.code() == "SQLITE_BUSY" => Ok(false),
+            result => result.map(|_| true),
+        }
+    }
+
+    fn call(&mut self, call: Call) -> Result<proto::Reply> {
+        self.client.call(call, self.mount.options.timeout)
+    }
+}
+
+impl Drop for Connection {
+    /// As in SQLite, the database file is complete once its last connection has closed.
+    fn drop(&mut self) {
+        self.leave_parent();
+        self.snapshot = Snapshot::default();
+        _ = self.call(Call::Close(Empty {}));
+    }
+}
+
+impl Cache {
+    fn add(&mut self, number: u32) {
+        self.pages[number as usize / 64 % CACHE_WORDS] |= 1 << (number % 64);
+    }
+
+    fn has(&self, number: u32) -> bool {
+        self.pages[number as usize / 64 % CACHE_WORDS] >> (number % 64) & 1 == 1
+    }
+}
+
+fn commit_call(change: Change, keeps_lock: bool) -> Call {
+    Call::Commit(proto::Commit { change: Some(change), keeps_lock })
+}

@@ -1,0 +1,101 @@
+//! [`DirtyPages`]: what SQLite has written to the database file, when it uses a rollback journal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use quorumlite_base::error::Result;
+
+use crate::spool::Spool;
+
+/// The written pages, which outlast a commit if the read transaction continues.
+pub(crate) struct DirtyPages {
+    spool: Spool,
+    /// The unit of storage. It is not the page size of a `VACUUM` that changes that.
+    block_size: usize,
+    /// The place of each block in the spool. Blocks are numbered from 1.
+    offsets: BTreeMap<u32, u64>,
+    /// The blocks that were written since the last commit.
+    pub(crate) uncommitted: BTreeSet<u32>,
+    /// The size of the file in bytes, if SQLite has changed it.
+    pub(crate) file_size: Option<u64>,
+}
+
+impl DirtyPages {
+    pub(crate) fn new(spool: Spool) -> DirtyPages {
+        let (offsets, uncommitted) = Default::default();
+        DirtyPages { spool, block_size: 0, offsets, uncommitted, file_size: None }
+    }
+
+    /// `page_size` is 0 if the database is new.
+    pub(crate) fn write(&mut self, offset: u64, bytes: &[u8], page_size: usize) -> Result<()> {
+        if self.offsets.is_empty() {
+            self.block_size = if page_size == 0 { bytes.len().max(512) } else { page_size };
+        }
+        for (number, within, part) in split(offset, bytes.len(), self.block_size) {
+            let end = self.spool.len().next_multiple_of(self.block_size as u64);
+            let start = self.offsets.get(&number).copied().unwrap_or(end);
+            self.spool.write(start + within as u64, &bytes[part])?;
+            self.offsets.insert(number, start);
+            self.uncommitted.insert(number);
+        }
+        Ok(())
+    }
+
+    /// Copies the written parts of the file from `offset` on into `buffer`, and lets `other` fill the
+    /// rest, given each part's offset.
+    pub(crate) fn read(
+        &mut self,
+        offset: u64,
+        buffer: &mut [u8],
+        mut other: impl FnMut(u64, &mut [u8]) -> Result<()>,
+    ) -> Result<()> {
+        if self.offsets.is_empty() {
+            return other(offset, buffer);
+        }
+        for (number, within, part) in split(offset, buffer.len(), self.block_size) {
+            match self.offsets.get(&number) {
+                Some(start) => _ = self.spool.read(start + within as u64, &mut buffer[part])?,
+                None => other(offset + part.start as u64, &mut buffer[part])?,
+            }
+        }
+        Ok(())
+    }
+
+    /// As [`DirtyPages::read`], with zeros for the rest.
+    pub(crate) fn read_written(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
+        buffer.fill(0);
+        self.read(offset, buffer, |_, _| Ok(()))
+    }
+
+    pub(crate) fn truncate(&mut self, file_size: u64) {
+        let first_dropped = file_size.div_ceil(self.block_size.max(1) as u64).min(u32::MAX.into());
+        self.offsets.split_off(&(first_dropped as u32).saturating_add(1));
+        self.uncommitted.retain(|number| self.offsets.contains_key(number));
+        self.file_size = Some(file_size);
+    }
+
+    pub(crate) fn clear(&mut self) {
+        if self.file_size.take().is_some() {
+            (self.offsets, self.uncommitted) = Default::default();
+            self.spool.truncate(0);
+        }
+    }
+}
+
+/// Divides the `len` bytes from `offset` of a file among its pages of `page_size`. Each item is the
+/// page's number, the offset within the page, and the range within those bytes.
+pub(crate) fn split(
+    offset: u64,
+    len: usize,
+    page_size: usize,
+) -> impl Iterator<Item = (u32, usize, Range<usize>)> {
+    let mut done = 0;
+    std::iter::from_fn(move || {
+        let at = (done < len).then_some(offset + done as u64)?;
+        let (number, within) =
+            ((at / page_size as u64) as u32 + 1, (at % page_size as u64) as usize);
+        let start = done;
+        done = len.min(start + page_size - within);
+        Some((number, within, start..done))
+    })
+}

@@ -1,0 +1,49 @@
+//! The result codes that SQLite gets (<https://www.sqlite.org/rescode.html>). A driver shows only the
+//! code, so the reason goes to standard error.
+
+use std::ffi::c_int;
+use std::io::Write;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Effect, Error};
+use quorumlite_base::sync::Mutex;
+use rusqlite::ffi;
+
+/// The extended result code of a commit that may still take effect. Its value is 25610.
+pub const SQLITE_IOERR_COMMIT_UNKNOWN: c_int = ffi::SQLITE_IOERR | 100 << 8;
+
+/// The same reason is not printed again for this long.
+const REPEAT_TIME: Duration = Duration::from_secs(10);
+
+/// Prints `error`, and returns its code, which is `otherwise` unless there is a more specific one. It
+/// is never `SQLITE_BUSY`, after which SQLite would let the application repeat a failed commit.
+pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
+    let code = match error.code() {
+        _ if error.effect() == Effect::Unknown => SQLITE_IOERR_COMMIT_UNKNOWN,
+        "SQLITE_NOTADB" => return ffi::SQLITE_NOTADB,
+        "SQLITE_FULL" => ffi::SQLITE_FULL,
+        "CORRUPTION_PAGES" => ffi::SQLITE_IOERR_DATA,
+        _ => otherwise,
+    };
+    let (path, message) = (path.display().to_string(), error.message());
+    let subject = if message.contains(&path) { String::new() } else { format!("{path}: ") };
+    print(format!("quorumlite: error: {subject}{message} ({})\n", error.code()));
+    code
+}
+
+fn print(line: String) {
+    static LAST: Mutex<Option<(String, Instant)>> = Mutex::new(None);
+    // After a fork, a thread that no longer exists may hold the mutex.
+    if let Some(mut last) = LAST.try_lock() {
+        if last.as_ref().is_some_and(|(same, at)| *same == line && env::since(*at) < REPEAT_TIME) {
+            return;
+        }
+        *last = Some((line.clone(), env::now()));
+    }
+    match env::simulation::simulator() {
+        Some(_) => tracing::warn!("{}", line.trim_end()),
+        None => _ = std::io::stderr().write_all(line.as_bytes()),
+    }
+}

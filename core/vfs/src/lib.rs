@@ -1,0 +1,41 @@
+//! The SQLite VFS (<https://www.sqlite.org/vfs.html>) that replicates an application's own SQLite.
+//!
+//! ```text
+//! SQLite ─> vfs, methods ─> DatabaseFile ─> Connection ─ reads ─> the database file and its WAL
+//!           (the C API)     (its journal)                └ locks and commits ─> the node
+//! ```
+//!
+//! A connection reads a snapshot of the real files by itself. What it writes stays private: SQLite
+//! believes that it has a WAL or a rollback journal, but both are in memory or in a temporary file. At
+//! the commit, the changed bytes go to the node, which alone writes the real files. Files outside every
+//! [`Mount`] are passed on to the VFS that was the default before.
+//!
+//! The library works with any copy of SQLite from 3.32 on, and a process may have several. It calls
+//! each only through the table of functions that SQLite gives to extensions.
+//!
+//! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
+#![warn(unreachable_pub)]
+
+mod api;
+mod client;
+mod connection;
+mod database_file;
+mod dirty_pages;
+mod errors;
+mod extension;
+mod link;
+mod methods;
+mod mount;
+mod prediction;
+mod private_wal;
+mod snapshot;
+mod spool;
+mod vfs;
+
+pub use errors::SQLITE_IOERR_COMMIT_UNKNOWN;
+pub use extension::{register_bundled, register_in};
+pub use link::{Connector, Link};
+pub use mount::{Mount, Options, Supervision};
+pub use vfs::NAME;

@@ -1,0 +1,57 @@
+//! [`Link`]: the channel between one connection and the node.
+
+use std::io::{self, Read, Write};
+use std::path::PathBuf;
+
+use quorumlite_base::env::local_socket::{SyncStream, connect_blocking};
+use quorumlite_pages::proto::{Reply, Request, SOCKET, frame, take_frame};
+
+/// Carries requests to the node, and its replies back. When it is dropped, the node releases all that
+/// the connection held.
+pub trait Link: Send {
+    /// # Errors
+    /// The node is gone, and has not received `request`.
+    fn send(&mut self, request: Request) -> io::Result<()>;
+
+    /// Waits for the next reply.
+    ///
+    /// # Errors
+    /// The node is gone.
+    fn receive(&mut self) -> io::Result<Reply>;
+}
+
+/// Opens a link.
+pub type Connector = Box<dyn Fn() -> io::Result<Box<dyn Link>> + Send + Sync>;
+
+/// Connects to the process that owns the data directory `dir`.
+pub(crate) fn socket_connector(dir: PathBuf) -> Connector {
+    Box::new(move || {
+        Ok(Box::new(Socket { stream: connect_blocking(&dir, SOCKET)?, received: Vec::new() }))
+    })
+}
+
+struct Socket {
+    stream: SyncStream,
+    received: Vec<u8>,
+}
+
+impl Link for Socket {
+    fn send(&mut self, request: Request) -> io::Result<()> {
+        self.stream.write_all(&frame(&request))
+    }
+
+    fn receive(&mut self) -> io::Result<Reply> {
+        let mut buffer = [0; 8 << 10];
+        loop {
+            if let Some(reply) = take_frame(&mut self.received)? {
+                return Ok(reply);
+            }
+            match self.stream.read(&mut buffer) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(bytes) => self.received.extend_from_slice(&buffer[..bytes]),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}

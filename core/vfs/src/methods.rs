@@ -1,0 +1,355 @@
+//! The `sqlite3_io_methods` (<https://www.sqlite.org/c3ref/io_methods.html>) of a replicated database
+//! and of its private WAL and journal.
+//!
+//! SQLite calls the methods of one connection's files from one thread at a time, with valid pointers
+//! and with buffers of the sizes that it states. All unsafe code here relies on that.
+
+use std::cell::Cell;
+use std::ffi::{CStr, c_char, c_int, c_void};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use rusqlite::ffi::{self, sqlite3, sqlite3_file, sqlite3_int64, sqlite3_io_methods};
+
+use crate::api::Api;
+use crate::database_file::{Caller, DatabaseFile, Status};
+use crate::errors::report;
+use crate::prediction::Prediction;
+use crate::spool::Spool;
+
+thread_local! {
+    /// While the busy handler runs, how long it has asked to sleep. That time is spent in the queue for
+    /// the write lock instead, so that the wait ends as soon as the lock is granted.
+    pub(crate) static DEFERRED_SLEEP: Cell<Option<Duration>> = const { Cell::new(None) };
+}
+
+/// A `sqlite3_file` of this VFS.
+#[repr(C)]
+pub(crate) struct Handle {
+    methods: *const sqlite3_io_methods,
+    file: *mut File,
+}
+
+pub(crate) enum File {
+    Database(Box<DatabaseFile>, Sqlite),
+    /// The WAL of this database file, which SQLite closes first.
+    Wal(*mut sqlite3_file),
+    Journal(Spool),
+}
+
+/// The SQLite connection that has opened a database file.
+pub(crate) struct Sqlite {
+    api: &'static Api,
+    /// Where SQLite keeps the connection that is using the file. With a shared cache, that changes.
+    db: *const *mut sqlite3,
+    has_shared_cache: bool,
+    busy_handler: Option<(unsafe extern "C" fn(*mut c_void) -> c_int, *mut c_void)>,
+    shows_exclusive_mode: bool,
+}
+
+impl Sqlite {
+    pub(crate) fn new(api: &'static Api, has_shared_cache: bool) -> Sqlite {
+        let db = std::ptr::null();
+        Sqlite { api, db, has_shared_cache, busy_handler: None, shows_exclusive_mode: false }
+    }
+
+    fn running(&self) -> impl Iterator<Item = crate::api::Running<'_>> {
+        // SAFETY: SQLite has provided the pointer, and `self` is borrowed only during its calls.
+        unsafe { self.db.as_ref().map(|db| self.api.running(*db)) }.into_iter().flatten()
+    }
+
+    /// Answers `PRAGMA locking_mode` without changing it: in exclusive mode SQLite would never ask for
+    /// a snapshot again.
+    fn pragma(&mut self, name: &CStr, value: Option<&CStr>) -> Option<&'static CStr> {
+        let is = |text: &CStr, word: &str| text.to_bytes().eq_ignore_ascii_case(word.as_bytes());
+        if is(name, "locking_mode") {
+            self.shows_exclusive_mode =
+                value.map_or(self.shows_exclusive_mode, |it| is(it, "exclusive"));
+            return self.shows_exclusive_mode.then_some(c"exclusive");
+        }
+        None
+    }
+}
+
+impl Caller for Sqlite {
+    fn predict(&self) -> Prediction {
+        Prediction::new(self.running().next())
+    }
+
+    fn keeps_reading(&self) -> bool {
+        self.has_shared_cache || self.running().nth(1).is_some()
+    }
+
+    fn busy(&self) -> Option<Duration> {
+        let (handler, argument) = self.busy_handler?;
+        let outer = DEFERRED_SLEEP.replace(Some(Duration::ZERO));
+        // SAFETY: SQLite has provided both, for use during its calls.
+        let waits = unsafe { handler(argument) } != 0;
+        DEFERRED_SLEEP.replace(outer).filter(|_| waits)
+    }
+}
+
+impl Handle {
+    /// Makes `target`, which has the size of a handle, one for `file`.
+    ///
+    /// # Safety
+    /// `target` must be valid for writes.
+    pub(crate) unsafe fn create(target: *mut sqlite3_file, file: File) {
+        let handle = Handle { methods: &raw const METHODS, file: Box::into_raw(file.into()) };
+        // SAFETY: see above.
+        unsafe { target.cast::<Handle>().write(handle) }
+    }
+
+    /// Returns `None` unless `handle` is a database file of this VFS.
+    ///
+    /// # Safety
+    /// `handle` must be an open file of the calling connection, to which no other reference exists.
+    pub(crate) unsafe fn database<'a>(
+        handle: *mut sqlite3_file,
+    ) -> Option<(&'a mut DatabaseFile, &'a mut Sqlite)> {
+        // SAFETY: every open file begins with its methods, and ours are only set by `create`.
+        match unsafe { std::ptr::eq((*handle).pMethods, &raw const METHODS).then(|| file(handle))? }
+        {
+            File::Database(database, sqlite) => Some((database, sqlite)),
+            _ => None,
+        }
+    }
+}
+
+/// # Safety
+/// `handle` must have been set by [`Handle::create`], and no other reference to its file may exist.
+unsafe fn file<'a>(handle: *mut sqlite3_file) -> &'a mut File {
+    // SAFETY: see above.
+    unsafe { &mut *(*handle.cast::<Handle>()).file }
+}
+
+/// Returns the result code of `work`. A panic must not unwind into SQLite.
+pub(crate) fn guard(work: impl FnOnce() -> Status) -> c_int {
+    let status = catch_unwind(AssertUnwindSafe(work)).unwrap_or(Err(ffi::SQLITE_IOERR));
+    status.err().unwrap_or(ffi::SQLITE_OK)
+}
+
+/// Runs `work` if `handle` is a database file. The other files need no locks and no syncs.
+///
+/// # Safety
+/// As for [`Handle::database`].
+unsafe fn on_database(
+    handle: *mut sqlite3_file,
+    work: impl FnOnce(&mut DatabaseFile, &mut Sqlite) -> Status,
+) -> c_int {
+    guard(|| {
+        // SAFETY: see above.
+        unsafe { Handle::database(handle) }.map_or(Ok(()), |(file, sqlite)| work(file, sqlite))
+    })
+}
+
+impl File {
+    /// The content of a WAL or a journal.
+    fn spool(&mut self) -> Result<&mut Spool, c_int> {
+        let spool = match self {
+            File::Journal(spool) => Some(spool),
+            // SAFETY: the database file outlives its WAL, and is not in a call of its own.
+            File::Wal(database) => unsafe { Handle::database(*database) }
+                .and_then(|(database, _)| Some(&mut database.wal.as_mut()?.file)),
+            File::Database(..) => None,
+        };
+        spool.ok_or(ffi::SQLITE_IOERR)
+    }
+}
+
+static METHODS: sqlite3_io_methods = sqlite3_io_methods {
+    iVersion: 2,
+    xClose: Some(close),
+    xRead: Some(read),
+    xWrite: Some(write),
+    xTruncate: Some(truncate),
+    xSync: Some(sync),
+    xFileSize: Some(file_size),
+    xLock: Some(lock),
+    xUnlock: Some(unlock),
+    xCheckReservedLock: Some(check_reserved_lock),
+    xFileControl: Some(file_control),
+    xSectorSize: Some(sector_size),
+    xDeviceCharacteristics: Some(device_characteristics),
+    xShmMap: Some(shm_map),
+    xShmLock: Some(shm_lock),
+    xShmBarrier: Some(shm_barrier),
+    xShmUnmap: Some(shm_unmap),
+    xFetch: None,
+    xUnfetch: None,
+};
+
+unsafe extern "C" fn close(handle: *mut sqlite3_file) -> c_int {
+    // SAFETY: `create` has allocated the file, and SQLite closes it once.
+    guard(|| match *unsafe { Box::from_raw((*handle.cast::<Handle>()).file) } {
+        // SAFETY: the database file outlives its WAL.
+        File::Wal(database) => unsafe { Handle::database(database) }
+            .map(|(database, _)| database.close_wal())
+            .ok_or(ffi::SQLITE_IOERR_CLOSE),
+        _ => Ok(()),
+    })
+}
+
+unsafe extern "C" fn read(
+    handle: *mut sqlite3_file,
+    buffer: *mut c_void,
+    len: c_int,
+    offset: sqlite3_int64,
+) -> c_int {
+    // SAFETY: see the top of the file. The buffer is initialized first, as a slice must be.
+    let (file, buffer) = unsafe {
+        buffer.write_bytes(0, len as usize);
+        (file(handle), std::slice::from_raw_parts_mut(buffer.cast::<u8>(), len as usize))
+    };
+    guard(|| match file {
+        File::Database(database, _) => database.read(offset as u64, buffer),
+        other => match other.spool()?.read(offset as u64, buffer) {
+            Ok(is_complete) => is_complete.then_some(()).ok_or(ffi::SQLITE_IOERR_SHORT_READ),
+            Err(error) => Err(report("".as_ref(), &error, ffi::SQLITE_IOERR_READ)),
+        },
+    })
+}
+
+unsafe extern "C" fn write(
+    handle: *mut sqlite3_file,
+    bytes: *const c_void,
+    len: c_int,
+    offset: sqlite3_int64,
+) -> c_int {
+    // SAFETY: see the top of the file.
+    let (file, bytes) =
+        unsafe { (file(handle), std::slice::from_raw_parts(bytes.cast(), len as usize)) };
+    guard(|| match file {
+        File::Database(database, _) => database.write(offset as u64, bytes),
+        File::Wal(database) => {
+            // SAFETY: the database file outlives its WAL.
+            let (database, sqlite) =
+                unsafe { Handle::database(*database) }.ok_or(ffi::SQLITE_IOERR)?;
+            database.write_wal(offset as u64, bytes, sqlite)
+        }
+        File::Journal(spool) => (spool.write(offset as u64, bytes))
+            .map_err(|error| report("".as_ref(), &error, ffi::SQLITE_IOERR_WRITE)),
+    })
+}
+
+unsafe extern "C" fn truncate(handle: *mut sqlite3_file, size: sqlite3_int64) -> c_int {
+    guard(|| {
+        // SAFETY: see the top of the file.
+        match unsafe { file(handle) } {
+            File::Database(database, _) => database.truncate(size as u64),
+            other => other.spool()?.truncate(size as u64),
+        }
+        Ok(())
+    })
+}
+
+unsafe extern "C" fn sync(_: *mut sqlite3_file, _: c_int) -> c_int {
+    ffi::SQLITE_OK
+}
+
+unsafe extern "C" fn file_size(handle: *mut sqlite3_file, size: *mut sqlite3_int64) -> c_int {
+    // SAFETY: see the top of the file.
+    guard(|| unsafe {
+        *size = match file(handle) {
+            File::Database(database, _) => database.file_size()?,
+            other => other.spool()?.len(),
+        } as sqlite3_int64;
+        Ok(())
+    })
+}
+
+unsafe extern "C" fn lock(handle: *mut sqlite3_file, level: c_int) -> c_int {
+    // SAFETY: see the top of the file.
+    unsafe { on_database(handle, |database, sqlite| database.lock(level, sqlite)) }
+}
+
+unsafe extern "C" fn unlock(handle: *mut sqlite3_file, level: c_int) -> c_int {
+    let unlock = |database: &mut DatabaseFile, _: &mut Sqlite| {
+        database.unlock(level);
+        Ok(())
+    };
+    // SAFETY: see the top of the file.
+    unsafe { on_database(handle, unlock) }
+}
+
+unsafe extern "C" fn check_reserved_lock(_: *mut sqlite3_file, is_reserved: *mut c_int) -> c_int {
+    // SAFETY: see the top of the file.
+    unsafe { *is_reserved = 0 };
+    ffi::SQLITE_OK
+}
+
+/// See <https://www.sqlite.org/c3ref/c_fcntl_begin_atomic_write.html> for the types of `argument`.
+unsafe extern "C" fn file_control(
+    handle: *mut sqlite3_file,
+    op: c_int,
+    argument: *mut c_void,
+) -> c_int {
+    // SAFETY: see the top of the file. Each operation has the argument that SQLite documents.
+    guard(|| unsafe {
+        let (database, sqlite) = Handle::database(handle).ok_or(ffi::SQLITE_NOTFOUND)?;
+        match op {
+            ffi::SQLITE_FCNTL_SYNC => return database.sync(sqlite),
+            ffi::SQLITE_FCNTL_COMMIT_PHASETWO => return database.finish_commit(),
+            ffi::SQLITE_FCNTL_PDB => sqlite.db = argument.cast(),
+            ffi::SQLITE_FCNTL_BUSYHANDLER => {
+                let handler = argument.cast::<Option<_>>().read();
+                sqlite.busy_handler =
+                    handler.zip(Some(argument.cast::<*mut c_void>().add(1).read()));
+            }
+            ffi::SQLITE_FCNTL_PRAGMA => {
+                let [answer, name, value] = &mut *argument.cast::<[*mut c_char; 3]>();
+                let value = (!value.is_null()).then(|| CStr::from_ptr(*value));
+                let text =
+                    sqlite.pragma(CStr::from_ptr(*name), value).ok_or(ffi::SQLITE_NOTFOUND)?;
+                *answer = sqlite.api.allocate(text);
+            }
+            _ => return Err(ffi::SQLITE_NOTFOUND),
+        }
+        Ok(())
+    })
+}
+
+unsafe extern "C" fn sector_size(_: *mut sqlite3_file) -> c_int {
+    512
+}
+
+/// With these, SQLite neither pads its WAL nor syncs between its writes.
+unsafe extern "C" fn device_characteristics(_: *mut sqlite3_file) -> c_int {
+    ffi::SQLITE_IOCAP_POWERSAFE_OVERWRITE
+        | ffi::SQLITE_IOCAP_SEQUENTIAL
+        | ffi::SQLITE_IOCAP_SAFE_APPEND
+}
+
+unsafe extern "C" fn shm_map(
+    handle: *mut sqlite3_file,
+    region: c_int,
+    _: c_int,
+    _: c_int,
+    address: *mut *mut c_void,
+) -> c_int {
+    // SAFETY: see the top of the file.
+    unsafe {
+        on_database(handle, |database, _| {
+            let wal = database.wal.as_mut().ok_or(ffi::SQLITE_IOERR_SHMMAP)?;
+            *address = wal.region(region as usize).cast_mut().cast();
+            Ok(())
+        })
+    }
+}
+
+unsafe extern "C" fn shm_lock(
+    handle: *mut sqlite3_file,
+    lock: c_int,
+    _: c_int,
+    flags: c_int,
+) -> c_int {
+    // SAFETY: see the top of the file.
+    unsafe { on_database(handle, |database, sqlite| database.lock_index(lock, flags, sqlite)) }
+}
+
+unsafe extern "C" fn shm_barrier(_: *mut sqlite3_file) {}
+
+/// The index is freed when the WAL closes.
+unsafe extern "C" fn shm_unmap(_: *mut sqlite3_file, _: c_int) -> c_int {
+    ffi::SQLITE_OK
+}

@@ -1,0 +1,128 @@
+//! [`PrivateWal`]: the WAL and the index that one connection believes it shares with others
+//! (<https://www.sqlite.org/walformat.html>).
+//!
+//! Between read transactions the WAL counts as checkpointed, so SQLite reads every page through the
+//! database file. The WAL has only the frames of the current read transaction.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
+
+use quorumlite_base::error::Result;
+use quorumlite_pages::empty_index_header;
+
+use crate::spool::Spool;
+
+const HEADER: u64 = 32;
+const FRAME_HEADER: usize = 24;
+const REGION_WORDS: usize = 8192;
+
+// Words of the index's first region.
+const CHANGE: usize = 2;
+const LAST_FRAME: usize = 4;
+const BACKFILLED: usize = 24;
+
+pub(crate) struct PrivateWal {
+    pub(crate) file: Spool,
+    /// SQLite has pointers into these.
+    regions: Vec<Arc<[AtomicU32]>>,
+    /// The page number of each frame.
+    numbers: Vec<u32>,
+    /// The number of frames before the current write transaction.
+    earlier_frames: usize,
+    /// The frame of the last write, and whether that was its header.
+    last_write: Option<(usize, bool)>,
+    /// The page count in the last frame header, which is 0 unless it commits.
+    page_count: u32,
+}
+
+/// The frames of a transaction.
+pub(crate) struct Frames {
+    /// Where the last content of each page is in the file.
+    pub(crate) offsets: BTreeMap<u32, u64>,
+    pub(crate) page_count: u32,
+    /// The number of the commit frame.
+    pub(crate) last: u32,
+}
+
+impl PrivateWal {
+    pub(crate) fn new(file: Spool) -> PrivateWal {
+        let (regions, numbers) = Default::default();
+        let mut wal = PrivateWal {
+            file,
+            regions,
+            numbers,
+            earlier_frames: 0,
+            last_write: None,
+            page_count: 0,
+        };
+        wal.region(0);
+        wal.drop_cache();
+        wal
+    }
+
+    /// A region of the index, which lives as long as this.
+    pub(crate) fn region(&mut self, number: usize) -> *const AtomicU32 {
+        let zeros = || (0..REGION_WORDS).map(|_| AtomicU32::new(0)).collect();
+        self.regions.resize_with(self.regions.len().max(number + 1), zeros);
+        self.regions[number].as_ptr()
+    }
+
+    /// The last frame that SQLite regards as committed.
+    pub(crate) fn last_frame(&self) -> u32 {
+        self.regions[0][LAST_FRAME].load(Relaxed)
+    }
+
+    /// Changes the header of the index, at which SQLite drops its page cache.
+    pub(crate) fn drop_cache(&mut self) {
+        let words = &self.regions[0];
+        let header = empty_index_header(words[CHANGE].load(Relaxed).wrapping_add(1));
+        // The two copies of the header are followed by the number of checkpointed frames.
+        let values = header.into_iter().chain(header).chain([0]);
+        words.iter().zip(values).for_each(|(word, value)| word.store(value, Relaxed));
+    }
+
+    pub(crate) fn begin_write(&mut self) {
+        (self.earlier_frames, self.last_write) = (self.last_frame() as usize, None);
+    }
+
+    /// Discards the frames, as a checkpoint would. SQLite keeps its cache.
+    pub(crate) fn end_read(&mut self) {
+        self.regions[0][BACKFILLED].store(self.last_frame(), Relaxed);
+        if self.file.len() > 0 {
+            self.file.truncate(0);
+            self.numbers = Vec::new();
+        }
+    }
+
+    /// Stores a write to the WAL, and returns the transaction if that completes a commit frame. SQLite
+    /// writes the header and the page of a frame separately, in an order that depends on its version.
+    pub(crate) fn write(
+        &mut self,
+        offset: u64,
+        bytes: &[u8],
+        page_size: u32,
+    ) -> Result<Option<Frames>> {
+        self.file.write(offset, bytes)?;
+        let Some(offset) = offset.checked_sub(HEADER) else {
+            self.earlier_frames = 0;
+            return Ok(None);
+        };
+        let frame_size = FRAME_HEADER as u64 + u64::from(page_size);
+        let (frame, is_header) = ((offset / frame_size) as usize, offset % frame_size == 0);
+        if let (true, [number, page_count, ..]) = (is_header, bytes.as_chunks().0) {
+            self.numbers.resize(self.numbers.len().max(frame + 1), 0);
+            self.numbers[frame] = u32::from_be_bytes(*number);
+            self.page_count = u32::from_be_bytes(*page_count);
+        }
+        let is_complete = self.last_write.replace((frame, is_header)) == Some((frame, !is_header));
+        if !is_complete || self.page_count == 0 {
+            return Ok(None);
+        }
+        let page_at = |frame: usize| HEADER + frame as u64 * frame_size + FRAME_HEADER as u64;
+        let mut offsets = BTreeMap::new();
+        offsets.extend((self.earlier_frames..=frame).map(|it| (self.numbers[it], page_at(it))));
+        Ok(Some(Frames { offsets, page_count: self.page_count, last: frame as u32 + 1 }))
+    }
+}

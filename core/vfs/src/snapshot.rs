@@ -1,0 +1,138 @@
+//! [`Snapshot`]: the pages that a transaction reads.
+
+use std::sync::Arc;
+
+use quorumlite_base::env::InjectedBug;
+use quorumlite_pages::proto::{Change, Grant, State};
+use quorumlite_pages::{Error, Pages, Position, Reader, Result, Shape};
+
+/// A snapshot of the real files. For the holder of the write lock, it also has the **pending** commits
+/// of earlier holders, which are not in the files yet and may still fail.
+#[derive(Default)]
+pub(crate) struct Snapshot {
+    /// This connection's reader, and the one from which it was cloned. `None` without a database.
+    reader: Option<(Reader, Arc<Reader>)>,
+    is_pinned: bool,
+    pending: Vec<Change>,
+    /// The state with the pending commits.
+    pub(crate) state: State,
+}
+
+impl Snapshot {
+    /// Uses other files from now on, which ends the snapshot.
+    pub(crate) fn set_files(&mut self, shared: Option<Arc<Reader>>) -> Result<()> {
+        (self.reader, self.is_pinned) = (None, false);
+        self.reader =
+            shared.map(|shared| shared.try_clone().map(|own| (own, shared))).transpose()?;
+        Ok(())
+    }
+
+    pub(crate) fn has_files(&self) -> bool {
+        self.reader.is_some()
+    }
+
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.is_pinned
+    }
+
+    /// Pins the last commit in the files of the database `id`.
+    pub(crate) fn begin(&mut self, id: u64) -> Result<()> {
+        self.pending.clear();
+        self.state = State::default();
+        if let Some((reader, _)) = &mut self.reader {
+            let Position { index, version, checksum } = reader.begin()?;
+            let Shape { page_size, page_count } = reader.shape();
+            self.state = State { id, version, checksum, index, page_size, page_count };
+        }
+        self.is_pinned = true;
+        Ok(())
+    }
+
+    pub(crate) fn end(&mut self) {
+        if let (Some((reader, _)), true) = (&mut self.reader, std::mem::take(&mut self.is_pinned)) {
+            // SQLite ignores errors from unlocking.
+            _ = reader.end();
+        }
+    }
+
+    /// Adds the commits up to the head of `grant`. Returns false if they do not continue the snapshot.
+    pub(crate) fn overlay(&mut self, mut grant: Grant) -> bool {
+        let Some(first) = first_missing(&grant, self.state.version) else { return false };
+        (self.state, self.pending) =
+            (grant.head.unwrap_or_default(), grant.pending.split_off(first));
+        true
+    }
+
+    /// Moves to the head of `grant`, unless that changes a page that `is_cached`. The transaction has
+    /// seen the version `current`. Returns whether it has moved.
+    pub(crate) fn advance(
+        &mut self,
+        grant: Grant,
+        current: u64,
+        is_cached: impl Fn(u32) -> bool,
+    ) -> Result<bool> {
+        let head = grant.head.unwrap_or_default();
+        let Some((reader, _)) = self.reader.as_mut().filter(|_| head.id == self.state.id) else {
+            return Ok(!head.exists() && !self.state.exists());
+        };
+        let mut version = 0;
+        let has_moved = reader.advance(|position, changed| {
+            let Some(first) = first_missing(&grant, position.version) else { return false };
+            // The old pending commits may have failed, which changes their pages too.
+            let pending = grant.pending[first..].iter().chain(&self.pending);
+            let mut changed = changed.chain(pending.flat_map(Change::ranges).map(|range| range.0));
+            version = position.version;
+            head.version == current
+                || InjectedBug::MoveStaleSnapshot.is_active()
+                || !changed.any(&is_cached)
+        })?;
+        if has_moved {
+            self.state.version = version;
+            self.overlay(grant);
+        }
+        Ok(has_moved)
+    }
+
+    pub(crate) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// Whether a pending commit changes the page `number`.
+    pub(crate) fn is_pending(&self, number: u32) -> bool {
+        self.pending.iter().flat_map(Change::ranges).any(|range| range.0 == number)
+    }
+}
+
+/// The position of the first pending commit that the files lack at `version`.
+fn first_missing(grant: &Grant, version: u64) -> Option<usize> {
+    let bases = grant.pending.iter().map(|change| change.base_version);
+    bases.chain([grant.head.unwrap_or_default().version]).position(|base| base == version)
+}
+
+impl Pages for Snapshot {
+    fn shape(&self) -> Shape {
+        self.state.shape()
+    }
+
+    fn checksum(&self) -> u64 {
+        self.state.checksum
+    }
+
+    fn read(&mut self, number: u32, page: &mut [u8]) -> Result<()> {
+        let (reader, _) = self.reader.as_mut().ok_or(Error::NotOpen)?;
+        match number <= reader.shape().page_count {
+            true => reader.read(number, page)?,
+            false => page.fill(0),
+        }
+        for change in &self.pending {
+            if number > change.result().page_count {
+                page.fill(0);
+            }
+            for (_, offset, bytes) in change.ranges().filter(|range| range.0 == number) {
+                let target = page.get_mut(offset..offset + bytes.len()).ok_or(Error::Malformed)?;
+                target.copy_from_slice(bytes);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,241 @@
+//! The `sqlite3_vfs` (<https://www.sqlite.org/c3ref/vfs.html>): it decides which files are replicated,
+//! and passes all other work on.
+//!
+//! SQLite calls its methods with the registered pointer, and with valid strings and buffers. All unsafe
+//! code here relies on that.
+
+use std::ffi::{CStr, c_char, c_int, c_void};
+use std::path::Path;
+use std::ptr::{null, null_mut};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::error::Error;
+use quorumlite_pages::resolve;
+use rusqlite::ffi::{self, sqlite3_file, sqlite3_int64, sqlite3_vfs};
+
+use crate::api::Api;
+use crate::connection::Connection;
+use crate::database_file::{DatabaseFile, Status};
+use crate::errors::report;
+use crate::methods::{DEFERRED_SLEEP, File, Handle, Sqlite, guard};
+use crate::mount::Mount;
+use crate::spool::Spool;
+
+/// The name under which the VFS is registered.
+pub const NAME: &CStr = c"quorumlite";
+
+/// The VFS of one copy of SQLite.
+#[repr(C)]
+struct Vfs {
+    vfs: sqlite3_vfs,
+    api: Api,
+    /// The VFS that was the default before.
+    next: *mut sqlite3_vfs,
+}
+
+/// Calls a method of the next VFS, or gives `$missing` if it has none.
+macro_rules! next {
+    ($vfs:expr, $method:ident($($argument:expr),*), $missing:expr) => {{
+        let next = (*$vfs.cast::<Vfs>()).next;
+        (*next).$method.map_or($missing, |method| method(next, $($argument),*))
+    }};
+}
+
+/// A method that only calls that of the next VFS.
+macro_rules! forward {
+    ($method:ident($($argument:ident: $type:ty),*) -> $result:ty, $missing:expr) => {{
+        unsafe extern "C" fn forward(vfs: *mut sqlite3_vfs, $($argument: $type),*) -> $result {
+            // SAFETY: see the top of the file.
+            unsafe { next!(vfs, $method($($argument),*), $missing) }
+        }
+        Some(forward)
+    }};
+}
+
+/// Registers the VFS with the SQLite of `api`, unless it has it already. Returns a result code.
+pub(crate) fn register(api: Api, as_default: bool) -> c_int {
+    type Symbol = Option<unsafe extern "C" fn(*mut sqlite3_vfs, *mut c_void, *const c_char)>;
+    // SAFETY: the name is a C string or null, and a registered VFS is never freed.
+    let (own, next) = unsafe { ((api.vfs_find)(NAME.as_ptr()), (api.vfs_find)(null()).as_mut()) };
+    let (true, Some(next)) = (own.is_null(), next) else { return ffi::SQLITE_OK };
+    let vfs = sqlite3_vfs {
+        iVersion: next.iVersion.min(2),
+        szOsFile: next.szOsFile.max(size_of::<Handle>() as c_int),
+        mxPathname: next.mxPathname,
+        pNext: null_mut(),
+        zName: NAME.as_ptr(),
+        pAppData: null_mut(),
+        xOpen: Some(open),
+        xDelete: Some(delete),
+        xAccess: Some(access),
+        xFullPathname: Some(full_pathname),
+        xDlOpen: forward!(xDlOpen(name: *const c_char) -> *mut c_void, null_mut()),
+        xDlError: forward!(xDlError(len: c_int, text: *mut c_char) -> (), ()),
+        xDlSym: forward!(xDlSym(library: *mut c_void, name: *const c_char) -> Symbol, None),
+        xDlClose: forward!(xDlClose(library: *mut c_void) -> (), ()),
+        xRandomness: forward!(xRandomness(len: c_int, bytes: *mut c_char) -> c_int, 0),
+        xSleep: Some(sleep),
+        xCurrentTime: forward!(xCurrentTime(days: *mut f64) -> c_int, ffi::SQLITE_ERROR),
+        xGetLastError: forward!(xGetLastError(len: c_int, text: *mut c_char) -> c_int, 0),
+        xCurrentTimeInt64: (next.iVersion >= 2 && next.xCurrentTimeInt64.is_some())
+            .then_some(())
+            .and(forward!(xCurrentTimeInt64(time: *mut sqlite3_int64) -> c_int, ffi::SQLITE_ERROR)),
+        xSetSystemCall: None,
+        xGetSystemCall: None,
+        xNextSystemCall: None,
+    };
+    let vfs = Box::into_raw(Box::new(Vfs { vfs, api, next }));
+    // SAFETY: it is never freed.
+    unsafe { (api.vfs_register)(vfs.cast(), as_default.into()) }
+}
+
+/// The mount and the name of the database whose path is `name` without `suffix`.
+///
+/// # Safety
+/// `name` must be a C string or null.
+unsafe fn find(name: *const c_char, suffix: &str) -> Option<(Arc<Mount>, String)> {
+    // SAFETY: see above.
+    let path = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) })?.to_str().ok()?;
+    Mount::find(Path::new(path.strip_suffix(suffix)?))
+}
+
+/// Whether `name` is the WAL or the journal of a replicated database. SQLite's own are private, and
+/// never exist when it looks for them.
+///
+/// # Safety
+/// As for [`find`].
+unsafe fn is_private(name: *const c_char) -> bool {
+    // SAFETY: see above.
+    unsafe { find(name, "-wal").or_else(|| find(name, "-journal")).is_some() }
+}
+
+unsafe extern "C" fn open(
+    vfs: *mut sqlite3_vfs,
+    name: *const c_char,
+    handle: *mut sqlite3_file,
+    flags: c_int,
+    out_flags: *mut c_int,
+) -> c_int {
+    let kinds = [ffi::SQLITE_OPEN_MAIN_DB, ffi::SQLITE_OPEN_WAL, ffi::SQLITE_OPEN_MAIN_JOURNAL];
+    let kind = kinds.into_iter().zip(["", "-wal", "-journal"]).find(|(kind, _)| flags & kind != 0);
+    // SAFETY: see the top of the file. The name of a WAL leads to its database file.
+    unsafe {
+        let Some((kind, (mount, database))) = kind.and_then(|it| Some((it.0, find(name, it.1)?)))
+        else {
+            return next!(vfs, xOpen(name, handle, flags, out_flags), ffi::SQLITE_CANTOPEN);
+        };
+        let api = &(*vfs.cast::<Vfs>()).api;
+        (*handle).pMethods = null();
+        guard(|| {
+            let file = match kind {
+                ffi::SQLITE_OPEN_MAIN_DB => {
+                    let has =
+                        |parameter: &CStr| (api.uri_boolean)(name, parameter.as_ptr(), 0) != 0;
+                    let file = open_database(mount, database, flags, has)?;
+                    File::Database(
+                        file,
+                        Sqlite::new(api, flags & ffi::SQLITE_OPEN_SHAREDCACHE != 0),
+                    )
+                }
+                ffi::SQLITE_OPEN_WAL => {
+                    let database = (api.database_file_object)(name);
+                    Handle::database(database).ok_or(ffi::SQLITE_CANTOPEN)?.0.open_wal();
+                    File::Wal(database)
+                }
+                _ => File::Journal(Spool::new(mount.places.dir().to_owned())),
+            };
+            Handle::create(handle, file);
+            if !out_flags.is_null() {
+                *out_flags = flags;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// `has` says whether a parameter of the URI is set.
+fn open_database(
+    mount: Arc<Mount>,
+    name: String,
+    flags: c_int,
+    has: impl Fn(&CStr) -> bool,
+) -> Result<Box<DatabaseFile>, c_int> {
+    let (path, dir) = (mount.places.paths(&name).database, mount.places.dir().to_owned());
+    if has(c"nolock") {
+        let message = "a replicated database needs SQLite's locks: remove nolock from its URI";
+        return Err(report(
+            &path,
+            &Error::config("CONFIG_DATABASES", message),
+            ffi::SQLITE_CANTOPEN,
+        ));
+    }
+    let mut file =
+        Box::new(DatabaseFile::new(Connection::new(mount, name), dir, has(c"immutable")));
+    // Applications expect the file from now on. Another node may have created it a moment ago.
+    let is_there = path.is_file()
+        || flags & ffi::SQLITE_OPEN_CREATE != 0 && std::fs::File::create_new(&path).is_ok()
+        || file.exists()
+        || path.is_file();
+    is_there.then_some(file).ok_or(ffi::SQLITE_CANTOPEN)
+}
+
+unsafe extern "C" fn delete(vfs: *mut sqlite3_vfs, name: *const c_char, syncs: c_int) -> c_int {
+    // SAFETY: see the top of the file.
+    unsafe {
+        match is_private(name) {
+            true => ffi::SQLITE_OK,
+            false => next!(vfs, xDelete(name, syncs), ffi::SQLITE_IOERR_DELETE),
+        }
+    }
+}
+
+unsafe extern "C" fn access(
+    vfs: *mut sqlite3_vfs,
+    name: *const c_char,
+    flags: c_int,
+    result: *mut c_int,
+) -> c_int {
+    // SAFETY: see the top of the file.
+    unsafe {
+        *result = 0;
+        match is_private(name) {
+            true => ffi::SQLITE_OK,
+            false => next!(vfs, xAccess(name, flags, result), ffi::SQLITE_IOERR_ACCESS),
+        }
+    }
+}
+
+/// Gives a replicated database its resolved path, which not every version of SQLite does.
+unsafe extern "C" fn full_pathname(
+    vfs: *mut sqlite3_vfs,
+    name: *const c_char,
+    capacity: c_int,
+    output: *mut c_char,
+) -> c_int {
+    // SAFETY: see the top of the file.
+    let code = unsafe { next!(vfs, xFullPathname(name, capacity, output), ffi::SQLITE_CANTOPEN) };
+    let rewrite = || -> Status {
+        // SAFETY: after a success, the output is a C string within `capacity` bytes.
+        let given = unsafe { CStr::from_ptr(output) }.to_str().map_err(|_| code)?;
+        let path = resolve(Path::new(given));
+        let text = path.to_str().filter(|_| Mount::find(&path).is_some()).ok_or(code)?;
+        if text.len() >= capacity as usize {
+            return Err(ffi::SQLITE_CANTOPEN);
+        }
+        // SAFETY: the text and its terminator fit.
+        unsafe { output.copy_from([text, "\0"].concat().as_ptr().cast(), text.len() + 1) };
+        Err(code)
+    };
+    // `SQLITE_OK_SYMLINK` is a success too.
+    if code & 0xff == ffi::SQLITE_OK { guard(rewrite) } else { code }
+}
+
+unsafe extern "C" fn sleep(vfs: *mut sqlite3_vfs, microseconds: c_int) -> c_int {
+    let Some(deferred) = DEFERRED_SLEEP.get() else {
+        // SAFETY: see the top of the file.
+        return unsafe { next!(vfs, xSleep(microseconds), 0) };
+    };
+    DEFERRED_SLEEP.set(Some(deferred + Duration::from_micros(microseconds.max(0) as u64)));
+    microseconds
+}
