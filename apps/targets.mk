@@ -10,6 +10,11 @@ apps: $(STAMPS)/apps-tools $(if $(HAVE_NODE),$(STAMPS)/node) ## Run real applica
 	PATH="$$PATH:$(BIN)" $(BIN)/python apps/run.py --libraries $(or $(APPS_LIBRARIES),$(TARGET)/release) \
 		--table docs/applications.md $(APPS_FLAGS) $(APPS)
 
+services: $(STAMPS)/apps-tools $(STAMPS)/node ## Run seven server applications, and kill the active machine (SERVICES)
+	$(if $(APPS_LIBRARIES),,cargo build $(CARGO_FLAGS) --release -p quorumlite-python -p quorumlite-node)
+	PATH="$$PATH:$(BIN)" PYTHONPATH=apps $(BIN)/python -m services $(SERVICES) \
+		--libraries $(or $(APPS_LIBRARIES),$(TARGET)/release) $(SERVICES_FLAGS)
+
 SOAK := $(TARGET)/soak
 
 # Tests the wheel from `make packages`, or WHEEL (apps/soak/README.md).

@@ -1,0 +1,1 @@
+"""Runs whole server applications on SQLite and on Quorumlite. See ../README.md."""

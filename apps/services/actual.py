@@ -1,0 +1,76 @@
+"""Actual's sync server: a database for each budget, which is created and deleted at run time."""
+
+import re
+import uuid
+from datetime import datetime, timezone
+
+from modes import check
+
+from .application import PASSWORD, Application
+
+
+def field(number, value):
+    """A Protocol Buffers field of fewer than 128 bytes."""
+    value = value.encode() if isinstance(value, str) else value
+    return bytes([number << 3 | 2, len(value)]) + value
+
+
+class Actual(Application):
+    name = "actual"
+    packages = ("@actual-app/sync-server@26.9.0",)
+    command = "actual-server"
+    databases = ("data/server-files/account.sqlite", "data/user-files/*.sqlite")
+    shared = ("data/.migrate", "data/user-files/*.blob")
+    ready = "/account/needs-bootstrap"
+
+    def configure(self, folder, port):
+        return {
+            "ACTUAL_HOSTNAME": "127.0.0.1",
+            "ACTUAL_PORT": str(port),
+            "ACTUAL_DATA_DIR": str(folder / "data"),
+            "NODE_ENV": "production",
+        }
+
+    def set_up(self):
+        token = self.request("/account/bootstrap", {"password": PASSWORD})["data"]["token"]
+        self.headers = {"X-Actual-Token": token}
+        self.budgets, self.current = set(), {}
+
+    def create_budget(self):
+        file = str(uuid.uuid4())
+        headers = {
+            "Content-Type": "application/encrypted-file",
+            "X-Actual-Name": "Budget",
+            "X-Actual-File-Id": file,
+            "X-Actual-Format": "2",
+        }
+        return file, self.request("/sync/upload-user-file", b"opaque", headers=headers)["groupId"]
+
+    def sync(self, budget, client=0, key=None):
+        """Sends `key` as a message, which is opaque to the server. Returns the earlier keys."""
+        file, group = budget
+        body = field(2, file) + field(3, group) + field(6, f"1970-01-01T00:00:00.000Z-0000-{0:016}")
+        if key:
+            now = datetime.now(timezone.utc).isoformat(timespec="milliseconds")[:23]
+            timestamp = f"{now}Z-{int(key.split('x')[1]):04X}-{client:016}"
+            body += field(1, field(1, timestamp) + field(3, f"{key}."))
+        headers = {"Content-Type": "application/actual-sync"}
+        answer = self.request("/sync/sync", body, headers=headers)
+        return re.findall(r"(key\d+x\d+)\.", answer.decode("latin-1"))
+
+    def write(self, client, key):
+        # Every tenth write starts a new budget.
+        budget = self.create_budget() if key.endswith("0") else self.current[client]
+        self.sync(budget, client, key)
+        self.current[client] = budget
+        self.budgets.add(budget)
+
+    def read(self):
+        return [key for budget in self.budgets for key in self.sync(budget)]
+
+    def finish(self, keys):
+        budget = self.create_budget()
+        self.sync(budget, key="key0x0")
+        check(self.sync(budget) == ["key0x0"], "the new budget has other messages")
+        # This deletes the database's file.
+        self.request("/sync/reset-user-file", {"fileId": budget[0]})

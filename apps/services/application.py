@@ -1,0 +1,75 @@
+"""The base class of the scenarios."""
+
+import json
+import urllib.error
+import urllib.parse
+import urllib.request
+
+from modes import CheckError
+
+CLIENTS = 4
+PASSWORD = "Password-of-1-test"
+
+
+class Application:
+    """One run's client of an application. Paths are relative to a machine's folder."""
+
+    name: str
+    packages: tuple[str, ...]
+    command: str
+    # The values of --database.
+    databases: tuple[str, ...]
+    # A shell command that must succeed before each start.
+    before = None
+    # Patterns of the files outside SQLite that every machine needs.
+    shared = ()
+    # A route that answers with status 200 once the application has started.
+    ready = "/"
+    # How many writes each client makes before the kill, and again after it.
+    writes = 25
+
+    def __init__(self, env):
+        self.env = env
+        self.port = None
+        self.headers = {}
+        handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor()
+        self.opener = urllib.request.build_opener(*handlers)
+
+    def configure(self, folder, port):
+        """Writes a machine's configuration, and returns its environment variables."""
+        raise NotImplementedError
+
+    def create(self, folder):
+        """Creates the databases that must exist before the first start, on one machine."""
+
+    def set_up(self):
+        """Does what an administrator does after the first start."""
+
+    def write(self, client, key):
+        """Stores the word `key`. Each client, numbered from 0, has its own thread."""
+        raise NotImplementedError
+
+    def read(self):
+        """Returns all stored keys."""
+        raise NotImplementedError
+
+    def finish(self, keys):
+        """Uses other features at the end. The stored `keys` and the set of databases must stay."""
+
+    def request(self, path, body=None, *, form=None, method=None, headers=None):
+        """Sends bytes, a form or JSON to the active machine. Parses the answer if it is JSON."""
+        headers = self.headers | (headers or {})
+        if form is not None:
+            body = urllib.parse.urlencode(form).encode()
+        elif body is not None and not isinstance(body, bytes):
+            body = json.dumps(body).encode()
+            headers["Content-Type"] = "application/json"
+        url = f"http://127.0.0.1:{self.port}{path}"
+        request = urllib.request.Request(url, body, headers, method=method)
+        try:
+            with self.opener.open(request, timeout=60) as response:
+                answer = response.read()
+        except urllib.error.HTTPError as error:
+            raise CheckError(f"{path}: status {error.code}\n{error.read()[:500]}") from None
+        is_json = response.headers.get_content_type() == "application/json"
+        return json.loads(answer) if is_json and answer else answer

@@ -1,0 +1,66 @@
+"""Calibre-Web: each request attaches the library and `app.db`, which another connection writes."""
+
+import re
+import subprocess
+
+from modes import check
+
+from .application import Application
+
+# The package has no library. This one has its tables, and a trigger like Calibre's.
+LIBRARY = """
+import sqlalchemy
+from calibreweb.cps import db
+engine = sqlalchemy.create_engine("sqlite:///library/metadata.db")
+db.Base.metadata.create_all(engine.execution_options(schema_translate_map={"calibre": None}))
+with engine.begin() as connection:
+    connection.exec_driver_sql("INSERT INTO library_id(uuid) VALUES ('a test library')")
+    connection.exec_driver_sql('''CREATE TRIGGER new_book AFTER INSERT ON books BEGIN
+        UPDATE books SET sort = title_sort(new.title), uuid = uuid4() WHERE id = new.id; END''')
+"""
+
+
+class CalibreWeb(Application):
+    name = "calibre-web"
+    packages = ("calibreweb==0.6.27",)
+    command = "cps -i 127.0.0.1 -o /dev/stdout"
+    databases = ("config/", "library/metadata.db")
+    shared = ("config/.key", "library/*/*/*")
+    ready = "/login"
+    writes = 8
+
+    def configure(self, folder, port):
+        return {
+            "CALIBRE_PORT": str(port),
+            "CALIBRE_DBPATH": str(folder / "config"),
+            "CACHE_DIRECTORY": str(folder / "cache"),
+        }
+
+    def create(self, folder):
+        env = self.env | {"CALIBRE_DBPATH": str(folder / "config")}
+        subprocess.run(["python", "-c", LIBRARY], cwd=folder, env=env, check=True)
+
+    def set_up(self):
+        token = re.search(rb'name="csrf_token" value="(.+?)"', self.request("/login"))[1]
+        self.headers = {"X-CSRFToken": token.decode()}
+        self.request("/login", form={"username": "admin", "password": "admin123"})
+        # The path is stored in app.db, so it must be right on every machine.
+        self.request("/admin/dbconfig", form={"config_calibre_dir": "library"})
+        settings = {"config_uploading": "on", "config_upload_formats": "txt"}
+        self.request("/admin/ajaxconfig", form=settings)
+        self.request("/shelf/create", form={"title": "Shelf"})
+
+    def write(self, client, key):
+        part = f'Content-Disposition: form-data; name="btn-upload"; filename="{key}.txt"'
+        body = f"--part\r\n{part}\r\n\r\nThe text of {key}.\r\n--part--\r\n".encode()
+        headers = {"Content-Type": "multipart/form-data; boundary=part"}
+        book = self.request("/upload", body, headers=headers)["location"].split("/")[-1]
+        check(book, "the upload failed")
+        self.request(f"/ajax/toggleread/{book}", b"")
+        self.request(f"/shelf/add/1/{book}", b"", headers={"X-Requested-With": "XMLHttpRequest"})
+
+    def read(self):
+        # Both routes join the library with tables of app.db.
+        books = self.request("/ajax/listbooks?limit=10000")["rows"]
+        shelf = set(re.findall(r"key\d+x\d+", self.request("/simpleshelf/1").decode()))
+        return [book["title"] for book in books if book["read_status"] and book["title"] in shelf]

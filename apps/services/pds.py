@@ -1,0 +1,85 @@
+"""Bluesky's personal data server: a database for each account, created and deleted at run time."""
+
+import base64
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from .application import PASSWORD, Application
+
+API, COLLECTION = "/xrpc/com.atproto", "app.bsky.feed.post"
+
+
+class Directory(BaseHTTPRequestHandler):
+    """Stands for the public directory in which the server registers each new identity."""
+
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(200)
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+class Pds(Application):
+    name = "pds"
+    packages = ("@atproto/pds@0.5.35",)
+    command = "node server.js"
+    databases = ("data/",)
+    shared = ("data/actors/*/*/key",)
+    ready = "/xrpc/_health"
+
+    def __init__(self, env):
+        super().__init__(env)
+        self.directory = ThreadingHTTPServer(("127.0.0.1", 0), Directory)
+        threading.Thread(target=self.directory.serve_forever, daemon=True).start()
+        self.accounts, self.current = set(), {}
+
+    def configure(self, folder, port):
+        (folder / "server.js").write_text('import { PDS } from "@atproto/pds";\nawait PDS.run();\n')
+        return {
+            "PDS_HOSTNAME": "pds.test",
+            "PDS_PORT": str(port),
+            "PDS_DATA_DIRECTORY": str(folder / "data"),
+            "PDS_BLOBSTORE_DISK_LOCATION": str(folder / "blobs"),
+            "PDS_DID_PLC_URL": f"http://127.0.0.1:{self.directory.server_port}",
+            "PDS_PLC_ROTATION_KEY_K256_PRIVATE_KEY_HEX": "01" * 32,
+            "PDS_JWT_SECRET": PASSWORD,
+            "PDS_ADMIN_PASSWORD": PASSWORD,
+            "PDS_INVITE_REQUIRED": "false",
+            "PDS_DEV_MODE": "true",
+            "LOG_ENABLED": "true",
+            "LOG_LEVEL": "error",
+        }
+
+    def create_account(self, name):
+        user = {"handle": f"{name}.pds.test", "email": f"{name}@example.com", "password": PASSWORD}
+        account = self.request(f"{API}.server.createAccount", user)
+        return account["did"], account["accessJwt"]
+
+    def post(self, account, text):
+        did, token = account
+        record = {"$type": COLLECTION, "text": text, "createdAt": "2026-01-01T00:00:00Z"}
+        body = {"repo": did, "collection": COLLECTION, "record": record}
+        self.request(f"{API}.repo.createRecord", body, headers={"Authorization": f"Bearer {token}"})
+
+    def write(self, client, key):
+        # Every tenth write starts a new account.
+        if key.endswith("0"):
+            self.current[client] = self.create_account(key)
+            self.accounts.add(self.current[client])
+        self.post(self.current[client], key)
+
+    def read(self):
+        path = f"{API}.repo.listRecords?collection={COLLECTION}&repo="
+        pages = [self.request(path + did)["records"] for did, _ in self.accounts]
+        return [record["value"]["text"] for page in pages for record in page]
+
+    def finish(self, keys):
+        account = self.create_account("leaving")
+        self.post(account, "Goodbye")
+        admin = {
+            "Authorization": "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
+        }
+        # This deletes the account's folder, with its database.
+        self.request(f"{API}.admin.deleteAccount", {"did": account[0]}, headers=admin)

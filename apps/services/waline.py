@@ -1,0 +1,66 @@
+"""Waline, a comment server: an existing file whose columns default to the local time."""
+
+import contextlib
+import sqlite3
+
+from modes import check
+
+from .application import CLIENTS, PASSWORD, Application
+
+# Waline's users download a file with these tables. The package does not contain it.
+NOW = "DATETIME DEFAULT (datetime('now', 'localtime'))"
+TABLES = {
+    "Comment": "user_id INTEGER, comment, ip, link, mail, nick, pid INTEGER, rid INTEGER,"
+    f' sticky INTEGER, status, "like" INTEGER, ua, url, insertedAt {NOW}',
+    "Counter": "url, time INTEGER",
+    "Users": 'display_name, email, password, type, label, url, avatar, github, "2fa"',
+}
+
+
+class Waline(Application):
+    name = "waline"
+    packages = ("@waline/vercel@1.39.3",)
+    command = "sh -c 'exec node ../../../node_modules/@waline/vercel/vanilla.js $PORT'"
+    databases = ("data/waline.sqlite",)
+    ready = "/api/comment?path=/0"
+
+    def configure(self, folder, port):
+        return {
+            "PORT": str(port),
+            "SQLITE_PATH": str(folder / "data"),
+            "JWT_TOKEN": PASSWORD,
+            "AKISMET_KEY": "false",
+            "IPQPS": "0",
+            # Waline fetches this for every request.
+            "OAUTH_URL": 'data:application/json,{"services":[]}',
+        }
+
+    def create(self, folder):
+        with contextlib.closing(sqlite3.connect(folder / self.databases[0])) as db:
+            for table, columns in TABLES.items():
+                db.execute(
+                    f"CREATE TABLE wl_{table}(id INTEGER PRIMARY KEY AUTOINCREMENT, {columns},"
+                    f" createdAt {NOW}, updatedAt {NOW})"
+                )
+
+    def call(self, path, body=None):
+        answer = self.request(f"/api/{path}", body)
+        check(answer["errno"] == 0, f"{path}: {answer}")
+        return answer.get("data")
+
+    def set_up(self):
+        user = {"display_name": "admin", "email": "admin@example.test", "password": PASSWORD}
+        self.call("user", user)
+        self.headers = {"Authorization": f"Bearer {self.call('token', user)['token']}"}
+
+    def write(self, client, key):
+        self.call("comment", {"comment": key, "nick": "admin", "url": f"/{client}", "ua": "test"})
+        self.call("article", {"path": f"/{client}"})
+
+    def read(self):
+        keys = []
+        for client in range(CLIENTS):
+            path = f"comment?path=/{client}&pageSize=100"
+            for page in range(self.call(path)["totalPages"]):
+                keys += [c["orig"] for c in self.call(f"{path}&page={page + 1}")["data"]]
+        return keys
