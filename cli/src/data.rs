@@ -30,6 +30,7 @@ type Content = Box<dyn Read + Send>;
 
 /// Runs `quorumlite backup`.
 pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
+    refuse_pages(&args.dir)?;
     require_database(&args.dir)?;
     let BackupArgs { overwrite, vacuum, format, compress, after, ref file, .. } = args;
     let options =
@@ -70,6 +71,16 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     }
 }
 
+/// These commands would use the node's own database, which is empty under `run --pages`.
+fn refuse_pages(dir: &Path) -> Result<(), Failure> {
+    let message = format!(
+        "the databases of {} are plain SQLite files: copy one with `sqlite3 FILE '.backup COPY'`, and \
+         replace one by moving another file there while the application is active",
+        dir.display()
+    );
+    if crate::redirect::has_places(dir) { Err(Failure::usage(message)) } else { Ok(()) }
+}
+
 /// Writes on a thread that Ctrl-C can abandon, since the reader may have stalled.
 async fn write_stdout(bytes: Vec<u8>) -> io::Result<()> {
     let write = move || io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush());
@@ -92,6 +103,7 @@ fn report(
 
 /// Runs `quorumlite dump`.
 pub fn dump(args: NodeArgs, json: bool) -> Result<(), Failure> {
+    refuse_pages(&args.dir)?;
     require_database(&args.dir)?;
     NodeConnection::new(&args.dir, &args.node)?.once(async |node| {
         let (dump, index) = make_dump(node, Vec::new()).await?;
@@ -155,6 +167,7 @@ async fn make_dump(node: &Node, tables: Vec<String>) -> Result<(File, u64), Fail
 
 /// Runs `quorumlite load`.
 pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
+    refuse_pages(&args.dir)?;
     // A node that joins replaces the data of its cluster, even from a new directory.
     if args.replace && args.node.flags.join.is_none() {
         require_database(&args.dir)?;

@@ -1,11 +1,12 @@
 //! `quorumlite restore` and `quorumlite verify`.
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::Args;
 use jiff::Timestamp;
+use quorumlite::pages::Places;
 use quorumlite::{Config, Error, ErrorKind, Node, Restore, Restored, StoredBackup};
 use serde_json::json;
 
@@ -13,6 +14,7 @@ use crate::check::write_report;
 use crate::connect::NodeConnection;
 use crate::failure::{DAMAGED, Failure, print_warning};
 use crate::node_options::NodeOptions;
+use crate::paths;
 use crate::run::threads;
 use crate::stores::StoreOptions;
 
@@ -20,8 +22,12 @@ use crate::stores::StoreOptions;
 pub struct RestoreArgs {
     /// The backup store, a single backup file, or an SQLite file.
     url: String,
-    /// The data directory to create. If omitted, the backups are listed.
+    /// The data directory to create, or the file with --database. If omitted, the backups are listed.
     dir: Option<PathBuf>,
+    /// Restore only this database of `run --pages`, as a plain SQLite file. Its name is its path
+    /// relative to the folder of the first --database.
+    #[arg(long, value_name = "NAME", requires = "dir")]
+    database: Option<String>,
     /// Restore to this time, such as 2027-03-01T12:00:00Z or '2027-03-01 13:00+01:00'.
     #[arg(long, value_name = "TIME", requires = "dir", conflicts_with = "to_index", value_parser = time)]
     to_time: Option<Timestamp>,
@@ -88,7 +94,7 @@ fn check_complete(restored: &Restored) -> Result<(), Error> {
 
 /// Restores into a directory, or lists the backups.
 pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
-    let RestoreArgs { url, dir, to_time, to_index, cluster, mut node } = args;
+    let RestoreArgs { url, dir, database, to_time, to_index, cluster, mut node } = args;
     let to_time = to_time
         .map(SystemTime::try_from)
         .transpose()
@@ -110,7 +116,11 @@ pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     }
     node.stores.requested = Some(restore);
     let opened = async |node: &Node| Ok((node.restored()?, node.status()?.cluster_id));
-    let (restored, cluster_id) = NodeConnection::exclusive(&dir, &node)?.once(opened)?;
+    let open = |dir: &Path| NodeConnection::exclusive(dir, &node)?.once(opened);
+    let (restored, cluster_id) = match &database {
+        Some(name) => extract(name, &dir, open)?,
+        None => open(&dir)?,
+    };
     if let Some(Err(incomplete)) = restored.as_ref().map(check_complete) {
         print_warning(incomplete.message(), json);
     }
@@ -129,6 +139,35 @@ pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
         None => writeln!(out, "{dir} has the content of {url}")?,
     }
     Ok(())
+}
+
+/// Runs `restore` on a temporary directory, and moves its database `name` to `file`.
+fn extract<T>(
+    name: &str,
+    file: &Path,
+    restore: impl FnOnce(&Path) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    if file.exists() {
+        return Err(Failure::usage(format!(
+            "{} already exists: choose a new file",
+            file.display()
+        )));
+    }
+    let file = paths::resolve(file);
+    // This ending keeps a running node from adopting the files.
+    let temporary = tempfile::Builder::new()
+        .suffix(".quorumlite")
+        .tempdir_in(file.parent().unwrap_or(&file))?;
+    let dir = temporary.path().join("node");
+    let restored = restore(&dir)?;
+    let source = Places::load(&dir)?.paths(name).database;
+    if !source.exists() {
+        return Err(Failure::usage(format!(
+            "there was no database {name:?} at that time: check its name"
+        )));
+    }
+    std::fs::rename(source, file)?;
+    Ok(restored)
 }
 
 fn list(all: &[StoredBackup], json: bool) -> Result<(), Failure> {

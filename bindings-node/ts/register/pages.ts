@@ -7,7 +7,7 @@ import { onPackage, requireNodeSqlite } from "./drivers.js";
 
 /** The connection of a synchronous driver. */
 interface Database {
-  loadExtension(path: string, entryPoint: string): unknown;
+  loadExtension(path: string): unknown;
   close(): unknown;
 }
 
@@ -33,7 +33,8 @@ export function loadVfs(): void {
 }
 
 function load(database: Database): void {
+  // SQLite derives the entry point from the name of the file.
   const library = Object.values(require.cache).find((loaded) => loaded?.exports === native);
-  database.loadExtension(library!.filename, "sqlite3_quorumlite_init");
+  database.loadExtension(library!.filename);
   database.close();
 }

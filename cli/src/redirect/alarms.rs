@@ -13,6 +13,8 @@ use crate::failure::print_without_blocking;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// An election or a member's restart ends sooner than this many polls.
 const OUTAGE_POLLS: u64 = 3;
+/// A file that the application has deleted or replaced is in the log sooner than this.
+const DATABASE_POLLS: u64 = 5;
 /// A cluster has no failover while it starts or a member restarts, so that must last for a minute.
 const FAILOVER_POLLS: u64 = 60 / POLL_INTERVAL.as_secs();
 
@@ -74,7 +76,7 @@ impl Alarms {
         check(failing, 1, "backups work again");
         check(status.space_warning, 1, "there is enough disk space again");
         check(status.damage, 1, "this replica is repaired");
-        check(status.database_warning, OUTAGE_POLLS, "all databases can be used again");
+        check(status.database_warning, DATABASE_POLLS, "all databases can be used again");
         check(status.divergence, 1, "the replicas are equal again");
         check(status.options_warning, 1, "the voters have the same options again");
         check(status.clock_warning, 1, "the clocks agree again");

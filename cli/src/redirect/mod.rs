@@ -66,7 +66,7 @@ pub async fn open(file: &Path, position: usize, is_connecting: bool) -> Result<S
 }
 
 /// Whether `run --pages` has used the data directory `dir`.
-fn has_places(dir: &Path) -> bool {
+pub(crate) fn has_places(dir: &Path) -> bool {
     quorumlite::pages::Places::load(dir).is_ok_and(|places| !places.is_empty())
 }
 

@@ -91,6 +91,20 @@ pub struct FetchResponse {
     #[prost(uint32, tag = "5")]
     pub next_page: u32,
 }
+/// A part of a backup. The first has only `index`, and the last is empty.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupPart {
+    /// The database to which `pages` belong.
+    #[prost(string, tag = "1")]
+    pub database: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub pages: ::core::option::Option<FetchResponse>,
+    /// The log index of `changes`. In the first part, one that all databases include.
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub changes: ::prost::alloc::vec::Vec<Change>,
+}
 /// Each request but `unlock` gets one `Reply`, before the next is read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Request {

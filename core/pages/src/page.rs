@@ -10,6 +10,9 @@ pub(crate) const MAGIC: &[u8; 16] = b"SQLite format 3\0";
 /// The magic, the page size and the choice of WAL mode. No commit may change them, because the file
 /// could not be opened again.
 pub(crate) const FIXED_BYTES: usize = 20;
+/// The change counter, and its copy that shows whether the page count is valid.
+const CHANGE_COUNTERS: [usize; 2] = [24, 92];
+const ROLLBACK_BIT: u8 = 0x80;
 /// SQLite locks the bytes from this offset of the database file, and stores nothing in their page.
 pub(crate) const LOCK_OFFSET: u64 = 1 << 30;
 
@@ -117,6 +120,21 @@ pub(crate) fn empty_database(page_size: u32) -> Vec<u8> {
     page[100] = 13;
     page[105..107].copy_from_slice(&(page_size as u16).to_be_bytes());
     page
+}
+
+/// Whether the application has chosen WAL mode for the database whose first page begins with `header`.
+///
+/// The file itself is always in WAL mode, in which SQLite ignores the change counter. The counter's
+/// highest bit therefore records a rollback journal, and the choice travels with every copy of the pages.
+pub fn shows_wal(header: &[u8]) -> bool {
+    header[CHANGE_COUNTERS[0]] & ROLLBACK_BIT == 0
+}
+
+/// Sets what [`shows_wal`] returns.
+pub fn set_shows_wal(header: &mut [u8], shows_wal: bool) {
+    for at in CHANGE_COUNTERS {
+        header[at] = if shows_wal { header[at] & !ROLLBACK_BIT } else { header[at] | ROLLBACK_BIT };
+    }
 }
 
 /// A database without tables, with this page size. A new database starts from it.

@@ -21,8 +21,8 @@ use crate::files::Paths;
 
 /// Has the root, relative to the data directory, and then one pattern on each line.
 const FILE: &str = "quorumlite.places";
-/// The part of the data directory with the checksums, and the databases that have no place.
-pub(crate) const FOLDER: &str = "databases";
+/// The folder of the data directory with the checksums, and the databases that have no place.
+pub const FOLDER: &str = "databases";
 /// No database has a file or folder with this ending in its name.
 pub(crate) const RESERVED_SUFFIX: &str = ".quorumlite";
 const MAX_NAME_BYTES: usize = 1024;
@@ -183,10 +183,14 @@ impl Places {
         })
     }
 
-    /// Identifies the innermost folder of a place that contains the database `name`, if that exists.
-    pub(crate) fn folder_id(&self, name: &str) -> Option<FileId> {
+    /// Identifies the innermost folder of a place that contains the database `name`, and the device of
+    /// the nearest folder above the database. Both change if its volume is unmounted.
+    pub(crate) fn volume_of(&self, name: &str) -> Option<(FileId, u64)> {
         let (path, folders) = (self.join(name), self.folders().map(|(folder, _)| folder));
-        FileId::of_target(&folders.filter(|folder| path.starts_with(folder)).max()?).ok()
+        let place =
+            FileId::of_target(&folders.filter(|folder| path.starts_with(folder)).max()?).ok()?;
+        let nearest = path.ancestors().skip(1).find_map(|folder| FileId::of_target(folder).ok())?;
+        Some((place, nearest.numbers().0))
     }
 
     /// The names of all regular files in the places. Not all of them need be databases.

@@ -22,9 +22,9 @@ pub const CHUNK_BYTES: usize = 1 << 20;
 /// The largest message on the socket.
 pub const MAX_FRAME_BYTES: usize = 4 * CHUNK_BYTES;
 
-/// The bytes of the first page that ordinary commits change: the size, the free list and counters
-/// (<https://www.sqlite.org/fileformat2.html#the_database_header>).
-const BOOKKEEPING: [Range<usize>; 2] = [24..40, 92..100];
+/// The bytes of the first page that ordinary commits change: the size, the free list and the version of
+/// SQLite (<https://www.sqlite.org/fileformat2.html#the_database_header>).
+const BOOKKEEPING: [Range<usize>; 2] = [28..40, 96..100];
 
 impl State {
     pub fn exists(&self) -> bool {

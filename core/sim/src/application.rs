@@ -12,7 +12,7 @@ use crate::machine::Running;
 use crate::plan::{Fault, MAX_LOG_BYTES};
 use crate::probes::equal_state;
 use crate::trace::note;
-use crate::workloads;
+use crate::workloads::{self, pages};
 use crate::world::world;
 use crate::{kernel, rng};
 
@@ -46,7 +46,7 @@ async fn serve(machine: usize) {
     let node = loop {
         invariants().see_opening();
         let opened = tokio::select! {
-            opened = Node::open(config(machine)) => opened,
+            opened = open(machine) => opened,
             () = terminate.notified() => return,
         };
         match opened {
@@ -74,6 +74,12 @@ async fn serve(machine: usize) {
     if let Err(error) = node.close().await {
         stays_up::check_error(machine, &error, &[]);
     }
+}
+
+async fn open(machine: usize) -> quorumlite::Result<Node> {
+    let places = world().plan.has_pages.then(|| pages::prepare(machine)).transpose()?;
+    let node = Node::open(config(machine)).await?;
+    places.map_or(Ok(()), |places| pages::mount(&node, places)).map(|()| node)
 }
 
 /// Returns when `node` must be restarted.

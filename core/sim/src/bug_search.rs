@@ -96,6 +96,14 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         LoseChange | RepeatChange | KeepRolledBackChange => runs(Workload::Feed),
         ServeUncommitted => can_fail_over && plan.devices > 0,
         ForgetOutboxSequence => plan.devices > 0,
+        SkipBaseCheck | ReuseVersion => {
+            plan.has_pages && can_fail_over && injects(Fault::Isolation)
+        }
+        PurgeUnsyncedPages => {
+            plan.has_pages && plan.machines == 1 && plan.faults.contains(&Fault::Purge)
+        }
+        PublishUnverified | AllowPlainWriter | AdoptChangedFile | KeepEarlyLock | LockLate
+        | MoveStaleSnapshot | ReadPendingPages => plan.has_pages && plan.member_fault.is_none(),
         _ => true,
     }
 }

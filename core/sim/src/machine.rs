@@ -35,6 +35,8 @@ pub struct Machine {
     pub has_replaced_disk: bool,
     /// Its files were damaged, so its node may be quarantined or rejoin.
     pub has_flipped_bits: bool,
+    /// Plain SQLite changes a database before the next process opens its node.
+    pub edits_database: bool,
     pub clock_ahead_ms: i64,
     /// Syncs wait until then.
     pub disk_stalls_until: Duration,
@@ -75,6 +77,7 @@ impl Machine {
             may_be_removed: false,
             has_replaced_disk: false,
             has_flipped_bits: false,
+            edits_database: false,
             clock_ahead_ms: 0,
             disk_stalls_until: Duration::ZERO,
             disk_frozen_until: Duration::ZERO,

@@ -57,6 +57,8 @@ pub struct Plan {
     pub sickness: Option<Sickness>,
     /// After the other faults, [`Fault::ReadLease`] is injected several times.
     pub checks_read_leases: bool,
+    /// Besides the workloads, SQLite connections use two databases that are replicated as pages.
+    pub has_pages: bool,
 }
 
 impl Plan {
@@ -102,6 +104,7 @@ impl Plan {
             suspends: one_in(random, 6),
             sickness: one_in(random, 3).then(|| pick(random, Sickness::ALL)),
             checks_read_leases: one_in(random, 4),
+            has_pages: one_in(random, 3),
         };
         // A requested membership change can take effect at any later time. On slow links, too few
         // transactions commit to compare rates.
@@ -109,6 +112,7 @@ impl Plan {
         plan.sickness = plan.sickness.filter(|_| is_steady);
         // The builds of an upgrade are too old for leases, and the slowest links too slow.
         plan.checks_read_leases &= !plan.is_upgraded && plan.latency.as_millis() <= 20;
+        plan.has_pages &= !plan.is_upgraded;
         if plan.removes_leader {
             // A second member that only joins does not vote.
             plan.initial_peers = 2;

@@ -9,7 +9,7 @@ use tracing::Level;
 
 use crate::invariants::bounds;
 use crate::plan::Plan;
-use crate::probes::{equal_state, liveness, write_lock};
+use crate::probes::{equal_state, liveness, pages, write_lock};
 use crate::trace::{self, note};
 use crate::world::World;
 use crate::{hooks, kernel, nemesis, supervisor, workloads};
@@ -75,9 +75,20 @@ impl Run {
             sickness.inject();
         }
 
+        // Each needs a cluster whose members stay as they are.
+        if world.plan.has_pages && world.plan.member_fault.is_none() && !world.plan.removes_leader {
+            std::thread::sleep(RECOVERY_TIME);
+            pages::check_all();
+            pages::check_locks();
+            nemesis::edit_database();
+        }
+
         liveness::check_devices();
         note!("CLUSTER IS IDLE");
         liveness::retry_until(world.leader(), Duration::from_secs(60), workloads::verify);
+        if world.plan.has_pages {
+            pages::check_all();
+        }
         equal_state::check_all();
         bounds::check();
         trace::pass(&format!("{} seconds={}", world.counts(), kernel::now().as_secs()))

@@ -52,7 +52,7 @@ fn supervise(machine: usize) {
     let process = kernel::spawn(rate, this.clock_ahead_ms, move || application::main(machine));
     this.running = Some(Running {
         process,
-        dir: root.join("data"),
+        dir: root.join(if world().plan.has_pages { "data/.quorumlite" } else { "data" }),
         watch,
         open: None,
         status: None,

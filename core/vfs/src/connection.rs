@@ -17,10 +17,11 @@ use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{self, Change, Empty, Grant, Open};
-use quorumlite_pages::{ChangeEncoder, Pages, Paths, Shape, SharedMemory};
+use quorumlite_pages::{ChangeEncoder, Pages, Paths, Shape, SharedMemory, set_shows_wal};
 
 use crate::client::{Client, should_retry};
 use crate::dirty_pages::split;
+use crate::errors::exclusive_mode;
 use crate::mount::Mount;
 use crate::snapshot::Snapshot;
 
@@ -29,6 +30,7 @@ const EARLY_ATTEMPTS: u32 = 3;
 /// A transaction does not begin if the files are replaced this often meanwhile.
 const BEGIN_ATTEMPTS: u32 = 100;
 const CACHE_WORDS: usize = 512;
+const HEADER_BYTES: usize = 100;
 
 pub(crate) struct Connection {
     mount: Arc<Mount>,
@@ -46,6 +48,8 @@ pub(crate) struct Connection {
     /// The version that SQLite sees: that of the snapshot, or of its own later commit.
     version: u64,
     cache: Cache,
+    /// The header of the database at a version. With a rollback journal, every transaction reads it.
+    header: Option<(u64, [u8; HEADER_BYTES])>,
     lock: Lock,
     is_writing: bool,
     /// Whether the snapshot's pending commits are known to have succeeded.
@@ -90,6 +94,7 @@ impl Connection {
             snapshot: Snapshot::default(),
             version: 0,
             cache: Cache { version: None, pages: Box::new([0; CACHE_WORDS]) },
+            header: None,
             lock: Lock::Free,
             is_writing: false,
             is_settled: false,
@@ -245,6 +250,8 @@ impl Connection {
                 part.fill(0);
             } else if part.len() == page_size as usize {
                 self.read_page(number, part)?;
+            } else if number == 1 && within + part.len() <= HEADER_BYTES {
+                part.copy_from_slice(&self.header()?[within..][..part.len()]);
             } else {
                 let mut page = vec![0; page_size as usize];
                 self.read_page(number, &mut page)?;
@@ -252,6 +259,20 @@ impl Connection {
             }
         }
         Ok(())
+    }
+
+    /// The header of the snapshot, or zeros if the database does not exist.
+    pub(crate) fn header(&mut self) -> Result<[u8; HEADER_BYTES]> {
+        self.cache.add(1);
+        let version = self.snapshot.state.version;
+        if let Some((_, header)) = self.header.filter(|(known, _)| *known == version) {
+            return Ok(header);
+        }
+        let mut page = vec![0; HEADER_BYTES.max(self.shape().page_size as usize)];
+        if self.snapshot.state.exists() {
+            self.read_page(1, &mut page)?;
+        }
+        Ok(self.header.insert((version, std::array::from_fn(|at| page[at]))).1)
     }
 
     fn read_page(&mut self, number: u32, page: &mut [u8]) -> Result<()> {
@@ -402,18 +423,18 @@ impl Connection {
         let (base, timeout) = (self.snapshot.state, self.mount.options.timeout);
         let replaces = shape.page_size != base.page_size;
         let mut numbers = numbers.into_iter().peekable();
-        let mut old_header = [0; 100];
-        if numbers.peek() == Some(&1) && !replaces {
-            self.read(0, &mut old_header)?;
-        }
+        let has_header = numbers.peek() == Some(&1) && !replaces;
+        let old_header = if has_header { self.header()? } else { [0; HEADER_BYTES] };
         let read = |number, page: &mut [u8]| {
             self.cache.add(number);
             read(number, page)?;
             if number == 1 {
-                // The journal mode and the change counter are private to each connection.
+                // The real file stays in WAL mode, and each connection has its own change counter.
+                let shows_wal = page[18] == 2;
                 page[18..20].fill(2);
                 page[24..28].copy_from_slice(&old_header[24..28]);
                 page[92..96].copy_from_slice(&old_header[92..96]);
+                set_shows_wal(page, shows_wal);
             }
             Ok(())
         };
@@ -432,15 +453,14 @@ impl Connection {
             self.has_read_pending |= self.is_writing;
             return Ok(());
         } else if !self.is_writing {
-            let message =
-                "SQLite wrote without asking for the lock: do not use locking_mode=EXCLUSIVE";
-            return Err(Error::config("CONFIG_DATABASES", message));
+            return Err(exclusive_mode());
         }
         if !keeps_reading || replaces {
             self.snapshot.end();
         }
         self.has_read_pending = false;
-        self.send_commit(change)?;
+        // After a failure, the cache may have pending pages that a reader must not see.
+        self.send_commit(change).inspect_err(|_| self.invalidate_cache())?;
         self.cache.version = self.cache.version.map(|_| state.version);
         (self.id, self.version, self.is_settled) = (state.id, state.version, true);
         if !self.snapshot.is_pinned() {

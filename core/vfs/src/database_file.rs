@@ -7,21 +7,21 @@
 //! | commit | the write of a commit frame | `SQLITE_FCNTL_SYNC` |
 //! | drop the page cache | another header of the index | another change counter |
 //!
-//! The real file is always in WAL mode. Each connection sees the journal mode that it has chosen, and
-//! a change counter of its own. A new database is an empty file, for which SQLite always uses a
+//! The real file is always in WAL mode. A connection sees the journal mode that the application has
+//! chosen, and a change counter of its own. A new database is an empty file, for which SQLite always uses a
 //! rollback journal.
 
 use std::ffi::c_int;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorumlite_base::error::{Error, Result};
-use quorumlite_pages::Shape;
+use quorumlite_base::error::Result;
+use quorumlite_pages::{Shape, shows_wal};
 use rusqlite::ffi;
 
 use crate::connection::{Connection, Refusal};
 use crate::dirty_pages::DirtyPages;
-use crate::errors::report;
+use crate::errors::{exclusive_mode, report};
 use crate::prediction::Prediction;
 use crate::private_wal::PrivateWal;
 use crate::spool::Spool;
@@ -57,7 +57,8 @@ pub(crate) struct DatabaseFile {
     /// What `SQLITE_FCNTL_COMMIT_PHASETWO` reports, because SQLite ignores errors from unlocking.
     outcome: Status,
 
-    /// Whether the header says that the database uses a WAL.
+    is_immutable: bool,
+    /// Whether the header said that the database uses a WAL when SQLite last saw it.
     shows_wal: bool,
     change_counter: u32,
     dirty: DirtyPages,
@@ -82,7 +83,8 @@ impl DatabaseFile {
             prediction: Prediction::default(),
             has_committed: false,
             outcome: Ok(()),
-            shows_wal: !is_immutable,
+            is_immutable,
+            shows_wal: true,
             change_counter: 0,
             wal: None,
             last_frame: 0,
@@ -103,16 +105,19 @@ impl DatabaseFile {
     }
 
     pub(crate) fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Status {
-        let (shows_wal, counter) = (self.shows_wal, self.change_counter);
         if self.level == ffi::SQLITE_LOCK_NONE {
             // SQLite reads the page size when it opens the file. Its first transaction reports any error.
             self.connection.peek(offset, buffer).unwrap_or_else(|_| buffer.fill(0));
         } else {
             self.require_snapshot()?;
-            let connection = &mut self.connection;
             let read = self.dirty.read(offset, buffer, |offset, buffer| {
-                connection.read(offset, buffer)?;
-                personalize(offset, buffer, connection.shape(), shows_wal, counter);
+                self.connection.read(offset, buffer)?;
+                let shape = self.connection.shape();
+                if offset < 100 && shape.page_count > 0 {
+                    self.shows_wal = self.wal.is_some()
+                        || !self.is_immutable && shows_wal(&self.connection.header()?);
+                    personalize(offset, buffer, shape, self.shows_wal, self.change_counter);
+                }
                 Ok(())
             });
             self.check(read, ffi::SQLITE_IOERR_READ)?;
@@ -154,8 +159,7 @@ impl DatabaseFile {
         } else if self.wal.is_none() {
             return self.begin_read(Prediction::default()).map(drop);
         }
-        let message = "SQLite read without asking for a lock: do not use locking_mode=EXCLUSIVE";
-        self.check(Err(Error::config("CONFIG_DATABASES", message)), ffi::SQLITE_IOERR_READ)
+        self.check(Err(exclusive_mode()), ffi::SQLITE_IOERR_READ)
     }
 
     pub(crate) fn lock(&mut self, level: c_int, caller: &impl Caller) -> Status {
@@ -214,7 +218,13 @@ impl DatabaseFile {
 
     /// The last step of a commit.
     pub(crate) fn finish_commit(&mut self) -> Status {
+        // In exclusive mode, SQLite increments the change counter only once.
+        let has_lost_pages = self.dirty.uncommitted.first().is_some();
         self.end_write();
+        if has_lost_pages {
+            self.dirty.clear();
+            return self.check(Err(exclusive_mode()), ffi::SQLITE_IOERR_WRITE);
+        }
         std::mem::replace(&mut self.outcome, Ok(()))
     }
 
@@ -275,6 +285,13 @@ impl DatabaseFile {
             _ => {}
         }
         Ok(())
+    }
+
+    /// With a rollback journal, SQLite does nothing for `PRAGMA wal_checkpoint`, but the real file has a WAL.
+    pub(crate) fn prepare_checkpoint(&mut self) {
+        if self.wal.is_none() && !self.is_reading {
+            _ = self.checkpoint(true);
+        }
     }
 
     fn checkpoint(&mut self, truncates: bool) -> Status {
@@ -345,9 +362,6 @@ impl DatabaseFile {
 /// Puts a connection's own values into the part of the header that `buffer` has from `offset` on
 /// (<https://www.sqlite.org/fileformat2.html#the_database_header>).
 fn personalize(offset: u64, buffer: &mut [u8], shape: Shape, shows_wal: bool, counter: u32) {
-    if offset >= 100 || shape.page_count == 0 {
-        return;
-    }
     let (mode, counter) = ([1 + u8::from(shows_wal); 2], counter.to_be_bytes());
     let fields: [(usize, &[u8]); 4] =
         [(18, &mode), (24, &counter), (28, &shape.page_count.to_be_bytes()), (92, &counter)];

@@ -33,6 +33,13 @@ pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
     code
 }
 
+/// The VFS sees `PRAGMA locking_mode` only if it names a replicated database, or that is the main one.
+pub(crate) fn exclusive_mode() -> Error {
+    let message = "SQLite has stopped asking for locks: do not use PRAGMA locking_mode=EXCLUSIVE on a \
+                   connection that attaches a replicated database";
+    Error::config("CONFIG_DATABASES", message)
+}
+
 fn print(line: String) {
     static LAST: Mutex<Option<(String, Instant)>> = Mutex::new(None);
     // After a fork, a thread that no longer exists may hold the mutex.

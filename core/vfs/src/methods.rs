@@ -63,8 +63,9 @@ impl Sqlite {
     fn pragma(&mut self, name: &CStr, value: Option<&CStr>) -> Option<&'static CStr> {
         let is = |text: &CStr, word: &str| text.to_bytes().eq_ignore_ascii_case(word.as_bytes());
         if is(name, "locking_mode") {
+            let mode = value.filter(|it| is(it, "exclusive") || is(it, "normal"));
             self.shows_exclusive_mode =
-                value.map_or(self.shows_exclusive_mode, |it| is(it, "exclusive"));
+                mode.map_or(self.shows_exclusive_mode, |it| is(it, "exclusive"));
             return self.shows_exclusive_mode.then_some(c"exclusive");
         }
         None
@@ -290,6 +291,10 @@ unsafe extern "C" fn file_control(
         match op {
             ffi::SQLITE_FCNTL_SYNC => return database.sync(sqlite),
             ffi::SQLITE_FCNTL_COMMIT_PHASETWO => return database.finish_commit(),
+            // `PRAGMA mmap_size` would have no result otherwise.
+            ffi::SQLITE_FCNTL_MMAP_SIZE => *argument.cast::<sqlite3_int64>() = 0,
+            // Drivers set these, and fail if that does.
+            ffi::SQLITE_FCNTL_PERSIST_WAL | ffi::SQLITE_FCNTL_CHUNK_SIZE => {}
             ffi::SQLITE_FCNTL_PDB => sqlite.db = argument.cast(),
             ffi::SQLITE_FCNTL_BUSYHANDLER => {
                 let handler = argument.cast::<Option<_>>().read();
@@ -298,6 +303,9 @@ unsafe extern "C" fn file_control(
             }
             ffi::SQLITE_FCNTL_PRAGMA => {
                 let [answer, name, value] = &mut *argument.cast::<[*mut c_char; 3]>();
+                if CStr::from_ptr(*name).to_bytes().eq_ignore_ascii_case(b"wal_checkpoint") {
+                    database.prepare_checkpoint();
+                }
                 let value = (!value.is_null()).then(|| CStr::from_ptr(*value));
                 let text =
                     sqlite.pragma(CStr::from_ptr(*name), value).ok_or(ffi::SQLITE_NOTFOUND)?;

@@ -33,6 +33,7 @@ pub(crate) struct PrivateWal {
     earlier_frames: usize,
     /// The frame of the last write, and whether that was its header.
     last_write: Option<(usize, bool)>,
+    is_header_first: bool,
     /// The page count in the last frame header, which is 0 unless it commits.
     page_count: u32,
 }
@@ -55,6 +56,7 @@ impl PrivateWal {
             numbers,
             earlier_frames: 0,
             last_write: None,
+            is_header_first: true,
             page_count: 0,
         };
         wal.region(0);
@@ -116,7 +118,13 @@ impl PrivateWal {
             self.numbers[frame] = u32::from_be_bytes(*number);
             self.page_count = u32::from_be_bytes(*page_count);
         }
-        let is_complete = self.last_write.replace((frame, is_header)) == Some((frame, !is_header));
+        // A transaction begins with a new frame, which shows the order. After ROLLBACK TO, the first
+        // half of a new frame can follow the second half of the discarded one.
+        if self.last_write.is_none() {
+            self.is_header_first = is_header;
+        }
+        let is_pair = self.last_write.replace((frame, is_header)) == Some((frame, !is_header));
+        let is_complete = is_pair && is_header != self.is_header_first;
         if !is_complete || self.page_count == 0 {
             return Ok(None);
         }

@@ -1,7 +1,7 @@
 //! Continuous backup to an object store, and point-in-time recovery.
 //!
 //! Each **timeline**, the history of one cluster or copied directory, has a folder. It holds
-//! **bases** (a replica's database, including the internal tables), **segments** of the log, and
+//! **bases** (a replica's database with its internal tables, and any that are replicated as pages), **segments** of the log, and
 //! **markers**. There is no manifest: an object's name states the [`Point`]s of the history that it
 //! covers. A crash or a deposed leader therefore cannot leave the store inconsistent. A restore
 //! follows a base and the segments that connect to it.

@@ -1,7 +1,7 @@
 //! [`Replay`]: applies the archived log to a base with the writer that replicas use, and compares
 //! the results with the archived digests and content hashes.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use prost::Message;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::files::File;
+use quorumlite_base::host::files::{self, File};
+use quorumlite_pages::store::{BACKUP_MAGIC, Restoration};
 use quorumlite_sqlite::{Database, Writer, check_free_space, verify_image};
 use tokio::sync::mpsc;
 
@@ -18,7 +19,7 @@ use super::catalog::{Goal, Object};
 use super::format::{Decoder, Header, damaged};
 use super::name::Point;
 use super::options::not_restored;
-use crate::consensus::TRANSACTION_ENTRIES;
+use crate::consensus::{TRANSACTION_ENTRIES, codec};
 use crate::proto::{ArchivedEntry, Segment};
 
 /// The size at which SQLite's write-ahead log is truncated.
@@ -46,24 +47,25 @@ impl Replay {
         })?;
         file.on_disk().map_or(Ok(()), |file| file.sync_all()).map_err(failed)?;
         drop(file);
+        let pages = split_off_pages(&path, dir, base.name.to.index)?;
         match verify_image(&path) {
             Ok(applied) if applied.index() == base.name.to.index => {}
             Err(e) if e.kind() != ErrorKind::Corruption => return Err(e),
             _ => return Err(damaged(&base.key, "the database does not match its name")),
         }
         let (database, mut writer) = Database::open(dir)?;
-        let applied = self.apply(segments, base.name.to, &database, &mut writer);
+        let applied = self.apply(segments, base.name.to, (&database, &pages), &mut writer);
         drop(writer);
         let applied = applied.and_then(|at| database.barrier().map(|_| at));
         database.close();
-        applied
+        applied.and_then(|at| pages.finish().map(|()| at))
     }
 
     fn apply(
         &mut self,
         segments: &[Object],
         mut at: Point,
-        database: &Database,
+        (database, pages): (&Database, &Restoration),
         writer: &mut Writer,
     ) -> Result<Point> {
         let mut verifier = Verifier {
@@ -104,10 +106,13 @@ impl Replay {
                     return Err(reason);
                 }
                 verifier.apply(some, is_of_this_build, writer)?;
+                let changes = some.iter().map(|it| Ok((it.index, codec::changes_of(&it.payload)?)));
+                pages.apply(&changes.collect::<Result<Vec<_>>>()?, writer.applied().index())?;
                 if database.wal_bytes() > MAX_WAL_BYTES {
                     database.checkpoint_truncate(Duration::from_secs(1))?;
                 }
             }
+            pages.sync()?;
         }
         verifier.finish().map(|()| at)
     }
@@ -127,6 +132,26 @@ impl Replay {
         }
         decoder.finish().map(|()| header.is_of_this_build())
     }
+}
+
+/// Restores the databases with which the base at `path` begins, and leaves only the replica there.
+fn split_off_pages(path: &Path, dir: &Path, index: u64) -> Result<Restoration> {
+    let failed = |e| backup_failed("write", path, e);
+    let mut magic = [0; BACKUP_MAGIC.len()];
+    if File::open(path).and_then(|mut file| file.read_exact(&mut magic)).is_err()
+        || magic != *BACKUP_MAGIC
+    {
+        return Restoration::new(dir, index);
+    }
+    let base = dir.join("base");
+    files::rename(path, &base).map_err(failed)?;
+    let mut input = File::open(&base).map_err(failed)?;
+    let pages = Restoration::import(dir, &mut input)?;
+    let mut replica = File::create(path).map_err(failed)?;
+    std::io::copy(&mut input, &mut replica).map_err(failed)?;
+    replica.on_disk().map_or(Ok(()), |file| file.sync_all()).map_err(failed)?;
+    drop(input);
+    files::remove_file(&base).map_err(failed).map(|()| pages)
 }
 
 /// Tracks how much of a replay is known to match the original.

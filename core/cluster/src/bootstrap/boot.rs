@@ -134,6 +134,12 @@ pub(super) fn begin(
     remove(&log)?;
     let from = made.join("state");
     files::rename(&from, &state).map_err(|e| directory_error(&from, e))?;
+    let (from, databases) =
+        (made.join(quorumlite_pages::FOLDER), path.join(quorumlite_pages::FOLDER));
+    if files::exists(&from) {
+        remove(&databases)?;
+        files::rename(&from, &databases).map_err(|e| directory_error(&from, e))?;
+    }
     remove(&made)?;
 
     let (database, mut writer) = Database::open(path)?;

@@ -125,7 +125,11 @@ impl Databases {
 
     /// The table at the top of this file. An action has the fence of the active instance.
     fn action(&self, found: &Result<Found>) -> Option<(Action, Option<Fence>)> {
-        let active = self.active.lock().first().copied();
+        // A dial-out replica has no fence. An `rm` of the data directory too must not reach other nodes.
+        let may_be_active = || {
+            !self.replica.is_dial_out() && self.replica.consensus.database().check_files().is_ok()
+        };
+        let active = self.active.lock().first().copied().filter(|_| may_be_active());
         match found {
             Ok(Found::New) => Some((Action::Adopt(false), None)),
             Ok(Found::Deleted(_)) => Some((Action::Drop, active?)),
@@ -149,7 +153,9 @@ impl Databases {
     /// Fetches the file of `name`, which has the problem `error`.
     async fn repair(&self, name: &str, error: Error) -> Result<()> {
         let owned = name.to_owned();
-        self.on_store(move |store| store.reject(&owned)).await?;
+        if self.on_store(move |store| store.reject(&owned)).await? {
+            return Ok(());
+        }
         let (target, progress) = ((name, 0), &|_, _| {});
         let fetched = match self.replica.uplink.as_ref().map(|uplink| uplink.connection()) {
             _ if self.has_only_copy() => return Err(self.explain(error)),
@@ -191,9 +197,7 @@ impl Databases {
     pub(super) async fn check_files(self: &Arc<Self>, delay: Duration) -> Result<()> {
         let mut names = self.on_store(Store::find_touched).await?;
         if !names.is_empty() {
-            // Removing the data directory too must not drop the databases on the other nodes.
             env::sleep(delay).await;
-            self.replica.consensus.database().check_files()?;
         }
         names.extend(self.store.problems().into_iter().map(|(name, _)| name));
         for name in names {

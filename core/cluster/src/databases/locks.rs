@@ -34,6 +34,9 @@ pub(super) const LEASE_TIME: Duration = Duration::from_secs(2);
 /// The lock does not pass on while more bytes are pending, since each holder gets a copy of them.
 const MAX_PENDING_BYTES: usize = 256 << 10;
 
+/// If so many slots for early locks are in use, the lock cannot be revoked.
+const SLOT_ATTEMPTS: usize = 256;
+
 /// The result of a commit, once it is acknowledged or has failed.
 pub(super) type Outcome = watch::Sender<Option<Result<()>>>;
 
@@ -48,8 +51,7 @@ pub(super) struct Locks {
 }
 
 pub(super) struct Lock {
-    /// The holder's ticket, and when it got the lock.
-    holder: Option<(u64, Instant)>,
+    holder: Option<Holder>,
     /// By ticket.
     waiters: BTreeMap<u64, Waiter>,
     /// When the lock or the database last made progress, and the database's version then.
@@ -61,6 +63,14 @@ pub(super) struct Lock {
     pub(super) lease: Option<Lease>,
     /// The log index that must be applied before a holder begins.
     pub(super) index: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Holder {
+    ticket: u64,
+    since: Instant,
+    /// Its number in the shared memory, or 0 if it is not an early lock.
+    early: u64,
 }
 
 struct Waiter {
@@ -205,27 +215,27 @@ impl Locks {
             && let Some((number, waiter)) = lock.waiters.pop_first()
         {
             lock.moved.0 = env::now();
-            lock.holder = Some((number, lock.moved.0));
-            if waiter.is_early {
-                self.store.memory().add_early_lock(number);
-            }
+            let numbers = std::iter::repeat_with(|| self.next_number());
+            let mut numbers = numbers.take(if waiter.is_early { SLOT_ATTEMPTS } else { 0 });
+            let early = numbers.find(|it| self.store.memory().add_early_lock(*it)).unwrap_or(0);
+            lock.holder = Some(Holder { ticket: number, since: lock.moved.0, early });
             waiter.granted.notify_one();
         }
     }
 
     /// Takes an early lock from a holder that has stalled without confirming it.
     pub(super) fn revoke_early(&self, lock: &mut Lock) {
-        lock.holder.take_if(|(number, since)| {
-            env::since(*since) >= STALL_TIME
+        lock.holder.take_if(|holder| {
+            env::since(holder.since) >= STALL_TIME
                 && !InjectedBug::KeepEarlyLock.is_active()
-                && self.store.memory().take_early_lock(*number)
+                && self.store.memory().take_early_lock(holder.early)
         });
     }
 }
 
 impl Lock {
     fn is_held_by(&self, number: u64) -> bool {
-        self.holder.is_some_and(|(holder, _)| holder == number)
+        self.holder.is_some_and(|holder| holder.ticket == number)
     }
 
     fn has_lease(&self) -> bool {
@@ -265,8 +275,12 @@ impl Ticket {
     }
 
     pub(super) fn confirm_in(&self, lock: &Lock) -> bool {
-        self.locks.store.memory().take_early_lock(self.number);
+        self.locks.store.memory().take_early_lock(self.early(lock));
         lock.is_held_by(self.number)
+    }
+
+    fn early(&self, lock: &Lock) -> u64 {
+        lock.holder.filter(|holder| holder.ticket == self.number).map_or(0, |holder| holder.early)
     }
 
     /// Describes the lock for its holder, with the outcome of the last pending commit. Returns the log
@@ -279,7 +293,7 @@ impl Ticket {
             let head = lock.head().unwrap_or_else(|| self.locks.store.state(&self.name));
             let pending = lock.pending.iter().map(|it| it.change.clone()).collect();
             let outcome = lock.pending.back().map(|it| it.outcome.clone());
-            Ok((Grant { head: Some(head), pending, early: self.number }, outcome))
+            Ok((Grant { head: Some(head), pending, early: self.early(lock) }, outcome))
         })
     }
 }

@@ -1,5 +1,7 @@
 //! [`BackupWriter`]: copies the database and the log to the store, and deletes expired backups.
 
+use std::fs::File;
+use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +11,14 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
-use quorumlite_sqlite::check_copy;
+use quorumlite_sqlite::{check_copy, check_free_space};
 
 use super::backups::BackupService;
 use crate::archive::{Archive, Backups, Catalog, Kind, Name, Point};
+use crate::consensus::Consensus;
 use crate::proto::ArchivedEntry;
 use crate::random::random_u64;
+use crate::replica::POLL_INTERVAL;
 
 /// The maximum size of a segment, unless one entry is larger.
 const SEGMENT: usize = 4 << 20;
@@ -171,20 +175,29 @@ impl BackupWriter {
     }
 
     pub(super) async fn copy(&self, cancel: &Cancel) -> Result<(TempCopy, u64)> {
-        let bytes = self.backups.consensus.database().usage().size;
+        let consensus = self.backups.consensus.clone();
+        let bytes = consensus.database().usage().size + consensus.store().bytes();
         let folder = self
             .backups
             .replica
             .identity
             .staging_dir_for(bytes)?
             .join(format!("{:016x}", random_u64()?));
-        let (database, cancel) = (self.backups.consensus.database().clone(), cancel.clone());
+        let cancel = cancel.clone();
         self.backups
             .run_blocking(move || {
                 files::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
                 let copy = TempCopy(folder);
-                let index = database.copy_replica_to(&copy.file(), &cancel)?;
-                Ok((copy, index))
+                if consensus.store().is_empty() {
+                    let index = consensus.database().copy_replica_to(&copy.file(), &cancel)?;
+                    // The first database may have been created meanwhile.
+                    if consensus.store().is_empty() {
+                        return Ok((copy, index));
+                    }
+                    files::remove_file(&copy.file())
+                        .map_err(|e| backup_failed("remove", &copy.0, e))?;
+                }
+                copy.add_databases(&consensus, &cancel).map(|index| (copy, index))
             })
             .await
     }
@@ -197,10 +210,23 @@ impl BackupWriter {
         cancel: &Cancel,
         confirm: impl Future<Output = Result<()>> + Send,
     ) -> Result<()> {
-        let (file, ends) = (copy.file(), cancel.clone());
+        let (file, pages, ends) = (copy.file(), copy.pages(), cancel.clone());
+        let assemble = move || {
+            check_copy(&file, &ends)?;
+            if !files::exists(&pages) {
+                return Ok(file);
+            }
+            let append = || {
+                std::io::copy(
+                    &mut File::open(&file)?,
+                    &mut File::options().append(true).open(&pages)?,
+                )
+            };
+            append().map_err(|e| backup_failed("write", &pages, e)).map(|_| pages)
+        };
         let uploaded = async {
-            self.backups.run_blocking(move || check_copy(&file, &ends)).await?;
-            self.archive.write_base(name, &copy.file(), &self.options, cancel, confirm).await
+            let base = self.backups.run_blocking(assemble).await?;
+            self.archive.write_base(name, &base, &self.options, cancel, confirm).await
         };
         let uploaded = uploaded.await;
         let removed = self.backups.run_blocking(move || {
@@ -232,6 +258,31 @@ pub(super) struct TempCopy(PathBuf);
 impl TempCopy {
     fn file(&self) -> PathBuf {
         self.0.join("base")
+    }
+
+    /// The databases that are replicated as pages, if there are any. In a base they precede the replica.
+    fn pages(&self) -> PathBuf {
+        self.0.join("pages")
+    }
+
+    /// Writes both files, and returns their log index.
+    fn add_databases(&self, consensus: &Consensus, cancel: &Cancel) -> Result<u64> {
+        let path = self.pages();
+        let failed = |e| backup_failed("write", &path, e);
+        let mut file = files::File::create(&path).map_err(failed)?;
+        let write = |bytes: &[u8]| {
+            cancel.reason().map_or(Ok(()), Err)?;
+            check_free_space(&file, bytes.len() as u64)
+                .and_then(|()| file.write_all(bytes))
+                .map_err(failed)
+        };
+        consensus.store().export(write, |index| {
+            while consensus.database().applied_index() < index {
+                cancel.reason().or_else(|| consensus.failure()).map_or(Ok(()), Err)?;
+                env::block_for(POLL_INTERVAL);
+            }
+            consensus.database().copy_replica_to(&self.file(), cancel)
+        })
     }
 }
 

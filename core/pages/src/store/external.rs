@@ -9,11 +9,11 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 
 use super::replay::stamp_at;
-use super::{Database, File, Store, unavailable};
+use super::{Database, File, Store, Touch, unavailable};
 use crate::change::ChangeEncoder;
-use crate::checksum_file::{ChecksumFile, Stamp};
-use crate::files::remove;
-use crate::page::{MAGIC, Pages};
+use crate::checksum_file::ChecksumFile;
+use crate::files::Paths;
+use crate::page::{MAGIC, Pages, set_shows_wal, shows_wal};
 use crate::proto::{Change, Opened};
 use crate::writer::Writer;
 
@@ -46,9 +46,9 @@ impl Store {
         let (database, paths) = (self.database(name), self.places.paths(name));
         let mut file = database.file.lock();
         self.check_available(&file)?;
-        if self.is_touched(&file, &paths.database) {
-            self.close_touched(&mut file, &paths.database);
-        }
+        self.notice_changes(name, &mut file);
+        // A replacement that is recorded after the update changes the epoch after this.
+        let (epoch, owner) = (self.memory.epoch(), self.memory.owner());
         let updated = self.update(&database, &mut file, &[]);
         let (state, stamp) = (database.history.lock().state, stamp_at(&paths.database));
         let position = file.writer.as_ref().and_then(|writer| writer.position());
@@ -64,34 +64,29 @@ impl Store {
             (Ok(()), _) if !state.exists() && stamp.is_some() => return Ok(Found::New),
             (Ok(()), _) => {}
             (Err(error), None) if error.code() == "CORRUPTION_PAGES" && !file.is_damaged => {
-                let has_volume = file.folder == self.places.folder_id(name);
-                let was_current =
-                    file.seen.filter(|(_, version)| *version == state.version && has_volume);
-                let Some(stamp) = stamp else {
-                    return was_current
-                        .and(file.touched)
-                        .map(|_| Found::Deleted(error.clone()))
-                        .ok_or(error);
-                };
-                // Without the frames of our WAL, a file that was changed in place is incomplete.
-                let is_recent = was_current
-                    .zip(file.touched)
-                    .is_some_and(|((seen, _), had_wal)| !had_wal || !stamp.is_same_file(seen));
+                let has_volume = file.volume == self.places.volume_of(name);
+                let is_current = file.seen.is_some_and(|(_, version)| version == state.version);
+                let touch = file.touched.filter(|_| is_current && has_volume);
+                if stamp.is_none() {
+                    return touch.map(|_| Found::Deleted(error.clone())).ok_or(error);
+                }
+                let is_recent = touch == Some(Touch::Whole);
                 let seal = checksum_file(&paths.checksums).and_then(|it| it.seal().ok()?);
                 let was_sealed = seal == Some(state.position());
                 return Ok(Found::Changed { error, is_recent, was_sealed });
             }
             (Err(error), _) => return Err(error),
         }
-        let (epoch, owner) = (self.memory.epoch(), self.memory.owner());
         Ok(Found::Ready(Opened { id: state.id, epoch, owner }))
     }
 
-    /// Makes a deletion or a change of `name` count as damage from now on.
-    pub fn reject(&self, name: &str) {
+    /// Makes a deletion or a change of `name` count as damage from now on. Returns whether the log had
+    /// enough to repair it.
+    pub fn reject(&self, name: &str) -> bool {
         let database = self.database(name);
         let mut file = database.file.lock();
-        (file.seen, file.touched) = (None, None);
+        file.touched.take().and(file.seen.take()).is_some()
+            && self.update(&database, &mut file, &[]).is_ok()
     }
 
     /// The names of the databases whose files may not be as this node has left them.
@@ -106,7 +101,7 @@ impl Store {
                 let stored = checksum_file(&paths.checksums).and_then(|it| it.stamp().ok()?);
                 let stamp = stored.filter(|stamp| Some(*stamp) == stamp_at(&paths.database));
                 file.seen = stamp.map(|stamp| (stamp, state.version));
-                file.folder = self.places.folder_id(&database.name);
+                file.volume = self.places.volume_of(&database.name);
                 return file.seen.is_none();
             }
             self.is_touched(&file, &paths.database)
@@ -128,25 +123,20 @@ impl Store {
     }
 
     /// Makes the file at the path of `name` the content of that database. The caller must hold its
-    /// write lock. `prepare` must switch the file to WAL mode, and `send` must commit each change.
+    /// write lock. `prepare` must switch the file to WAL mode and return whether it was in that mode
+    /// before. `send` must commit each change.
     ///
     /// # Errors
     /// Those of `prepare`, `send` and [`Writer::open`].
     pub fn adopt(
         &self,
         name: &str,
-        prepare: impl FnOnce(&Path) -> Result<()>,
+        prepare: impl FnOnce(&Path) -> Result<bool>,
         mut send: impl FnMut(Change) -> Result<()>,
     ) -> Result<()> {
         let (mut loan, paths) = (self.lend(name)?, self.places.paths(name));
         loan.writer = None;
-        if let Some(had_wal) = &mut loan.database.file.lock().touched
-            && std::mem::take(had_wal)
-        {
-            // These belong to the file that was replaced.
-            ["-wal", "-shm"].iter().try_for_each(|suffix| remove(&paths.beside(suffix)))?;
-        }
-        prepare(&paths.database)?;
+        let had_wal = prepare(&paths.database)?;
         let writer = self.open_existing(&paths, None)?.ok_or(crate::Error::NotADatabase)?;
         let writer = loan.writer.insert(writer);
         let encoder =
@@ -154,6 +144,19 @@ impl Store {
         let numbers = 1..=encoder.shape.page_count;
         let change =
             encoder.encode(None, numbers, |it, page| Ok(writer.read(it, page)?), &mut send)?;
+        let encoder = ChangeEncoder { base: change.result(), ..encoder };
+        send(change)?;
+        let mut first = encoder.shape.zeros();
+        writer.read(1, &mut first)?;
+        if had_wal || !shows_wal(&first) {
+            return Ok(());
+        }
+        set_shows_wal(&mut first, false);
+        let read = |_, page: &mut [u8]| {
+            page.copy_from_slice(&first);
+            Ok(())
+        };
+        let change = encoder.encode(Some(&mut **writer), [1], read, &mut send)?;
         send(change)
     }
 
@@ -183,25 +186,37 @@ impl Store {
         expected.is_some_and(|expected| Some(expected) != stamp_at(path))
     }
 
-    /// Drops the writer, so that the next one judges whatever is at `path` now.
-    fn close_touched(&self, file: &mut File, path: &Path) {
-        let mut had_wal = file.touched == Some(true);
-        if let Some(mut writer) = file.writer.take() {
-            let (_, has_own_wal) = writer.is_in_place();
-            if !has_own_wal && writer.stamp() == stamp_at(path) {
-                // If this fails, the database is repaired like any damaged one.
-                _ = Writer::save_deleted_wal(&mut writer);
-            }
-            had_wal |= has_own_wal && writer.position().is_some() && writer.wal_bytes() > 0;
+    /// Drops the writer if another program has touched the files, so that the next one judges them.
+    pub(super) fn notice_changes(&self, name: &str, file: &mut File) {
+        let paths = self.places.paths(name);
+        if !self.is_touched(file, &paths.database) {
+            return;
         }
-        (file.touched, file.is_damaged) = (Some(had_wal), false);
+        let touch =
+            file.writer.take().map_or(Touch::Whole, |writer| self.release(name, &paths, writer));
+        (file.touched, file.is_damaged) = (file.touched.max(Some(touch)), false);
         self.memory.next_epoch();
     }
-}
 
-impl Stamp {
-    fn is_same_file(self, other: Stamp) -> bool {
-        matches!((self, other), (Stamp::File([.., a]), Stamp::File([.., b])) if a == b)
+    /// Closes a writer whose files were touched, without losing the commits in its WAL.
+    fn release(&self, name: &str, paths: &Paths, mut writer: Box<Writer>) -> Touch {
+        let (has_database, has_wal) = writer.is_in_place();
+        let is_unchanged = writer.stamp() == stamp_at(&paths.database);
+        let is_complete = match has_database {
+            _ if writer.position().is_none() || writer.wal_bytes() == 0 => true,
+            true if has_wal || !is_unchanged => false,
+            // The application may have renamed the database, or deleted the WAL.
+            _ => writer.checkpoint_anywhere().unwrap_or(false),
+        };
+        drop(writer);
+        match has_database {
+            true if !is_complete => Touch::Partial,
+            // SQLite would apply our WAL to the next file at this path.
+            false if has_wal && self.discard(name, paths, &["-wal", "-shm"]).is_err() => {
+                Touch::Partial
+            }
+            _ => Touch::Whole,
+        }
     }
 }
 

@@ -8,6 +8,13 @@ use quorumlite_base::error::Error;
 use crate::page::Position;
 use crate::proto::{Change, State};
 
+/// The log keeps the chunks of an unfinished commit for this long after the last one.
+const UPLOAD_TIME: Duration = Duration::from_secs(120);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// A file that has missed this many entries in a row is fetched instead of replayed. Only a node with
+/// a sound file can have committed so many, so this loses nothing.
+const MAX_MISSED_ENTRIES: u32 = 16;
+
 /// The index of a log entry, and the number of a change within it.
 pub(super) type Part = (u64, usize);
 
@@ -19,6 +26,10 @@ pub(super) struct History {
     upload: Option<Upload>,
     /// Why the file is not in `state`.
     pub(super) problem: Option<Error>,
+    /// The number of entries since it has had a problem.
+    missed_entries: u32,
+    /// A transfer is running, after which the file needs the commits that have come meanwhile.
+    pub(super) is_fetching: bool,
 }
 
 #[derive(Clone)]
@@ -35,6 +46,10 @@ struct Upload {
     version: u64,
     parts: Vec<Part>,
     extended: Instant,
+    /// The applied index at the last check, and its time.
+    checked: (u64, Instant),
+    /// For how long other entries have come since the last chunk.
+    idle: Duration,
 }
 
 impl History {
@@ -49,11 +64,21 @@ impl History {
             false => parts.clear(),
         }
         if change.is_chunk {
-            self.upload = Some(Upload { version: state.version, parts, extended: env::now() });
+            let (version, extended, idle) = (state.version, env::now(), Duration::ZERO);
+            self.upload =
+                Some(Upload { version, parts, extended, checked: (part.0, extended), idle });
             return false;
         }
         let (version, checksum) = (change.base_version, change.base_checksum);
-        self.push(Position { index: part.0 - 1, version, checksum }, state, parts);
+        let mut base = Position { index: part.0 - 1, version, checksum };
+        let is_missed = self.problem.is_some() && !state.is_independent();
+        self.missed_entries =
+            if is_missed { self.missed_entries + u32::from(part.1 == 0) } else { 0 };
+        if self.missed_entries > MAX_MISSED_ENTRIES && !self.is_fetching {
+            base = self.unsynced.drain(..).next().map_or(base, |first| first.base);
+            parts.clear();
+        }
+        self.push(base, state, parts);
         state.is_independent() && version != 0
     }
 
@@ -84,9 +109,16 @@ impl History {
         self.upload.as_ref().filter(is_wanted).map_or(0, |upload| upload.parts.len() as u32)
     }
 
-    /// Forgets the chunks of a commit that has made no progress for `max_age`.
-    pub(super) fn expire_upload(&mut self, max_age: Duration) {
-        self.upload.take_if(|upload| env::since(upload.extended) >= max_age);
+    /// Forgets the chunks of a commit that has made no progress while the log, now at `applied`, has. A
+    /// node that was cut off keeps them, since it may be the only one that has them when the commit comes.
+    pub(super) fn expire_upload(&mut self, applied: u64) {
+        self.upload.take_if(|upload| {
+            let (index, at) = std::mem::replace(&mut upload.checked, (applied, env::now()));
+            if index < applied {
+                upload.idle += env::since(at).min(MAX_CHECK_INTERVAL);
+            }
+            upload.idle >= UPLOAD_TIME
+        });
     }
 
     /// The first log index that the file may still need.
@@ -94,6 +126,11 @@ impl History {
         let commits = self.unsynced.iter().map(|commit| &commit.parts);
         let mut all = commits.chain(self.upload.iter().map(|upload| &upload.parts));
         all.find_map(|parts| parts.first()).map(|(index, _)| *index)
+    }
+
+    /// Whether the last commit can be applied without a repair.
+    pub(super) fn may_be_updated(&self) -> bool {
+        self.problem.is_none() || self.unsynced.last().is_some_and(|it| it.state.is_independent())
     }
 
     /// Whether forgetting this history loses nothing.

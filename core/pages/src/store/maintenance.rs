@@ -19,8 +19,8 @@ use crate::writer::Writer;
 
 /// A database without users is closed after this long without a commit.
 const IDLE_TIME: Duration = Duration::from_secs(5);
-/// The log keeps the chunks of an unfinished commit for this long after the last one.
-const UPLOAD_TIME: Duration = Duration::from_secs(120);
+/// One with users is checkpointed after this long.
+const QUIET_TIME: Duration = Duration::from_secs(1);
 /// A WAL is rewound when it has grown by this many bytes.
 const CHECKPOINT_BYTES: u64 = 8 << 20;
 /// A checkpoint waits this long for short transactions to end. Longer ones only delay it.
@@ -32,7 +32,8 @@ impl Store {
     pub fn synced_index(&self) -> u64 {
         let applied = self.applied.load(SeqCst);
         let needed = self.all().into_iter().filter_map(|it| it.history.lock().first_needed());
-        needed.map(|index| index - 1).fold(applied, u64::min)
+        let holds = self.holds.lock().clone();
+        needed.map(|index| index - 1).chain(holds).fold(applied, u64::min)
     }
 
     /// Makes the applied commits durable, closes idle databases, and returns [`Store::synced_index`].
@@ -42,6 +43,9 @@ impl Store {
             self.sync_database(&database, IDLE_TIME);
         }
         self.expire_served();
+        if self.is_used.load(SeqCst) {
+            self.delete_dropped();
+        }
         let is_unused =
             |it: &Arc<Database>| Arc::strong_count(it) == 1 && it.history.lock().is_empty();
         self.open.lock().retain(|it| it.file.try_lock().is_none_or(|file| file.writer.is_some()));
@@ -60,6 +64,11 @@ impl Store {
         self.is_closed.store(true, SeqCst);
         self.all().iter().for_each(|database| database.file.lock().writer = None);
         self.open.lock().clear();
+    }
+
+    /// Syncs and closes the database `name`, until it is needed again.
+    pub(super) fn close_file(&self, name: &str) {
+        self.sync_database(&self.database(name), Duration::ZERO);
     }
 
     /// Rewinds the WAL of `name` if it has become large. No commit can be applied meanwhile, which lets
@@ -97,7 +106,7 @@ impl Store {
 
     /// Closes the database if it has been idle for `idle_time`, and otherwise syncs it.
     fn sync_database(&self, database: &Arc<Database>, idle_time: Duration) {
-        database.history.lock().expire_upload(UPLOAD_TIME);
+        database.history.lock().expire_upload(self.applied.load(SeqCst));
         let mut file = database.file.lock();
         let (is_dirty, is_sound) = {
             let history = database.history.lock();
@@ -107,7 +116,10 @@ impl Store {
         let closes = (file.writer.is_some() || file.is_evicted)
             && has_no_users
             && file.used.is_none_or(|used| env::since(used) >= idle_time);
-        if !is_sound || !is_dirty && !closes {
+        // An application that knows nothing of the WAL may copy the file.
+        let is_quiet = file.used.is_some_and(|used| env::since(used) >= QUIET_TIME);
+        let merges = is_quiet && file.writer.as_deref().is_some_and(Writer::has_unmerged_frames);
+        if !is_sound || !is_dirty && !closes && !merges {
             return;
         }
         let (used, last) =
@@ -121,6 +133,10 @@ impl Store {
             return;
         }
         database.history.lock().unsynced.retain(|commit| Some(commit.state.index) > last);
+        if is_replica && merges && self.on_writer(database, &mut file, Writer::checkpoint).is_err()
+        {
+            return;
+        }
         // A file that another program has touched stays open, until it is inspected.
         let path = self.places.paths(&database.name).database;
         let is_untouched =

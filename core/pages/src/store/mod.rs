@@ -8,6 +8,8 @@
 //!
 //! A database that is not in use has no open file. Unless stated otherwise, the methods block.
 
+mod backup;
+mod discard;
 mod external;
 mod history;
 mod maintenance;
@@ -25,6 +27,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::sync::Mutex;
 
+pub use self::backup::{BACKUP_MAGIC, Restoration};
 pub use self::external::Found;
 use self::history::History;
 use self::transfer::Served;
@@ -51,6 +54,8 @@ pub struct Store {
     applied: AtomicU64,
     /// The value in the file `synced`. It is locked during a sync.
     synced: Mutex<u64>,
+    /// The log indexes after which backups need the log.
+    holds: Mutex<Vec<u64>>,
     served: Mutex<BTreeMap<u64, Served>>,
     /// What the user should know about the last file that was kept aside.
     notice: Mutex<Option<String>>,
@@ -82,10 +87,19 @@ struct File {
     stuck_at: u64,
     /// The database file when it was last known to be right, and its version then.
     seen: Option<(Stamp, u64)>,
-    /// The folder of its place then. Another one there means that a volume is missing.
-    folder: Option<FileId>,
-    /// Set when another program has touched the file since then: whether our WAL had frames.
-    touched: Option<bool>,
+    /// Its volume then. If that differs now, the file has not been deleted but is out of reach.
+    volume: Option<(FileId, u64)>,
+    /// Set when another program has touched the file since then.
+    touched: Option<Touch>,
+}
+
+/// What another program has left at the path of a database.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Touch {
+    /// Nothing, or a file that does not depend on our WAL.
+    Whole,
+    /// A file that lacks commits of our WAL, or is mixed with them.
+    Partial,
 }
 
 /// Keeps a database's files open, so that connections can read them.
@@ -123,6 +137,7 @@ impl Store {
             open: Mutex::default(),
             applied: AtomicU64::new(applied),
             synced: Mutex::default(),
+            holds: Mutex::default(),
             served: Mutex::default(),
             notice: Mutex::default(),
             is_used: AtomicBool::new(false),
@@ -167,7 +182,7 @@ impl Store {
             let mut file = database.file.lock();
             if file.is_lent {
                 self.memory.next_epoch();
-            } else if database.history.lock().problem.is_none() {
+            } else if database.history.lock().may_be_updated() {
                 _ = self.update(database, &mut file, entries);
             }
         }
@@ -305,7 +320,7 @@ impl Store {
         let database = self.database(name);
         let mut file = database.file.lock();
         self.check_available(&file)?;
-        file.is_lent = true;
+        (file.is_lent, database.history.lock().is_fetching) = (true, true);
         let writer = file.writer.take();
         drop(file);
         Ok(Loan { store: self, database, writer })
@@ -350,6 +365,7 @@ impl Drop for Loan<'_> {
             self.store.keep_open(&self.database, &mut file, writer);
         }
         _ = self.store.update(&self.database, &mut file, &[]);
+        self.database.history.lock().is_fetching = false;
     }
 }
 

@@ -7,7 +7,6 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::UNIX_EPOCH;
 
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::Result;
@@ -44,7 +43,7 @@ impl Store {
             Ok(()) => {
                 let seen = |it: &Writer| Some((it.stamp()?, it.position()?.version));
                 if file.seen.is_none() || file.touched.is_some() {
-                    file.folder = self.places.folder_id(&database.name);
+                    file.volume = self.places.volume_of(&database.name);
                 }
                 (file.seen, file.touched) = (file.writer.as_deref().and_then(seen), None);
                 database.history.lock().problem = None;
@@ -58,6 +57,7 @@ impl Store {
         // Read first, so that the history includes it.
         let applied = self.applied.load(SeqCst);
         if file.writer.is_none() {
+            self.notice_changes(&database.name, file);
             self.open_writer(database, file)?;
         }
         let position = file.writer.as_ref().and_then(|writer| writer.position());
@@ -85,7 +85,11 @@ impl Store {
         if InjectedBug::PublishUnverified.is_active() && checksum.is_some() {
             matched = matched.or(Some(0));
         }
-        let restart = commits.iter().rposition(|commit| commit.state.is_independent());
+        // If the application has deleted or replaced a current file, the log must not bring it back.
+        let is_undecided =
+            file.touched.and(file.seen).is_some_and(|(_, seen)| seen == state.version);
+        let restart =
+            commits.iter().rposition(|commit| commit.state.is_independent() && !is_undecided);
         let start =
             matched.filter(|_| !file.is_damaged).max(restart).ok_or_else(|| match checksum {
                 Some(_) => damaged("the file is damaged, or another program has changed it"),
@@ -95,7 +99,7 @@ impl Store {
         let paths = self.places.paths(&database.name);
         if !state.exists() {
             (file.writer, file.is_damaged) = (None, false);
-            return drop_files(&paths, is_ours);
+            return self.drop_files(&database.name, &paths, is_ours);
         }
         let commits = &commits[start..];
         if commits.iter().any(|commit| commit.parts.is_empty()) {
@@ -162,6 +166,8 @@ impl Store {
             (first.unwrap_or(history.state.position()), !history.is_empty())
         };
         if is_known || paths.checksums.exists() {
+            // A file that cannot be reached is not missing.
+            paths.database.try_exists().map_err(at(&paths.database))?;
             self.move_to_place(&database.name, &paths)?;
             if let Some(writer) = self.open_existing(&paths, Some(synced))? {
                 self.keep_open(database, file, writer);
@@ -220,28 +226,6 @@ impl Store {
         Ok(stamp_at(&paths.database).is_some() && !is_new)
     }
 
-    /// Renames the file and its journals, and tells the user.
-    pub(super) fn keep_aside(&self, paths: &Paths) -> Result<()> {
-        let time = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-        let kept = with_suffix(&paths.database, &format!(".kept-{time}{RESERVED_SUFFIX}"));
-        for suffix in ["-wal", "-journal", ""] {
-            let from = paths.beside(suffix);
-            if from.exists() {
-                system::rename(&from, with_suffix(&kept, suffix)).map_err(at(&from))?;
-            }
-        }
-        drop_files(paths, false)?;
-        let notice = format!(
-            "{} differed from the cluster's database, so this node no longer uses it. It is kept as \
-             {}: check it for changes that were made without Quorumlite, and then delete it",
-            paths.database.display(),
-            kept.display()
-        );
-        tracing::warn!("{notice}");
-        *self.notice.lock() = Some(notice);
-        Ok(())
-    }
-
     /// Moves a database out of the data directory, where it was restored or kept before it had a place.
     fn move_to_place(&self, name: &str, paths: &Paths) -> Result<()> {
         let from = self.places.private_path(name, "db");
@@ -297,19 +281,6 @@ impl Store {
         });
         open.push_back(database.clone());
     }
-}
-
-/// Removes what belongs to a dropped database. Unless `is_ours`, the file is another one and stays.
-fn drop_files(paths: &Paths, is_ours: bool) -> Result<()> {
-    if is_ours || stamp_at(&paths.database).is_none() {
-        let own = [""].into_iter().filter(|_| is_ours);
-        own.chain(["-wal", "-shm"]).try_for_each(|suffix| remove(&paths.beside(suffix)))?;
-    }
-    // Without its checksums, a file that returned after a power cut would be adopted.
-    if let Some(folder) = paths.database.parent().filter(|folder| folder.exists()) {
-        system::sync_foreign_dir(folder).map_err(at(folder))?;
-    }
-    Ok(remove(&paths.checksums)?)
 }
 
 /// Creates `folder` and its parents durably.

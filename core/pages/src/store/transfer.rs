@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 
-use super::{Found, Store, User, unavailable};
+use super::{Found, Store, unavailable};
 use crate::page::{Pages, Position, page_checksum};
 use crate::proto::{FetchRequest, FetchResponse, State};
 use crate::reader::Reader;
@@ -27,7 +27,7 @@ pub(super) struct Served {
     reader: Reader,
     state: State,
     used: Instant,
-    user: User,
+    name: String,
 }
 
 impl Store {
@@ -51,7 +51,7 @@ impl Store {
                 break;
             }
             if let Err(error) = served.reader.read(number, &mut page) {
-                _ = self.verify(served.user.name());
+                _ = self.verify(&served.name);
                 return Err(error.into());
             }
             if page_checksum(number, &page) != *checksum {
@@ -77,7 +77,7 @@ impl Store {
     /// # Errors
     /// The database's problem.
     pub fn scrub(&self, name: &str) -> Result<()> {
-        let Some(Served { mut reader, state, user: _user, .. }) = self.take_snapshot(name)? else {
+        let Some(Served { mut reader, state, .. }) = self.take_snapshot(name)? else {
             return Ok(());
         };
         let mut page = state.shape().zeros();
@@ -94,7 +94,6 @@ impl Store {
         if !self.state(name).exists() {
             return Ok(None);
         }
-        let user = self.add_user(name);
         let id = match self.inspect(name)? {
             Found::Ready(opened) if opened.id != 0 => opened.id,
             Found::Ready(_) | Found::New => return Ok(None),
@@ -104,7 +103,7 @@ impl Store {
         let (Position { index, version, checksum }, shape) = (reader.begin()?, reader.shape());
         let (page_size, page_count) = (shape.page_size, shape.page_count);
         let state = State { id, version, checksum, index, page_size, page_count };
-        Ok(Some(Served { reader, state, used: env::now(), user }))
+        Ok(Some(Served { reader, state, used: env::now(), name: name.to_owned() }))
     }
 
     pub(super) fn expire_served(&self) {

@@ -118,9 +118,9 @@ impl Writer {
         self.stamp
     }
 
-    /// Checkpoints after the WAL has been deleted, while its frames can still be read.
-    pub(crate) fn save_deleted_wal(&mut self) -> Result<bool> {
-        self.tracked.truncate(1);
+    /// Checkpoints through the open descriptors, wherever the files have been moved.
+    pub(crate) fn checkpoint_anywhere(&mut self) -> Result<bool> {
+        self.tracked.clear();
         self.checkpoint()
     }
 

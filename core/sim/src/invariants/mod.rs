@@ -14,6 +14,7 @@ pub mod linearizable;
 mod log_matching;
 mod one_cluster;
 mod one_leader;
+pub mod page_history;
 mod pre_vote;
 pub mod refused_reads;
 pub mod serializable;

@@ -23,7 +23,10 @@ pub fn flip() {
     }
     let earlier = world().all().find(|machine| world().machine(*machine).has_flipped_bits);
     let machine = earlier.unwrap_or_else(victim);
-    let file = rng::pick(&[".replica", ".replica", "-wal", ".log"]);
+    let file = match world().plan.has_pages {
+        true => rng::pick(&[".replica", ".log", "0.db", "0.db", "0.db-wal", ".checksums"]),
+        false => rng::pick(&[".replica", ".replica", "-wal", ".log"]),
+    };
     if file == ".replica" {
         // A small database is otherwise entirely in its WAL.
         admin_call(machine, "store a known value", |node| async move {
@@ -54,6 +57,16 @@ pub fn flip() {
     liveness::check();
     let has_rejoined = identity(machine) != before;
     require!(has_rejoined || !must_rejoin, "{} votes with a damaged log", name(machine));
+}
+
+/// Changes a database with plain SQLite while one of several members is down.
+pub fn edit_database() {
+    if world().plan.machines > 1 {
+        let machine = victim();
+        note!("FAULT plain SQLite changes a database of {}", name(machine));
+        keep_down(&[machine], false, || world().machine(machine).edits_database = true);
+        liveness::check();
+    }
 }
 
 async fn read_known_value(machine: usize, node: Node) -> Option<()> {

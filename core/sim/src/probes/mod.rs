@@ -2,5 +2,6 @@
 
 pub mod equal_state;
 pub mod liveness;
+pub mod pages;
 pub mod sound_majority;
 pub mod write_lock;

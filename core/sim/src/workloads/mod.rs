@@ -10,6 +10,7 @@ mod feed;
 mod list_append;
 mod names;
 pub mod outbox;
+pub mod pages;
 mod queue;
 mod registers;
 mod schema;
@@ -27,6 +28,7 @@ use tokio::time::sleep;
 use crate::invariants::exactly_once::Ledger;
 use crate::invariants::feed_replay::Deliveries;
 use crate::invariants::fresh_reads::Increments;
+use crate::invariants::page_history::Chain;
 use crate::invariants::session_index::Indexes;
 use crate::lock::Locked;
 use crate::plan::Workload;
@@ -46,6 +48,7 @@ struct Histories {
     increments: Increments,
     indexes: Indexes,
     feed: Deliveries,
+    pages: [Chain; 2],
     outboxes: BTreeMap<usize, outbox::History>,
 }
 
@@ -110,6 +113,9 @@ pub async fn run_clients(machine: usize, node: Node) {
     let mut clients = JoinSet::new();
     if world().is_device(machine) {
         clients.spawn(outbox::run(machine, client.clone()));
+    }
+    for _ in (0..=plan.clients).filter(|_| plan.has_pages) {
+        clients.spawn(pages::run());
     }
     for client in std::iter::repeat_n(client, plan.clients) {
         clients.spawn(async move {

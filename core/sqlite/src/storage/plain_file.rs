@@ -9,12 +9,12 @@ use rusqlite::{Connection, ErrorCode, OpenFlags};
 /// How long to wait for another program that has locked the file.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Lets SQLite recover the file at `path`, and switches it to WAL mode. If it `checks`, a file that
-/// fails `PRAGMA quick_check` is refused first.
+/// Lets SQLite recover the file at `path`, switches it to WAL mode, and returns whether it was in that
+/// mode already. If it `checks`, a file that fails `PRAGMA quick_check` is refused first.
 ///
 /// # Errors
 /// `SQLITE_NOTADB`, `CORRUPTION_PAGES`, or `DATABASE_UNAVAILABLE` if the file is locked or unreadable.
-pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<()> {
+pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
     let failed = |kind, code, reason: &dyn std::fmt::Display| {
         Error::new(kind, code, format!("cannot adopt {}: {reason}", path.display()))
     };
@@ -41,5 +41,6 @@ pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<()> {
     }
     // This lets SQLite continue if it cannot parse the schema.
     conn.execute_batch("PRAGMA writable_schema = ON").map_err(convert)?;
-    pragma("PRAGMA journal_mode = WAL").map(drop)
+    let had_wal = pragma("PRAGMA journal_mode")? == "wal";
+    pragma("PRAGMA journal_mode = WAL").map(|_| had_wal)
 }

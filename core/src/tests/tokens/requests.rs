@@ -18,6 +18,8 @@ fn required(method: Method) -> Option<Rights> {
     use Method::*;
     match method {
         Follow | PinImage | FetchPages | ReadIndex | Acknowledge => Some(Rights::Read),
+        FetchDatabase => Some(Rights::Read),
+        CommitPages | LeaseDatabases => None,
         Execute | ExecuteGroup => Some(Rights::Write),
         Append | Vote | Transfer | Ping | Digests | ReplicaHash | RequestPages | Hold => None,
         SnapshotBegin | SnapshotChunk | SnapshotEnd | SnapshotPages => None,
