@@ -255,6 +255,10 @@ python-suites: python-release ## Run the test suites of Python drivers and ORMs
 	$(PIP) aiosqlite dbapi-compliance dirty-equals httpx hypothesis sqlite-utils==4.4
 	$(BIN)/python bindings-python/suites/run.py $(SUITES)
 
+pages-suites: python-build ## Compare Django's and sqlite-utils' tests with and without run --pages (SUITES='django --all')
+	$(PIP) hypothesis sqlite-utils==4.4
+	$(BIN)/python bindings-python/suites/pages.py $(SUITES)
+
 FREE_THREADED_PYTHON ?= python3.14t
 python-free-threaded: export PYO3_PYTHON := $(CURDIR)/.venv-free-threaded/bin/python
 python-free-threaded:

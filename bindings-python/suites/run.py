@@ -296,7 +296,7 @@ def sqlite_utils(folder: Path, word: str, verbose: bool) -> Outcome:
     return run_pytest(folder, ["tests", "--tb=short"], word, verbose, "as_sqlite3")
 
 
-def django(folder: Path, word: str, verbose: bool) -> Outcome:
+def django(folder: Path, word: str, verbose: bool, modules: list[str] = DJANGO) -> Outcome:
     """Django's backend tests."""
     version = importlib.metadata.version("django")
     tests = source_of("django", version) / "tests"
@@ -306,7 +306,7 @@ def django(folder: Path, word: str, verbose: bool) -> Outcome:
         [
             *(sys.executable, "runtests.py", "--settings=suite_settings", "--parallel=1"),
             *(["-k", word] if word else []),
-            *DJANGO,
+            *modules,
         ],
         cwd=tests,
         env=os.environ

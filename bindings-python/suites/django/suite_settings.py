@@ -11,7 +11,9 @@ DATABASES: dict[str, dict[str, Any]] = {
     "default": {"ENGINE": "quorumlite.django"},
     "other": {"ENGINE": "quorumlite.django"},
 }
-if folder := os.environ.get("SUITE_OTHER_STORAGE"):
+if "SUITE_FILES" in os.environ:
+    DATABASES = {alias: {"ENGINE": "django.db.backends.sqlite3"} for alias in DATABASES}
+if folder := os.environ.get("SUITE_FILES") or os.environ.get("SUITE_OTHER_STORAGE"):
     for alias, database in DATABASES.items():
         database.update(NAME=f"{folder}/{alias}", TEST={"NAME": f"{folder}/test_{alias}"})
 SECRET_KEY = "none"
