@@ -282,9 +282,12 @@ class Client:
         self.side.prepare("a.db")
         self.db, self.parameters = self.side.connect("a.db", parameters), parameters
 
-    def finish(self, ending: str = "ROLLBACK") -> Any:
+    def close_cursors(self) -> None:
         while self.cursors:
             self.cursors.pop().close()
+
+    def finish(self, ending: str = "ROLLBACK") -> Any:
+        self.close_cursors()
         return self.db and self.db.in_transaction and self.sql(ending)
 
     def close(self) -> None:
@@ -385,6 +388,8 @@ class Client:
     def backup(self, name: str, pages: int, meanwhile: str) -> Any:
         self.side.prepare(name)
         with contextlib.closing(self.side.connect(name)) as target:
+            if self.side.kind == "turns":
+                query(target, "PRAGMA journal_mode = delete")
             return self.copy_pages(self.db, target, pages, meanwhile if self.is_idle() else "")
 
     def restore(self, name: str, pages: int) -> Any:
@@ -540,9 +545,9 @@ class Comparison:
         if self.kind == "overlap":
             self.sides[0].prepare("a.db")
             self.sides[0].prepare("b.db")
-        if plain.parameters == "mode=ro":
-            # Such a connection cannot leave WAL mode.
-            return method != "journal_mode"
+        if plain.parameters == "mode=ro" and step[1:3] == ("journal_mode", "main"):
+            # It cannot change the header.
+            return False
         if self.kind == "overlap" and method == "journal_mode":
             is_idle = all(client.is_idle() for client in self.sharers(vfs))
             if is_idle and self.call(0, (n, "sql", f"PRAGMA {step[2]}.page_count")) != [(0,)]:
@@ -586,7 +591,7 @@ class Comparison:
         plain, vfs = (side.clients[n] for side in self.sides)
         self.dropped_cache.add(vfs)
         if not plain.db.in_transaction:
-            self.both(n, "finish")
+            self.both(n, "close_cursors")
         elif any(it[1] != "sql" or "aux" in it[2] for it, _ in self.history[n]):
             self.both(n, "finish")
             return actual
