@@ -244,10 +244,13 @@ class Side:
 
     def prepare(self, name: str) -> None:
         """Intended: a new connection to an existing database starts in WAL mode."""
-        path = self.path(name)
-        if self.is_plain and self.kind != "turns" and name != "outside.db" and has_pages(path):
+        # outside.db may be a copy of a replicated file, which is in WAL mode.
+        mode = "delete" if name == "outside.db" else "wal"
+        if has_pages(self.path(name)) and (
+            mode != "wal" or (self.is_plain and self.kind != "turns")
+        ):
             with contextlib.closing(self.connect(name)) as db:
-                attempt(query, db, "PRAGMA journal_mode = wal")
+                attempt(query, db, f"PRAGMA journal_mode = {mode}")
 
     def content(self, name: str, parameters: str = "") -> Any:
         with contextlib.closing(self.connect(name, f"mode=rw&{parameters}")) as db:
