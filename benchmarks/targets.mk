@@ -76,6 +76,10 @@ bench-transactions: python-release $(TARGET)/slow_disk.so ## Compare transaction
 	$(PIP) psycopg2-binary
 	$(BIN)/python benchmarks/transactions --dir $(TARGET) --slow-disk $(TARGET)/slow_disk.so $(BENCH_FLAGS)
 
+bench-pages: python-release ## Compare run --pages with sqlite3, the old engine and PostgreSQL
+	$(PIP) psycopg2-binary
+	$(BIN)/python benchmarks/transactions/page_engine.py $(BENCH_FLAGS)
+
 # The README's chart shows the delay of 2 ms.
 bench-network: python-release ## Compare web requests with sqlite3 and PostgreSQL across a network
 	$(PIP) psycopg2-binary

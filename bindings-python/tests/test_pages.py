@@ -121,7 +121,7 @@ def test_a_failed_commit_leaves_the_connection_usable(site: Site) -> None:
     site.variables["QUORUMLITE_MAX_DATABASE_BYTES"] = str(2 << 20)
     site.start().sql(CREATE)
     for mode in ("WAL", "DELETE"):
-        site.run(f"db = connect(); db.execute('PRAGMA journal_mode = {mode}')")
+        site.run(f"db = connect(); db.executescript('PRAGMA journal_mode = {mode}')")
         with pytest.raises(Failed) as full:
             site.run("db.executescript('BEGIN; INSERT INTO t VALUES (randomblob(3 << 20)); COMMIT')")
         assert full.value.code == sqlite3.SQLITE_FULL

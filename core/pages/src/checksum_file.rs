@@ -12,7 +12,7 @@
 //! record ends with its own hash.
 
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -40,6 +40,13 @@ pub(crate) enum Stamp {
 impl Stamp {
     pub(crate) fn of(database: &File) -> Result<Stamp> {
         Ok(Stamp::from_metadata(&database.metadata()?))
+    }
+
+    /// As [`Stamp::of`], for a file that may just have been written. The system's clock for files ticks
+    /// only every few milliseconds, so this sets the time back a little: any later write then changes it.
+    pub(crate) fn renew(database: &File) -> Result<Stamp> {
+        database.backdate(Duration::from_micros(1));
+        Stamp::of(database)
     }
 
     pub(crate) fn from_metadata(found: &std::fs::Metadata) -> Stamp {

@@ -83,6 +83,12 @@ impl File {
         self.inner.metadata().map_err(at(&self.path))
     }
 
+    /// Makes the modification time earlier, if this user owns the file.
+    pub(crate) fn backdate(&self, by: std::time::Duration) {
+        let modified = self.inner.metadata().and_then(|found| found.modified());
+        _ = modified.ok().and_then(|at| at.checked_sub(by)).map(|at| self.inner.set_modified(at));
+    }
+
     pub(crate) fn len(&self) -> Result<u64> {
         Ok(self.metadata()?.len())
     }

@@ -137,7 +137,7 @@ impl Writer {
             files.database.set_len(shape.bytes())?;
             files.checksums.truncate(shape.page_count)?;
         }
-        files.checksums.set_stamp(*self.stamp.insert(Stamp::of(&files.database)?))?;
+        files.checksums.set_stamp(*self.stamp.insert(Stamp::renew(&files.database)?))?;
         if is_complete {
             self.guard_sync(|writer| writer.files.database.sync())?;
             self.guard_sync(|writer| writer.files.checksums.0.sync())?;

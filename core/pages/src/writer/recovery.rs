@@ -141,6 +141,7 @@ impl Writer {
             self.set_checksums(self.stored_checksums()?);
         }
         if !is_trusted || latest(self).is_none() {
+            self.stamp = Some(Stamp::renew(&self.files.database)?);
             self.set_checksums(self.scan()?);
             self.has_stale_checksums = true;
         }

@@ -17,7 +17,7 @@ use crate::vfs::disk_file::DiskFile;
 use crate::vfs::file::{InnerFile, Slot};
 use crate::vfs::{new_files, open_files, paths, temporary};
 
-const NAME: &CStr = c"quorumlite";
+const NAME: &CStr = c"quorumlite-disk";
 
 /// 1970-01-01 in milliseconds of the Julian day count that SQLite uses (day 2440587.5).
 const UNIX_EPOCH_JULIAN_MS: i64 = 210_866_760_000_000;
