@@ -25,6 +25,8 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
             machine.has_new_build |= machine.may_be_removed;
             machine.may_be_removed
         }
+        // A new cluster raises its feature version only once the leader has reached every member.
+        (_, "CONFIG_FEATURE") if world().plan.faults_during_bootstrap => true,
         (_, "CONFIG_NODE_ID") => world().machine(machine).has_replaced_disk,
         (_, "SQLITE_FULL" | "COMMAND_VOIDED") if world().plan.faults.contains(&Fault::DiskFull) => {
             true

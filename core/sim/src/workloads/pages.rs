@@ -107,8 +107,10 @@ impl Client {
         if !connection.table_exists(None, "head")? {
             connection.execute_batch(SCHEMA)?;
         }
-        let mode = rng::pick(&["WAL", "WAL", "DELETE"]);
-        connection.query_row(&format!("PRAGMA journal_mode = {mode}"), [], |_| Ok(()))?;
+        if rng::one_in(4) {
+            let pragma = format!("PRAGMA journal_mode = {}", rng::pick(&["WAL", "WAL", "DELETE"]));
+            allow(connection.query_row(&pragma, [], |_| Ok(())));
+        }
         Ok(Client { database, connection })
     }
 
@@ -201,7 +203,10 @@ impl Client {
         unsafe {
             let pages = ffi::sqlite3_serialize(plain.handle(), c"main".as_ptr(), &raw mut size, 0);
             require!(!pages.is_null(), "plain SQLite cannot read the file of {}", current_node());
-            hasher.write(std::slice::from_raw_parts(pages, size as usize));
+            let bytes = std::slice::from_raw_parts_mut(pages, size as usize);
+            // A change of the journal mode is a commit that adds no position.
+            (bytes[24], bytes[92]) = (0, 0);
+            hasher.write(bytes);
             ffi::sqlite3_free(pages.cast());
         }
         histories().pages[self.database].see_pages(position, hasher.finish());
