@@ -2,8 +2,8 @@
 
     quorumlite run --pages --database replicated/ -- python differential.py DRIVER FIRST_SEED COUNT
 
-A program that gives different results is shrunk and printed. There are three kinds, because a
-connection's journal mode is private on the VFS:
+A program that gives different results is shrunk and printed. There are three kinds, because
+the VFS has WAL mode's concurrency in every journal mode:
 
 - `single`: one connection, which uses every journal mode on both sides.
 - `turns`: three connections with rollback journals, whose transactions do not overlap.
@@ -243,11 +243,11 @@ class Side:
         return apsw.Connection(uri, flags)
 
     def prepare(self, name: str) -> None:
-        """Intended: a new connection to an existing database starts in WAL mode."""
+        """Intended: readers and a writer do not block each other, as in WAL mode."""
         # outside.db may be a copy of a replicated file, which is in WAL mode.
         mode = "delete" if name == "outside.db" else "wal"
         if has_pages(self.path(name)) and (
-            mode != "wal" or (self.is_plain and self.kind != "turns")
+            mode != "wal" or (self.is_plain and self.kind == "overlap")
         ):
             with contextlib.closing(self.connect(name)) as db:
                 attempt(query, db, f"PRAGMA journal_mode = {mode}")
@@ -391,8 +391,6 @@ class Client:
     def backup(self, name: str, pages: int, meanwhile: str) -> Any:
         self.side.prepare(name)
         with contextlib.closing(self.side.connect(name)) as target:
-            if self.side.kind == "turns":
-                query(target, "PRAGMA journal_mode = delete")
             return self.copy_pages(self.db, target, pages, meanwhile if self.is_idle() else "")
 
     def restore(self, name: str, pages: int) -> Any:
@@ -539,7 +537,7 @@ class Comparison:
         self.last = n
 
     def align_modes(self, step: Step) -> bool:
-        """Intended: modes are private to a connection. Returns whether both sides run `step`."""
+        """Intended: no mode blocks other connections. Returns whether both sides run `step`."""
         n, method = step[:2]
         plain, vfs = (side.clients[n] for side in self.sides)
         if method == "locking_mode" and self.kind != "single":
@@ -548,19 +546,11 @@ class Comparison:
         if self.kind == "overlap":
             self.sides[0].prepare("a.db")
             self.sides[0].prepare("b.db")
-        if plain.parameters == "mode=ro" and step[1:3] == ("journal_mode", "main"):
-            # It cannot change the header.
-            return False
         if self.kind == "overlap" and method == "journal_mode":
             is_idle = all(client.is_idle() for client in self.sharers(vfs))
             if is_idle and self.call(0, (n, "sql", f"PRAGMA {step[2]}.page_count")) != [(0,)]:
                 self.call(1, step)
             return False
-        if self.kind == "turns" and plain.is_idle():
-            for schema in ("main", "aux"):
-                question = f"PRAGMA {schema}.journal_mode"
-                if attempt(vfs.sql, question) == [("wal",)]:
-                    self.call(1, (n, "journal_mode", schema, plain.sql(question)[0][0]))
         return True
 
     def data_version(self, n: int, expected: Any, actual: Any) -> Any:

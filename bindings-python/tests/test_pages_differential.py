@@ -5,7 +5,7 @@ QUORUMLITE_DIFFERENTIAL_SEEDS=1000 runs more of them, and 57:58 only that of see
 These differences are intended, and differential.py marks where it allows them:
 
 1. Readers and a writer never block each other, in any journal mode or locking mode.
-2. A journal mode is private. A new connection to an existing database starts in WAL mode.
+2. A connection may leave WAL mode while others are open. They stay in it.
 3. A transaction with a stale snapshot may write if no page that it has read has changed.
 4. After a change of the page size, other connections fail until they are opened again.
 5. `data_version` ignores a commit that changes nothing. It may change after the connection's own
