@@ -149,7 +149,9 @@ def generate_steps(r: random.Random, kind: str) -> list[Step]:
         choices.append((2, [("read_live",)]))
     else:
         operation = r.choice(["delete", "rename", "copy", "read_immutable"])
+        move = r.choice(["rename", "copy"])
         choices += [
+            (1, [(move, "a.db", peer), *SETUP, *sql(write), (move, peer, "a.db"), *SETUP]),
             (2, sql(f"PRAGMA {stored}.page_size = {r.choice(PAGE_SIZES)}", f"VACUUM {stored}")),
             (1, [(operation, *r.sample(FILES, 2)), *SETUP]),
         ]
@@ -407,6 +409,9 @@ class Client:
 
     def checkpoint(self, mode: str) -> Any:
         """Intended: the numbers of frames are not those of the real WAL."""
+        if self.parameters == "mode=ro":
+            # Plain SQLite would fail to write.
+            return None
         ((is_busy, _, _),) = self.sql(f"PRAGMA main.wal_checkpoint({mode})")
         if is_busy or not all(client.is_idle() for client in self.side.clients):
             return None
@@ -539,7 +544,6 @@ class Comparison:
     def align_modes(self, step: Step) -> bool:
         """Intended: no mode blocks other connections. Returns whether both sides run `step`."""
         n, method = step[:2]
-        plain, vfs = (side.clients[n] for side in self.sides)
         if method == "locking_mode" and self.kind != "single":
             self.call(1, step)
             return False
@@ -547,9 +551,11 @@ class Comparison:
             self.sides[0].prepare("a.db")
             self.sides[0].prepare("b.db")
         if self.kind == "overlap" and method == "journal_mode":
-            is_idle = all(client.is_idle() for client in self.sharers(vfs))
+            # Entering or leaving WAL mode is a commit, which would make other snapshots stale.
+            is_idle = all(client.is_idle() for client in self.sides[1].clients)
             if is_idle and self.call(0, (n, "sql", f"PRAGMA {step[2]}.page_count")) != [(0,)]:
                 self.call(1, step)
+                self.dropped_cache.update(self.sides[1].clients)
             return False
         return True
 

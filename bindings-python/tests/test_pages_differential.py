@@ -12,6 +12,9 @@ These differences are intended, and differential.py marks where it allows them:
    rollback or change of journal mode.
 6. The file is always in WAL mode, so copy it only after a checkpoint or after the last close.
 7. `wal_checkpoint` does not count the frames of the real WAL.
+
+Programs do not use what the VFS refuses or ignores: `nolock`, `mmap_size`, and an exclusive locking
+mode that a plain main database passes on to a replicated one.
 """
 
 from __future__ import annotations
