@@ -55,7 +55,6 @@ class Run:
             states = {m: m.state() for m in self.machines if m.process}
             active = [machine for machine in states if states[machine] == "active"]
             check(len(active) == 1, f"the states are {list(states.values())}")
-            self.application.port = active[0].port
             self.application.request(self.application.ready)
             return active[0]
 

@@ -5,7 +5,7 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
-from modes import CheckError
+from modes import CheckError, free_addresses
 
 CLIENTS = 4
 PASSWORD = "Password-of-1-test"
@@ -30,7 +30,8 @@ class Application:
 
     def __init__(self, env):
         self.env = env
-        self.port = None
+        # The same on every machine, since some applications store it in their database.
+        self.port = int(free_addresses(1)[0].split(":")[1])
         self.headers = {}
         handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor()
         self.opener = urllib.request.build_opener(*handlers)

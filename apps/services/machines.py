@@ -1,4 +1,4 @@
-"""A folder and ports that stand for a machine, and the processes that run there."""
+"""A folder and addresses that stand for a machine, and the processes that run there."""
 
 import contextlib
 import os
@@ -21,11 +21,10 @@ class Machine:
         self.application, self.folder, self.name = application, folder, folder.name
         self.log = folder.with_suffix(".log")
         self.process = None
-        self.address, self.health, http = free_addresses(3)
-        self.port = int(http.split(":")[1])
+        self.address, self.health = free_addresses(2)
         for path in application.databases:
             (folder / os.path.dirname(path.split("*")[0])).mkdir(parents=True, exist_ok=True)
-        self.env = application.env | application.configure(folder, self.port)
+        self.env = application.env | application.configure(folder, application.port)
         self.command = shlex.split(application.command)
         if quorumlite:
             flags = ["--pages", "--instances", "one", "--health", self.health]

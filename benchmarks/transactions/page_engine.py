@@ -1,4 +1,4 @@
-"""Compares `quorumlite run --pages` with sqlite3, the old engine and PostgreSQL (`make bench-pages`).
+"""Compares `run --pages` with sqlite3, the old engine and PostgreSQL (`make bench-pages`).
 
 Each figure is printed with PASS or FAIL. The exit status is 1 if any of them fails. Linux only.
 """
@@ -182,7 +182,9 @@ def deferred(stack, folder, options):
 def bulk(stack, folder, options):
     large.write_file(folder / "source.db", options.bulk_rows)
     clients = start_machines(stack, folder, 1)[0].client(), Client(stack, Sqlite, folder / "plain")
-    ours, theirs = (c.call(large.operations, options.bulk_rows, folder / "source.db") for c in clients)
+    ours, theirs = (
+        c.call(large.operations, options.bulk_rows, folder / "source.db") for c in clients
+    )
     for name, seconds in ours.items():
         ratio = seconds / theirs[name]
         yield ratio <= 2.5, f"{name}: {seconds:.2f} s, {ratio:.2f} x sqlite3 (at most 2.5)"

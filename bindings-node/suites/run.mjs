@@ -31,6 +31,7 @@ const SUITES = [
   "pm2",
   "vitest-forks",
   "runtimes",
+  "pages",
   "tarball",
 ];
 /** Heads the list of tests for unsupported features, which are not counted. */

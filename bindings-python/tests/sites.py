@@ -45,8 +45,8 @@ for line in sys.stdin:
 """
 
 
-class Failed(Exception):
-    """The code has raised an exception. `code` is SQLite's extended result code, from Python 3.11."""
+class RemoteError(Exception):
+    """The code has raised an exception. `code` is SQLite's extended result code."""
 
     def __init__(self, error: str, code: int | None) -> None:
         super().__init__(error)
@@ -58,7 +58,7 @@ class Site:
 
     def __init__(self, folder: Path) -> None:
         self.folder, self.data = folder, folder / "data"
-        self.data.mkdir(parents=True)
+        self.data.mkdir(parents=True, exist_ok=True)
         self.node = self.data / ".quorumlite"
         self.variables = {"XDG_CACHE_HOME": str(folder / "cache")}
         self.flags = ["--database", "data/"]
@@ -87,14 +87,14 @@ class Site:
         return self.wait()
 
     def send(self, code: str) -> None:
-        assert self.process and self.process.stdin
+        assert self.process
         print(json.dumps(textwrap.dedent(code)), file=self.process.stdin, flush=True)
 
     def receive(self) -> Any:
         reply = json.loads(self._line() or "null")
         assert reply, self.errors()
         if "error" in reply:
-            raise Failed(**reply)
+            raise RemoteError(**reply)
         return reply["value"]
 
     def run(self, code: str) -> Any:
@@ -122,7 +122,12 @@ class Site:
 
     def tool(self, *arguments: object) -> str:
         done = subprocess.run(
-            [*TOOL, *map(str, arguments)], cwd=self.folder, capture_output=True, text=True, timeout=HANG, check=False
+            [*TOOL, *map(str, arguments)],
+            cwd=self.folder,
+            capture_output=True,
+            text=True,
+            timeout=HANG,
+            check=False,
         )
         assert done.returncode == 0, done.stderr
         return done.stdout
@@ -141,11 +146,17 @@ class Site:
                 (os.killpg if number == signal.SIGKILL else os.kill)(process.pid, number)
             process.communicate(timeout=HANG)
 
+    def signal(self, number: int) -> None:
+        """Signal all processes."""
+        assert self.process
+        os.killpg(self.process.pid, number)
+
     def kill(self) -> None:
         self.stop(signal.SIGKILL)
 
     def _line(self) -> str:
-        assert self.process and self.process.stdout
+        assert self.process
+        assert self.process.stdout
         return self.process.stdout.readline()
 
 

@@ -1,4 +1,4 @@
-"""`quorumlite run --pages` on one machine: transactions, and what other programs do to the files."""
+"""`run --pages` on one machine: transactions, and what other programs do to the files."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import sites
 from machines import eventually
-from sites import Failed, Site, flip_bit
+from sites import RemoteError, Site, flip_bit
 
 pytestmark = pytest.mark.skipif(
     os.name == "nt" or sys.version_info < (3, 11), reason="needs signals and SQLite's result codes"
@@ -33,7 +33,9 @@ def plain_file(path: Path, value: int) -> None:
 
 
 def test_statements_that_the_old_engine_refuses(site: Site) -> None:
-    site.start().sql("CREATE TABLE t(id INTEGER PRIMARY KEY, v, at DEFAULT (datetime('now','localtime')))")
+    site.start().sql(
+        "CREATE TABLE t(id INTEGER PRIMARY KEY, v, at DEFAULT (datetime('now','localtime')))"
+    )
     site.sql("INSERT INTO t(v) VALUES (zeroblob(17 << 20)), (2), (3)")
     assert site.sql("SELECT length(v), length(at) FROM t LIMIT 1") == [[17 << 20, 19]]
     site.sql("CREATE TEMP TABLE doomed AS SELECT 1 id; DELETE FROM t WHERE id IN temp.doomed")
@@ -56,7 +58,10 @@ def test_only_the_named_places_are_replicated(site: Site) -> None:
     site.start()
     for name in ("app.db", "users/1.db", "users/1.cache", "other.db"):
         site.sql(CREATE, name)
-    modes = [site.plain("PRAGMA journal_mode", name) for name in ("users/1.db", "users/1.cache", "other.db")]
+    modes = [
+        site.plain("PRAGMA journal_mode", name)
+        for name in ("users/1.db", "users/1.cache", "other.db")
+    ]
     assert modes == [[["wal"]], [["delete"]], [["delete"]]]
     assert (site.data / "app.db.quorumlite").is_dir()
 
@@ -91,11 +96,12 @@ def test_a_lock_that_was_taken_for_a_reader_yields_to_a_writer(site: Site) -> No
     site.start().sql(CREATE)
     assert site.run("""
         a, b = connect(), connect(timeout=0)
-        a.executescript("BEGIN; SELECT v FROM t; UPDATE t SET v = 2; COMMIT; BEGIN; SELECT v FROM t;")
+        a.executescript("BEGIN; SELECT v FROM t; UPDATE t SET v = 2; COMMIT")
+        a.executescript("BEGIN; SELECT v FROM t;")
         b.execute("UPDATE t SET v = 3")
         a.execute("SELECT v FROM t").fetchall()
     """) == [[2]]
-    with pytest.raises(Failed) as stale:
+    with pytest.raises(RemoteError) as stale:
         site.run("a.execute('UPDATE t SET v = 4')")
     assert stale.value.code == sqlite3.SQLITE_BUSY_SNAPSHOT
 
@@ -122,8 +128,10 @@ def test_a_failed_commit_leaves_the_connection_usable(site: Site) -> None:
     site.start().sql(CREATE)
     for mode in ("WAL", "DELETE"):
         site.run(f"db = connect(); db.executescript('PRAGMA journal_mode = {mode}')")
-        with pytest.raises(Failed) as full:
-            site.run("db.executescript('BEGIN; INSERT INTO t VALUES (randomblob(3 << 20)); COMMIT')")
+        with pytest.raises(RemoteError) as full:
+            site.run(
+                "db.executescript('BEGIN; INSERT INTO t VALUES (randomblob(3 << 20)); COMMIT')"
+            )
         assert full.value.code == sqlite3.SQLITE_FULL
         assert "max_database_bytes" in site.errors()
         assert "max_database_bytes" in site.status()["commit_error"]
@@ -183,11 +191,11 @@ def test_the_application_can_delete_rename_and_replace_its_files(site: Site) -> 
     site.run("os.rename('data/app.db', 'data/renamed.db')")
     assert site.sql("SELECT count(*) FROM sqlite_schema; " + CREATE) == [[0]]
     assert site.sql(ROWS, "renamed.db") == [[1], [2]]
-    with pytest.raises(Failed, match="disk I/O error"):
+    with pytest.raises(RemoteError, match="disk I/O error"):
         site.run("old.execute('SELECT * FROM t')")
     assert "DATABASE_REPLACED" in site.errors()
 
-    site.run("old = connect(); old.execute('INSERT INTO t VALUES (3)')")
+    site.run("old.close(); old = connect(); old.execute('INSERT INTO t VALUES (3)')")
     plain_file(site.folder / "new.db", 4)
     site.run("os.replace('new.db', 'data/app.db')")
     assert site.sql(ROWS) == [[4]]
@@ -201,6 +209,14 @@ def test_the_application_can_delete_rename_and_replace_its_files(site: Site) -> 
     assert not list(site.data.glob("*kept*"))
 
 
+def test_the_application_can_put_an_earlier_copy_back(site: Site) -> None:
+    site.start().sql(CREATE)
+    site.run("shutil.copy('data/app.db', 'copy.db'); sql('DELETE FROM t')")
+    assert site.run(f"shutil.copy('copy.db', 'data/app.db'); sql({ROWS!r})") == [[1]]
+    site.run("os.rename('data/app.db', 'copy.db'); sql('SELECT * FROM sqlite_schema')")
+    assert site.run(f"os.replace('copy.db', 'data/app.db'); sql({ROWS!r})") == [[1]]
+
+
 def test_deleting_the_wal_loses_nothing_silently(site: Site) -> None:
     site.start().run(f"db = connect(); db.executescript({CREATE!r}); os.remove('data/app.db-wal')")
     assert site.sql(ROWS) == [[1]]
@@ -211,7 +227,7 @@ def test_deleting_the_wal_loses_nothing_silently(site: Site) -> None:
         os.remove("data/app.db-wal")
     """)
     # The log may still have the commit.
-    with contextlib.suppress(Failed):
+    with contextlib.suppress(RemoteError):
         assert site.sql(ROWS) == [[1], [2]]
 
 
@@ -222,7 +238,7 @@ def test_an_existing_file_is_adopted_and_a_sealed_one_may_be_changed(site: Site)
     assert site.plain("PRAGMA journal_mode") == [["wal"]]
     site.plain("INSERT INTO t VALUES (2)")
     assert site.start().sql("INSERT INTO t VALUES (3); " + ROWS) == [[1], [2], [3]]
-    with pytest.raises(Failed, match="not a database"):
+    with pytest.raises(RemoteError, match="not a database"):
         site.sql(ROWS, "notes.txt")
 
 
@@ -240,7 +256,7 @@ def test_without_a_sound_copy_one_database_is_refused(site: Site, fault: str) ->
     else:
         flip_bit(site.data / "app.db", 8191)
     site.start()
-    with pytest.raises(Failed, match="disk I/O error"):
+    with pytest.raises(RemoteError, match="disk I/O error"):
         site.sql(ROWS)
     assert "no other node has a copy" in site.errors()
     assert "app.db" in site.status()["database_warning"]

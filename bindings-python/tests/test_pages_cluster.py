@@ -1,4 +1,4 @@
-"""`quorumlite run --pages` on three machines. The simulation injects the faults that need timing."""
+"""`run --pages` on three machines. The simulation injects the faults that need timing."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import pytest
 import sites
 from conftest import HANG
 from machines import TOOL, eventually
-from sites import Failed, Site, flip_bit, start
+from sites import RemoteError, Site, flip_bit, start
 
 pytestmark = pytest.mark.skipif(
     os.name == "nt" or sys.version_info < (3, 11), reason="needs signals and SQLite's result codes"
@@ -66,7 +66,8 @@ def test_a_returning_machine_catches_up_although_readers_never_end(three: list[S
     eventually(lambda: all(site.status()["purged_index"] > applied for site in (a, b)))
     assert c.start().sql("PRAGMA integrity_check; SELECT count(*) FROM t") == [["ok"], [5]]
     assert (c.sql(ROWS, "new.db"), c.sql(ROWS, "unchanged.db")) == ([[1]], [[1]])
-    assert not (c.data / "dropped.db").exists() and not list(c.data.glob("*kept*"))
+    assert not (c.data / "dropped.db").exists()
+    assert not list(c.data.glob("*kept*"))
     assert a.run("reader.execute('SELECT v FROM t').fetchall()") == [[1]]
 
 
@@ -100,7 +101,9 @@ def test_a_missing_volume_or_data_directory_drops_nothing(three: list[Site]) -> 
     (a.folder / "volume/app.db").unlink()
     a.send("db.execute('INSERT INTO t VALUES (1)')")
     a._line()
-    assert [site.sql("SELECT DISTINCT v FROM t", "../volume/app.db") for site in (b, c)] == [[[1]]] * 2
+    assert [site.sql("SELECT DISTINCT v FROM t", "../volume/app.db") for site in (b, c)] == [
+        [[1]]
+    ] * 2
 
 
 def test_a_commit_without_a_majority_has_a_code_of_its_own(three: list[Site]) -> None:
@@ -111,32 +114,42 @@ def test_a_commit_without_a_majority_has_a_code_of_its_own(three: list[Site]) ->
     a.run("db = connect(); db.executescript('BEGIN; INSERT INTO t VALUES (2);')")
     a.tool("transfer", a.node, "n1")
     for site in (b, c):
-        assert site.process
-        os.killpg(site.process.pid, signal.SIGSTOP)
-    with pytest.raises(Failed) as unknown:
+        site.signal(signal.SIGSTOP)
+    with pytest.raises(RemoteError) as unknown:
         a.run("db.execute('COMMIT')")
-    assert unknown.value.code == COMMIT_UNKNOWN and "may still be applied" in a.errors()
+    assert unknown.value.code == COMMIT_UNKNOWN
+    assert "may still be applied" in a.errors()
     for site in (b, c):
-        assert site.process
-        os.killpg(site.process.pid, signal.SIGCONT)
+        site.signal(signal.SIGCONT)
     rows = a.run("db.execute('INSERT INTO t VALUES (3)'); db.execute('SELECT v FROM t').fetchall()")
-    assert rows in ([[1], [3]], [[1], [2], [3]]) and b.sql(ROWS) == rows
+    assert rows in ([[1], [3]], [[1], [2], [3]])
+    assert b.sql(ROWS) == rows
 
 
 def test_a_replaced_instance_cannot_commit(three: list[Site]) -> None:
     for site in three:
         site.flags[-1] = "one"
         site.spawn()
-    active = eventually(lambda: next((it for it in three if "active: " in it.errors()), None)).wait()
+    active = eventually(
+        lambda: next((it for it in three if "active: " in it.errors()), None)
+    ).wait()
     active.sql(CREATE)
     variables = active.run("{k: v for k, v in os.environ.items() if 'QUORUM' in k or 'PATH' in k}")
     # A process of that instance which has survived the move.
-    program = "import sqlite3; input(); sqlite3.connect('data/app.db').executescript('DELETE FROM t')"
+    program = (
+        "import sqlite3; input(); sqlite3.connect('data/app.db').executescript('DELETE FROM t')"
+    )
     survivor = subprocess.Popen(
         [sys.executable, "-u", "-c", f"print(); {program}"],
-        cwd=active.folder, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        cwd=active.folder,
+        env=variables,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
     )
-    assert survivor.stdout and survivor.stdout.readline()
+    assert survivor.stdout
+    assert survivor.stdout.readline()
     target = next(site for site in three if site is not active)
     active.tool("move", active.node, target.folder.name)
     target.wait()
@@ -147,7 +160,10 @@ def test_a_replaced_instance_cannot_commit(three: list[Site]) -> None:
 def test_a_dial_out_replica_copies_follows_and_commits(three: list[Site], site: Site) -> None:
     a, *_ = start(three)
     a.sql(CREATE + "; CREATE TABLE large AS SELECT randomblob(3 << 20)")
-    site.variables |= {"QUORUMLITE_ROLE": "learner", "QUORUMLITE_JOIN": a.variables["QUORUMLITE_LISTEN"]}
+    site.variables |= {
+        "QUORUMLITE_ROLE": "learner",
+        "QUORUMLITE_JOIN": a.variables["QUORUMLITE_LISTEN"],
+    }
     assert site.start().sql("INSERT INTO t VALUES (2); " + ROWS) == [[1], [2]]
     assert a.sql("INSERT INTO t VALUES (3); " + ROWS) == site.sql(ROWS) == [[1], [2], [3]]
     # It has no fence, so it cannot drop a database for everybody.
@@ -186,7 +202,11 @@ def test_one_database_or_all_are_restored_to_an_earlier_point(site: Site, tmp_pa
     assert site.plain(ROWS, "../one.db") == [[1], [2]]
     assert site.plain("PRAGMA integrity_check", "../one.db") == [["ok"]]
     assert json.loads(site.tool("verify", "--json", backups))["ok"]
-    missing = subprocess.run([*TOOL, "restore", backups, tmp_path / "x", "--database", "later.db"], capture_output=True, check=False)
+    missing = subprocess.run(
+        [*TOOL, "restore", backups, tmp_path / "x", "--database", "later.db"],
+        capture_output=True,
+        check=False,
+    )
     assert b"there was no database" in missing.stderr
 
     shutil.rmtree(site.node)

@@ -170,6 +170,9 @@ fn open_database(
             ffi::SQLITE_CANTOPEN,
         ));
     }
+    if path.is_dir() {
+        return Err(ffi::SQLITE_CANTOPEN);
+    }
     let mut file =
         Box::new(DatabaseFile::new(Connection::new(mount, name), dir, has(c"immutable")));
     // Applications expect the file from now on. Another node may have created it a moment ago.

@@ -63,7 +63,12 @@ impl Store {
             }
             (Ok(()), _) if !state.exists() && stamp.is_some() => return Ok(Found::New),
             (Ok(()), _) => {}
-            (Err(error), None) if error.code() == "CORRUPTION_PAGES" && !file.is_damaged => {
+            // A file with a position is an earlier copy, which the application may have put back.
+            (Err(error), _)
+                if error.code() == "CORRUPTION_PAGES"
+                    && !file.is_damaged
+                    && (position.is_none() || file.touched.is_some()) =>
+            {
                 let has_volume = file.volume == self.places.volume_of(name);
                 let is_current = file.seen.is_some_and(|(_, version)| version == state.version);
                 let touch = file.touched.filter(|_| is_current && has_volume);

@@ -14,7 +14,7 @@ use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::system;
 
 use super::history::Commit;
-use super::{Database, Entry, File, Store, damaged};
+use super::{Database, Entry, File, Store, Touch, damaged};
 use crate::checksum_file::Stamp;
 use crate::delta::Delta;
 use crate::error::Error;
@@ -88,6 +88,9 @@ impl Store {
         // If the application has deleted or replaced a current file, the log must not bring it back.
         let is_undecided =
             file.touched.and(file.seen).is_some_and(|(_, seen)| seen == state.version);
+        if is_undecided && file.touched == Some(Touch::Whole) {
+            matched = matched.filter(|at| *at == commits.len());
+        }
         let restart =
             commits.iter().rposition(|commit| commit.state.is_independent() && !is_undecided);
         let start =
@@ -99,7 +102,11 @@ impl Store {
         let paths = self.places.paths(&database.name);
         if !state.exists() {
             (file.writer, file.is_damaged) = (None, false);
-            return self.drop_files(&database.name, &paths, is_ours);
+            self.drop_files(&database.name, &paths, is_ours)?;
+            // That is durable, and any later file at this path is a new one.
+            let last = commits.last().map(|commit| commit.state.index);
+            database.history.lock().unsynced.retain(|commit| Some(commit.state.index) > last);
+            return Ok(());
         }
         let commits = &commits[start..];
         if commits.iter().any(|commit| commit.parts.is_empty()) {
