@@ -16,6 +16,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from random import Random
 from statistics import median
+from unittest.mock import patch
 
 import large
 import postgres
@@ -28,19 +29,6 @@ ROUNDS = 3
 TOOL = [sys.executable, "-m", "quorumlite"]
 # Stands for the application, whose environment the clients then use.
 WAIT = "import json, os; print(json.dumps(dict(os.environ)), flush=True); input()"
-
-
-class Pages(Sqlite):
-    """The interpreter's own sqlite3 with the VFS."""
-
-    def __init__(self, path, variables):
-        from quorumlite import _quorumlite
-
-        super().__init__(path)
-        os.environ.update(variables)
-        with closing(sqlite3.connect(":memory:")) as connection:
-            connection.enable_load_extension(True)
-            connection.load_extension(_quorumlite.__file__)
 
 
 class Machine:
@@ -66,7 +54,8 @@ class Machine:
         return self
 
     def client(self):
-        return Client(self.stack, Pages, self.folder / "app.db", self.variables)
+        with patch.dict(os.environ, self.variables):
+            return Client(self.stack, Sqlite, self.folder / "app.db")
 
     def is_leader(self):
         command = [*TOOL, "status", "--json", self.folder / ".quorumlite"]

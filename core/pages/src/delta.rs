@@ -56,9 +56,17 @@ impl<'a> Delta<'a> {
 
     /// The page number, the offset within the page, and the new bytes of each changed range.
     pub fn ranges(&self) -> impl Iterator<Item = (u32, usize, &'a [u8])> + use<'a> {
-        let mut rest = self.ranges;
-        std::iter::from_fn(move || next_range(&mut rest))
+        ranges(self.ranges)
     }
+}
+
+/// The ranges of the delta `bytes`, which may lie outside the database unless it has been parsed.
+pub(crate) fn unchecked_ranges(bytes: &[u8]) -> impl Iterator<Item = (u32, usize, &[u8])> {
+    ranges(bytes.get(HEADER..).unwrap_or_default())
+}
+
+fn ranges(mut rest: &[u8]) -> impl Iterator<Item = (u32, usize, &[u8])> {
+    std::iter::from_fn(move || next_range(&mut rest))
 }
 
 fn next_range<'a>(rest: &mut &'a [u8]) -> Option<(u32, usize, &'a [u8])> {
@@ -147,13 +155,13 @@ fn header(shape: Shape) -> Vec<u8> {
 
 /// The runs of differing words, without the equal bytes at their ends.
 fn changed_ranges<'a>(old: &'a [u8], new: &'a [u8]) -> impl Iterator<Item = Range<usize>> + 'a {
-    let (old_words, new_words) = (old.as_chunks::<WORD>().0, new.as_chunks::<WORD>().0);
-    let mut word = 0;
+    let pairs = old.as_chunks::<WORD>().0.iter().zip(new.as_chunks::<WORD>().0);
+    let differences = pairs.map(|(old, new)| u64::from_le_bytes(*old) ^ u64::from_le_bytes(*new));
+    let mut words = differences.enumerate();
     std::iter::from_fn(move || {
-        let differs = |word: &usize| old_words[*word] != new_words[*word];
-        let first = (word..new_words.len()).find(differs)?;
-        word = (first..new_words.len()).find(|word| !differs(word)).unwrap_or(new_words.len());
-        let changed = || (first * WORD..word * WORD).filter(|at| old[*at] != new[*at]);
-        Some(changed().next()?..changed().next_back()? + 1)
+        let first = words.find(|(_, bits)| *bits != 0)?;
+        let last = words.by_ref().take_while(|(_, bits)| *bits != 0).last().unwrap_or(first);
+        let start = first.0 * WORD + first.1.trailing_zeros() as usize / 8;
+        Some(start..(last.0 + 1) * WORD - last.1.leading_zeros() as usize / 8)
     })
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use prost::Message;
 use quorumlite_base::error::{Effect, Error, ErrorKind};
 
-use crate::delta::Delta;
+use crate::delta::{Delta, unchecked_ranges};
 use crate::page::{Position, Shape};
 use crate::places::is_valid_name;
 
@@ -51,9 +51,9 @@ impl Change {
         self.state.unwrap_or_default()
     }
 
-    /// The ranges of [`Delta::ranges`]. There are none if the delta is malformed.
+    /// The ranges of [`Delta::ranges`]. They may lie outside the database unless the change [fits](Change::fits).
     pub fn ranges(&self) -> impl Iterator<Item = (u32, usize, &[u8])> {
-        Delta::parse(&self.delta).into_iter().flat_map(|delta| delta.ranges())
+        unchecked_ranges(&self.delta)
     }
 
     /// Whether it changes the schema or a setting. Every transaction reads those from the first page.
@@ -107,6 +107,23 @@ pub fn frame(message: &impl Message) -> Vec<u8> {
     frame.extend((length as u32).to_le_bytes());
     message.encode_raw(&mut frame);
     frame
+}
+
+/// Calls `read` once, for more of the frame that `received` begins with.
+///
+/// # Errors
+/// That of `read`; `UnexpectedEof`.
+pub fn receive_more(
+    received: &mut Vec<u8>,
+    read: impl FnOnce(&mut [u8]) -> std::io::Result<usize>,
+) -> std::io::Result<()> {
+    let present = received.len();
+    let length =
+        received.first_chunk().map_or(0, |length| 4 + u32::from_le_bytes(*length) as usize);
+    received.resize(present + length.saturating_sub(present).clamp(2 << 10, 256 << 10), 0);
+    let bytes = read(&mut received[present..]);
+    received.truncate(present + bytes.as_ref().map_or(0, |bytes| *bytes));
+    if bytes? == 0 { Err(std::io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
 }
 
 /// Removes the first frame from `received` and decodes it. Returns `None` if it is incomplete.

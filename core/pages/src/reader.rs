@@ -27,6 +27,8 @@ pub struct Reader {
     last: Option<Snapshot>,
     /// The read mark that this holds, and the number of frames that it need not look at.
     pin: Option<(usize, u32)>,
+    /// For reading frames.
+    buffer: Vec<u8>,
 }
 
 #[derive(Clone, Copy)]
@@ -42,12 +44,17 @@ impl Reader {
     /// # Errors
     /// `NotOpen` if nobody has it open; `Locked`; `Io`.
     pub fn open(paths: &Paths) -> Result<Reader> {
-        Ok(Reader { files: Files::open_for_reader(paths)?, last: None, pin: None })
+        Ok(Reader {
+            files: Files::open_for_reader(paths)?,
+            last: None,
+            pin: None,
+            buffer: Vec::new(),
+        })
     }
 
     /// Another reader of the same database. It needs one descriptor, where [`Reader::open`] needs five.
     pub fn try_clone(&self) -> Result<Reader> {
-        Ok(Reader { files: self.files.try_clone()?, last: None, pin: None })
+        Ok(Reader { files: self.files.try_clone()?, last: None, pin: None, buffer: Vec::new() })
     }
 
     /// Ends the current snapshot, and begins one of the last commit. Pages that were read at the same
@@ -170,7 +177,7 @@ impl Pages for Reader {
         };
         state.shape.check_page(number, page)?;
         if let Some(frame) = self.files.index.find(number, backfilled, state.frames) {
-            return state.read_verified(&self.files.wal, frame, number, page);
+            return state.read_verified(&self.files.wal, frame, number, page, &mut self.buffer);
         }
         self.files.read_database(state.shape, number, page)?;
         match page_checksum(number, page) == self.files.checksums.checksum(number)? {

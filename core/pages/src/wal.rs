@@ -92,13 +92,19 @@ impl WalState {
         frame: u32,
         number: u32,
         page: &mut [u8],
+        buffer: &mut Vec<u8>,
     ) -> Result<()> {
+        // One read, from the checksum before this frame, is faster than three that skip a page.
         let before_end =
             if frame == 1 { HEADER as u64 } else { self.end_of(frame - 2) + FRAME_HEADER as u64 };
-        let before = stored_checksum(&file.read_array::<8>(before_end - 8)?);
-        let header = file.read_array::<FRAME_HEADER>(self.end_of(frame - 1))?;
-        self.read(file, frame, page)?;
-        match word(&header, 0) == number && self.is_valid(before, &header, page) {
+        buffer.resize((self.end_of(frame) - before_end + 8) as usize, 0);
+        file.read(before_end - 8, buffer)?;
+        let (before, rest) = buffer.split_at(buffer.len() - page.len() - FRAME_HEADER);
+        let (header, content) = rest.split_at(FRAME_HEADER);
+        page.copy_from_slice(content);
+        match word(header, 0) == number
+            && self.is_valid(stored_checksum(&before[..8]), header, page)
+        {
             true => Ok(()),
             false => Err(Error::DamagedPage(number)),
         }

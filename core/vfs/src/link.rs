@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::path::PathBuf;
 
 use quorumlite_base::env::local_socket::{SyncStream, connect_blocking};
-use quorumlite_pages::proto::{Reply, Request, SOCKET, frame, take_frame};
+use quorumlite_pages::proto::{Reply, Request, SOCKET, frame, receive_more, take_frame};
 
 /// Carries requests to the node, and its replies back. When it is dropped, the node releases all that
 /// the connection held.
@@ -41,16 +41,13 @@ impl Link for Socket {
     }
 
     fn receive(&mut self) -> io::Result<Reply> {
-        let mut buffer = [0; 8 << 10];
         loop {
             if let Some(reply) = take_frame(&mut self.received)? {
                 return Ok(reply);
             }
-            match self.stream.read(&mut buffer) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(bytes) => self.received.extend_from_slice(&buffer[..bytes]),
+            match receive_more(&mut self.received, |buffer| self.stream.read(buffer)) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
+                received => received?,
             }
         }
     }

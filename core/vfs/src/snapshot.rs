@@ -6,6 +6,8 @@ use quorumlite_base::env::InjectedBug;
 use quorumlite_pages::proto::{Change, Grant, State};
 use quorumlite_pages::{Error, Pages, Position, Reader, Result, Shape};
 
+const MAX_KEPT_BYTES: usize = 128 << 10;
+
 /// A snapshot of the real files. For the holder of the write lock, it also has the **pending** commits
 /// of earlier holders, which are not in the files yet and may still fail.
 #[derive(Default)]
@@ -14,6 +16,8 @@ pub(crate) struct Snapshot {
     reader: Option<(Reader, Arc<Reader>)>,
     is_pinned: bool,
     pending: Vec<Change>,
+    /// The first pages that the holder of the write lock has read, which its commit needs again.
+    kept: Option<Vec<(u32, Vec<u8>)>>,
     /// The state with the pending commits.
     pub(crate) state: State,
 }
@@ -21,7 +25,7 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     /// Uses other files from now on, which ends the snapshot.
     pub(crate) fn set_files(&mut self, shared: Option<Arc<Reader>>) -> Result<()> {
-        (self.reader, self.is_pinned) = (None, false);
+        (self.reader, self.is_pinned, self.kept) = (None, false, None);
         self.reader =
             shared.map(|shared| shared.try_clone().map(|own| (own, shared))).transpose()?;
         Ok(())
@@ -38,7 +42,7 @@ impl Snapshot {
     /// Pins the last commit in the files of the database `id`.
     pub(crate) fn begin(&mut self, id: u64) -> Result<()> {
         self.pending.clear();
-        self.state = State::default();
+        (self.state, self.kept) = (State::default(), None);
         if let Some((reader, _)) = &mut self.reader {
             let Position { index, version, checksum } = reader.begin()?;
             let Shape { page_size, page_count } = reader.shape();
@@ -49,6 +53,7 @@ impl Snapshot {
     }
 
     pub(crate) fn end(&mut self) {
+        self.kept = None;
         if let (Some((reader, _)), true) = (&mut self.reader, std::mem::take(&mut self.is_pinned)) {
             // SQLite ignores errors from unlocking.
             _ = reader.end();
@@ -60,6 +65,7 @@ impl Snapshot {
         let Some(first) = first_missing(&grant, self.state.version) else { return false };
         (self.state, self.pending) =
             (grant.head.unwrap_or_default(), grant.pending.split_off(first));
+        self.kept = Some(Vec::new());
         true
     }
 
@@ -119,6 +125,10 @@ impl Pages for Snapshot {
     }
 
     fn read(&mut self, number: u32, page: &mut [u8]) -> Result<()> {
+        if let Some((_, kept)) = self.kept.iter().flatten().find(|(kept, _)| *kept == number) {
+            page.copy_from_slice(kept);
+            return Ok(());
+        }
         let (reader, _) = self.reader.as_mut().ok_or(Error::NotOpen)?;
         match number <= reader.shape().page_count {
             true => reader.read(number, page)?,
@@ -132,6 +142,9 @@ impl Pages for Snapshot {
                 let target = page.get_mut(offset..offset + bytes.len()).ok_or(Error::Malformed)?;
                 target.copy_from_slice(bytes);
             }
+        }
+        if let Some(kept) = self.kept.as_mut().filter(|it| it.len() * page.len() < MAX_KEPT_BYTES) {
+            kept.push((number, page.to_vec()));
         }
         Ok(())
     }

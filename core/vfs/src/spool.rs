@@ -1,7 +1,7 @@
 //! [`Spool`]: a private file that is in memory while it is small.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io;
 use std::path::PathBuf;
 
 use quorumlite_base::error::Result;
@@ -56,8 +56,9 @@ impl Spool {
         copied.copy_from_slice(&stored[..copied.len()]);
         hole.fill(0);
         if !tail.is_empty() {
-            let start = SeekFrom::Start(offset.saturating_sub(MEMORY_BYTES as u64));
-            self.on_file(|mut file| file.seek(start).and_then(|_| file.read_exact(tail)))?;
+            self.on_file(|file| {
+                file.read_exact_at(tail, offset.saturating_sub(MEMORY_BYTES as u64))
+            })?;
         }
         beyond.fill(0);
         Ok(beyond.is_empty())

@@ -35,6 +35,8 @@ struct Session {
     lock: Option<Ticket>,
     /// That of the last pending commit that came with the lock.
     predecessor: Option<Outcome>,
+    /// That of the holder's last chunk, which goes into the log while the connection encodes the next.
+    chunk: Option<Outcome>,
     /// This is a `quorumlite run` whose application is the active instance.
     is_active: bool,
 }
@@ -53,10 +55,10 @@ impl Databases {
     /// Runs a session on `channel` until that ends or the node closes.
     pub(super) fn serve(self: &Arc<Self>, mut channel: impl Channel) {
         let (tasks, stop) = (&self.sessions.0, self.sessions.1.clone());
-        let (user, fence, place, lock, predecessor) = Default::default();
+        let (user, fence, place, lock, predecessor, chunk) = Default::default();
         let databases = self.clone();
         let mut session =
-            Session { databases, user, fence, place, lock, predecessor, is_active: false };
+            Session { databases, user, fence, place, lock, predecessor, chunk, is_active: false };
         let run =
             async move {
                 while let Some(Some(request)) = stop.run_until_cancelled(channel.receive()).await {
@@ -203,7 +205,7 @@ impl Session {
             }
         };
         let (grant, predecessor) = databases.grant(&ticket, deadline).await?;
-        (self.lock, self.predecessor) = (Some(ticket), predecessor);
+        (self.lock, self.predecessor, self.chunk) = (Some(ticket), predecessor, None);
         Ok(Some(grant))
     }
 
@@ -213,14 +215,22 @@ impl Session {
         timeout: Duration,
     ) -> Result<Reply> {
         let (change, ticket) = change.zip(self.lock.take()).ok_or_else(conflict)?;
+        if let Some(chunk) = self.chunk.take() {
+            result_of(&chunk).await?;
+        }
         let is_chunk = change.is_chunk;
         let outcome = self.databases.submit(
             &ticket,
             change,
             (self.fence, keeps_lock, timeout.min(env::FOREVER)),
         )?;
-        self.lock = Some(ticket).filter(|_| is_chunk);
-        result_of(&outcome).await.map(|()| Reply::default())
+        if is_chunk {
+            (self.lock, self.chunk) = (Some(ticket), Some(outcome));
+        } else {
+            drop(ticket);
+            result_of(&outcome).await?;
+        }
+        Ok(Reply::default())
     }
 
     async fn checkpoint(&self, truncates: bool) -> Result<()> {

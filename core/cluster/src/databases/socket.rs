@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::env::local_socket::{Listener, Stream};
-use quorumlite_pages::proto::{Reply, Request, SOCKET, frame, take_frame};
+use quorumlite_pages::proto::{Reply, Request, SOCKET, frame, receive_more, take_frame};
 use tokio::io::Interest;
 use tracing::Instrument;
 
@@ -46,20 +46,6 @@ impl Databases {
     }
 }
 
-impl Socket {
-    /// Returns whether the connection is still open.
-    fn read(&mut self) -> bool {
-        let mut buffer = [0; KEPT_BYTES];
-        match self.stream.try_read(&mut buffer) {
-            Ok(bytes) => {
-                self.received.extend_from_slice(&buffer[..bytes]);
-                bytes > 0
-            }
-            Err(error) => error.kind() == io::ErrorKind::WouldBlock,
-        }
-    }
-}
-
 impl Channel for Socket {
     async fn receive(&mut self) -> Option<Request> {
         loop {
@@ -68,7 +54,10 @@ impl Channel for Socket {
                 return Some(request);
             }
             self.stream.ready(Interest::READABLE).await.ok()?;
-            self.read().then_some(())?;
+            match receive_more(&mut self.received, |buffer| self.stream.try_read(buffer)) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                received => received.ok()?,
+            }
         }
     }
 

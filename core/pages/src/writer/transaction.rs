@@ -61,8 +61,12 @@ impl Transaction<'_> {
     /// `Malformed` if it has another page size; `DamagedPage`; `Io`.
     pub fn apply(&mut self, delta: Delta<'_>) -> Result<()> {
         self.resize(delta.shape())?;
-        for (number, offset, bytes) in delta.ranges() {
-            self.load(number)?[offset..][..bytes.len()].copy_from_slice(bytes);
+        let mut ranges = delta.ranges().peekable();
+        while let Some(&(number, ..)) = ranges.peek() {
+            let page = self.load(number)?;
+            while let Some((_, offset, bytes)) = ranges.next_if(|range| range.0 == number) {
+                page[offset..][..bytes.len()].copy_from_slice(bytes);
+            }
         }
         Ok(())
     }
