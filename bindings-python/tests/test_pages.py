@@ -265,6 +265,14 @@ def test_without_a_sound_copy_one_database_is_refused(site: Site, fault: str) ->
         assert site.plain(ROWS) == [[1], [2], [3]]
 
 
+def test_damage_to_the_checksums_is_repaired_without_another_copy(site: Site) -> None:
+    site.start().run(f"db = connect(); db.executescript({CREATE!r} + '; PRAGMA wal_checkpoint')")
+    (checksums,) = site.node.glob("databases/*.checksums")
+    for offset in range(0, checksums.stat().st_size, 8):
+        flip_bit(checksums, offset)
+    assert site.sql("INSERT INTO t VALUES (2); " + ROWS) == [[1], [2]]
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_idle_databases_have_no_descriptors(site: Site) -> None:
     site.start().run("for n in range(20): sql('CREATE TABLE t(v)', f'{n}.db')")

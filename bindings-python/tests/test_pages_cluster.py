@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import shutil
 import signal
+import sqlite3
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -47,6 +49,47 @@ def test_databases_appear_change_and_disappear_on_every_machine(three: list[Site
     b.run("shutil.rmtree('data/users/7')")
     eventually(lambda: not any((site.data / "users/7/store.db").exists() for site in three))
     assert list((a.node / "databases/dropped").glob("*-store.db"))
+
+
+def test_no_instance_starts_before_the_existing_files_are_adopted(three: list[Site]) -> None:
+    a, b, c = three
+    for name in ("large.db", "small.db"):
+        with contextlib.closing(sqlite3.connect(a.data / name)) as db:
+            db.executescript(CREATE)
+    a.plain("CREATE TABLE ballast AS SELECT randomblob(20 << 20)", "large.db")
+    for site in three:
+        site.spawn()
+        site.send(f"sql({ROWS!r}, 'small.db')")
+    assert [site.wait().receive() for site in (b, c, a)] == [[[1]]] * 3
+
+
+@pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="mounts a file system")
+def test_a_machine_with_a_full_disk_stops_serving_and_recovers(three: list[Site]) -> None:
+    a, b, _ = three
+    for site in three:
+        site.flags += ["--database", "volume/"]
+        (site.folder / "volume").mkdir()
+    volume, name = b.folder / "volume", "../volume/app.db"
+    if subprocess.run(
+        ["mount", "-t", "tmpfs", "-o", "size=100m", "tmpfs", volume], check=False
+    ).returncode:
+        pytest.skip("cannot mount a file system")
+    try:
+        start(three)[0].sql(CREATE, name)
+        b.until_plain(ROWS, [[1]], name)
+        with contextlib.suppress(OSError), open(volume / "filler", "wb", buffering=0) as filler:
+            while filler.write(bytes(1 << 16)):
+                pass
+        for _ in range(20):
+            a.sql("INSERT INTO t VALUES (randomblob(20000))", name)
+        eventually(lambda: "is full" in (b.status()["not_serving"] or ""))
+        assert "is full" in b.status()["database_warning"]
+        (volume / "filler").unlink()
+        b.until_plain("SELECT count(*) FROM t", [[21]], name)
+        eventually(lambda: not b.status()["not_serving"])
+    finally:
+        b.kill()
+        subprocess.run(["umount", "--lazy", volume], check=True)
 
 
 def test_a_returning_machine_catches_up_although_readers_never_end(three: list[Site]) -> None:

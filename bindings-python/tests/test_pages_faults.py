@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 import sites
 from machines import eventually
-from sites import Site, flip_bit, start
+from sites import RemoteError, Site, flip_bit, start
 
 pytestmark = pytest.mark.skipif(
     os.name == "nt" or sys.version_info < (3, 11), reason="needs signals and SQLite's result codes"
@@ -129,7 +129,9 @@ def test_flipped_bits_are_repaired(three: list[Site]) -> None:
         b.run(f"kept = [connect(name) for name in {names[::2]}]")
         for name in names:
             a.sql(f"DELETE FROM t WHERE random() % 4 = 0; {fill}", name)
-            b.sql(fill, name)
+            # A damaged free page is noticed only by the commit that uses it, which then fails.
+            with contextlib.suppress(RemoteError):
+                b.sql(fill, name)
         is_down = random.random() < 0.5
         if is_down:
             b.kill()

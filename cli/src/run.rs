@@ -28,6 +28,10 @@ pub fn require_database(dir: &Path) -> Result<(), Failure> {
     if holds_database(dir) {
         return Ok(());
     }
+    if let Some(found) = crate::redirect::pages_directory(dir) {
+        let message = format!("{} is not a data directory: use {}", dir.display(), found.display());
+        return Err(Error::config("CONFIG_DIRECTORY", message).into());
+    }
     refuse_wrong_path(dir)?;
     let message = format!(
         "{} holds no database: check the path, or create one with `quorumlite shell`",

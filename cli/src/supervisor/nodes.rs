@@ -113,7 +113,7 @@ impl Nodes {
         }
         alarms::report(&file, &node, self.instances.is_some());
         if let Some(replication) = &self.replication {
-            pages::supervise(replication.mount(None), false).await;
+            pages::adopt_files(replication.mount(None)).await;
         }
         Ok(())
     }

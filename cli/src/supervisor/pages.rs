@@ -46,6 +46,8 @@ impl Replication {
             early_unlock: variable("EARLY_UNLOCK", str::parse)?.unwrap_or(true),
             fence: None,
         };
+        #[cfg(unix)]
+        raise_descriptor_limit();
         Ok(Replication { places: set_places(places)?, options })
     }
 
@@ -55,8 +57,13 @@ impl Replication {
     }
 }
 
-/// Waits until the node has adopted the new files of `mount`. A file that fails does not keep the
-/// application from using the others.
+/// Waits until the cluster has adopted the files with which its machines have started. A file that
+/// fails does not keep the application from using the others.
+pub async fn adopt_files(mount: Arc<Mount>) {
+    warn(tokio::task::spawn_blocking(move || mount.adopt_files()).await.unwrap_or(Ok(()))).await;
+}
+
+/// Tells the node whether the application `is_active` here, and waits until it has adopted any new files.
 pub async fn supervise(mount: Arc<Mount>, is_active: bool) -> Option<Supervision> {
     let (supervision, result) =
         tokio::task::spawn_blocking(move || mount.supervise(is_active)).await.ok()?;
@@ -70,6 +77,20 @@ pub async fn finish(supervision: Supervision, timeout: Duration) {
     if let Ok(Ok(result)) = tokio::time::timeout(timeout, finished).await {
         warn(result).await;
     }
+}
+
+/// Each open database needs five descriptors here, and seven in the application, which inherits this.
+#[cfg(unix)]
+fn raise_descriptor_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    // Some programs loop over all possible descriptors, and macOS refuses more than the second value.
+    let raises = |wanted: u64| {
+        let wanted = wanted.min(maximum.unwrap_or(u64::MAX));
+        let current = current.map(|current| current.max(wanted));
+        setrlimit(Resource::Nofile, Rlimit { current, maximum }).is_ok()
+    };
+    _ = raises(65_536) || raises(10_240);
 }
 
 async fn warn(result: Result<()>) {

@@ -1333,6 +1333,9 @@ pub struct PingResponse {
     pub runs_unfenced: bool,
     #[prost(bool, tag = "45")]
     pub has_read_lease: bool,
+    /// It may have SQLite files that are not in the log yet.
+    #[prost(bool, tag = "46")]
+    pub is_adopting: bool,
 }
 /// The options that take effect while a node leads. Those that are not set are left out.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -183,6 +183,9 @@ pub struct Supervise {
     /// See `Open.fence`.
     #[prost(sfixed64, optional, tag = "2")]
     pub fence: ::core::option::Option<i64>,
+    /// Also waits until the other members have adopted their files.
+    #[prost(bool, tag = "3")]
+    pub is_first: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Reply {

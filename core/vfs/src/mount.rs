@@ -105,13 +105,20 @@ impl Mount {
         }
     }
 
+    /// Waits until this node and the other members have adopted the files that were in their places.
+    ///
+    /// # Errors
+    /// The node cannot be reached, or a file was not adopted.
+    pub fn adopt_files(self: &Arc<Self>) -> Result<()> {
+        Supervision(self.clone(), Client::default()).send(false, true)
+    }
+
     /// Makes the node adopt the new files in its places, and waits for that. If `is_active`, the
-    /// application runs here until the supervision is dropped. The result says why the node cannot be
-    /// reached, or why a file was not adopted.
+    /// application runs here until the supervision is dropped. The result is as that of
+    /// [`Mount::adopt_files`].
     pub fn supervise(self: &Arc<Self>, is_active: bool) -> (Supervision, Result<()>) {
         let mut supervision = Supervision(self.clone(), Client::default());
-        let result =
-            supervision.1.connect(&self.connector).and_then(|()| supervision.set_active(is_active));
+        let result = supervision.send(is_active, false);
         (supervision, result)
     }
 
@@ -158,11 +165,12 @@ impl Supervision {
     /// # Errors
     /// As [`Mount::supervise`].
     pub fn finish(mut self) -> Result<()> {
-        self.set_active(false)
+        self.send(false, false)
     }
 
-    fn set_active(&mut self, is_active: bool) -> Result<()> {
+    fn send(&mut self, is_active: bool, is_first: bool) -> Result<()> {
+        self.1.connect(&self.0.connector)?;
         let Options { fence, timeout, .. } = self.0.options;
-        self.1.call(Call::Supervise(Supervise { is_active, fence }), timeout).map(drop)
+        self.1.call(Call::Supervise(Supervise { is_active, fence, is_first }), timeout).map(drop)
     }
 }

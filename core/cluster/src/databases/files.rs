@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -218,6 +219,24 @@ impl Databases {
             result = result.and(self.open(&name, env::now() + patience).await.map(drop));
         }
         result
+    }
+
+    /// Waits until no other member is adopting the files with which it has started. The application
+    /// would otherwise find no database, and create an empty one in its place.
+    pub(super) async fn await_adoptions(&self) {
+        let (mut deadline, mut is_expected) = (env::now() + self.timeout, false);
+        while !self.replica.is_dial_out() && env::now() < deadline {
+            let others: Vec<_> = self.replica.consensus.membership.others().collect();
+            let answers = join_all(others.iter().map(|it| self.peers.ping_member(it))).await;
+            // A member that is down must not delay the start of a cluster that has its databases.
+            is_expected |= self.store.find(|_| true).is_none();
+            if answers.iter().flatten().any(|answer| answer.is_adopting) {
+                (deadline, is_expected) = (env::now() + self.timeout, true);
+            } else if !is_expected || answers.iter().all(Option::is_some) {
+                return;
+            }
+            env::sleep(RETRY_INTERVAL).await;
+        }
     }
 
     /// Runs until it is dropped.

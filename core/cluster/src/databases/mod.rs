@@ -37,6 +37,9 @@ use crate::replica::Replica;
 use crate::routing::reads::Reads;
 use crate::routing::writes::Writes;
 
+/// If `quorumlite run` has not connected after this long, the node runs without it.
+const SUPERVISOR_DELAY: Duration = Duration::from_secs(10);
+
 /// The databases of one node.
 pub struct Databases {
     replica: Arc<Replica>,
@@ -49,6 +52,8 @@ pub struct Databases {
     pub(crate) lease_table: LeaseTable,
     /// The fence of each `quorumlite run` whose application is the active instance on this machine.
     active: Mutex<Vec<Option<Fence>>>,
+    /// Exists until `quorumlite run` has had time to adopt the files that were there at the start.
+    first_adoption: Mutex<Option<Arc<()>>>,
     /// Why this node's last commit has failed, if it has.
     commit_error: Mutex<Option<Error>>,
     /// The timeout of work that no connection has asked for.
@@ -65,6 +70,8 @@ impl Databases {
     ) -> Arc<Databases> {
         let store = replica.consensus.store().clone();
         let is_alone = replica.server.is_none() && !replica.is_dial_out();
+        let first_adoption = (!store.places().is_empty()).then(Arc::default);
+        *peers.adoption.lock() = first_adoption.as_ref().map(Arc::downgrade).unwrap_or_default();
         Arc::new(Databases {
             replica: replica.clone(),
             peers: peers.clone(),
@@ -75,6 +82,7 @@ impl Databases {
             lease_table: LeaseTable::new(replica),
             store,
             active: Mutex::default(),
+            first_adoption: Mutex::new(first_adoption),
             commit_error: Mutex::default(),
             timeout: config.timeout,
             sessions: Default::default(),
@@ -93,6 +101,10 @@ impl Databases {
             tokio::join!(
                 this.keep_leases(),
                 this.keep_syncing(),
+                async {
+                    env::sleep(SUPERVISOR_DELAY).await;
+                    this.first_adoption.lock().take();
+                },
                 this.keep_checking(scrub_interval)
             )
         };
@@ -129,7 +141,9 @@ impl Databases {
         let (problems, places) = (self.store.problems(), self.store.places());
         if let Some((_, error)) = problems.first() {
             let others = if problems.len() > 1 { " Other databases have problems too" } else { "" };
-            return Some(format!("{}.{others}", self.explain(error.clone()).message()));
+            let full =
+                self.store.full_folder().map_or("", |_| " Its disk is full: free some space.");
+            return Some(format!("{}.{full}{others}", self.explain(error.clone()).message()));
         }
         let unplaced =
             (!places.is_empty()).then(|| self.store.find(|name| !places.has_place(name)));

@@ -161,11 +161,17 @@ impl Session {
             }
             Call::Checkpoint(truncates) => self.checkpoint(truncates).await?,
             Call::Close(_) => self.close().await,
-            Call::Supervise(Supervise { is_active, fence }) => {
+            Call::Supervise(Supervise { is_active, fence, is_first }) => {
+                let adoption = databases.first_adoption.lock().take();
                 // Whatever has happened until now is judged by who was active then.
                 let checked = databases.check_files(Duration::ZERO).await;
                 self.set_active(is_active.then_some(fence));
-                checked.and(databases.adopt_new_files(Duration::ZERO).await)?;
+                let adopted = databases.adopt_new_files(Duration::ZERO).await;
+                drop(adoption);
+                if is_first {
+                    databases.await_adoptions().await;
+                }
+                checked.and(adopted)?;
             }
             Call::Unlock(_) | Call::Commit(_) => {}
         }

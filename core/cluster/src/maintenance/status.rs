@@ -26,7 +26,7 @@ use super::tolerance::Tolerance;
 use super::webhooks::Webhooks;
 use crate::consensus::Consensus;
 use crate::databases::Databases;
-use crate::peers::Peers;
+use crate::peers::{PeerHealth, Peers};
 use crate::replica::Replica;
 use crate::routing::lease_arbiter::LeaseArbiter;
 use crate::supervisors::application;
@@ -290,6 +290,13 @@ impl Reporter {
         }
         if self.consensus.database().health().get().is_full() {
             return self.consensus.database().space_warning();
+        }
+        // Unless the application can move, it must stay, because it can still read and delete.
+        let can_move = |it: &PeerHealth| it.application.is_some() && !it.impaired;
+        if let Some(folder) = self.consensus.store().full_folder()
+            && self.peers.health().values().flatten().any(can_move)
+        {
+            return Some(format!("the disk of {} is full: free some space", folder.display()));
         }
         if self.consensus.disk_hangs() {
             let reason = "this node's disk has not responded for more than 3 s: check the disk, \

@@ -62,7 +62,7 @@ impl Store {
                 self.keep_aside(&paths)?;
             }
             (Ok(()), _) if !state.exists() && stamp.is_some() => return Ok(Found::New),
-            (Ok(()), _) => {}
+            (Ok(()), _) => file.writer.as_mut().map_or(Ok(()), |it| it.repair_position())?,
             // A file with a position is an earlier copy, which the application may have put back.
             (Err(error), _)
                 if error.code() == "CORRUPTION_PAGES"

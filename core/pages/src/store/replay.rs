@@ -27,6 +27,7 @@ use crate::writer::Writer;
 
 /// Beyond this many open databases, those without a user are closed at once. Each has five descriptors.
 const MAX_OPEN: usize = 128;
+const MISSED: &str = "the file lacks commits that are no longer in this node's log";
 
 impl Store {
     /// Applies what the file lacks, and records the outcome as the database's problem. `recent` are
@@ -95,6 +96,9 @@ impl Store {
             commits.iter().rposition(|commit| commit.state.is_independent() && !is_undecided);
         let start =
             matched.filter(|_| !file.is_damaged).max(restart).ok_or_else(|| match checksum {
+                Some(_) if position.is_some() && !is_undecided && !file.is_damaged => {
+                    damaged(MISSED)
+                }
                 Some(_) => damaged("the file is damaged, or another program has changed it"),
                 None => damaged("the file is missing or is not the database"),
             })?;
@@ -110,7 +114,7 @@ impl Store {
         }
         let commits = &commits[start..];
         if commits.iter().any(|commit| commit.parts.is_empty()) {
-            return Err(damaged("the file lacks commits that are no longer in this node's log"));
+            return Err(damaged(MISSED));
         }
         if restart == Some(start) {
             let old = file.writer.take().filter(|_| is_ours);

@@ -89,6 +89,15 @@ impl Writer {
         Ok(pages.filter(|(_, (actual, expected))| actual != expected).map(|(n, _)| n).collect())
     }
 
+    /// Tells the readers the position again if its record is damaged, since they cannot begin without it.
+    pub(crate) fn repair_position(&mut self) -> Result<()> {
+        let stored = self.files.index.header().map(|it| self.files.checksums.position(&it));
+        match stored.transpose()?.flatten() == self.position {
+            true => Ok(()),
+            false => self.publish(self.position),
+        }
+    }
+
     /// Checks that none of the files has been deleted or replaced.
     ///
     /// # Errors
