@@ -27,6 +27,14 @@ from targets import TARGETS
 
 SECONDS = 10
 WINE = ROOT / "packaging/wine.sh"
+# Only the VFS keeps a WAL for a database that has a rollback journal.
+VISIT = """
+import os, sqlite3
+db = sqlite3.connect("app.db")
+db.executescript("CREATE TABLE IF NOT EXISTS visit(at); INSERT INTO visit VALUES (1)")
+(visits,) = db.execute("SELECT count(*) FROM visit").fetchone()
+print(visits, "visits,", "replicated" if os.path.exists("app.db-wal") else "plain")
+"""
 # The Python tests that need only pytest.
 TESTS = ["conformance", "values", "rows", "transactions", "sessions", "streams", "locks"]
 
@@ -152,6 +160,12 @@ def python_under_wine(dist):
         pages.prints(machine, f"{python} hello.py", "1 ann\n")
         count = "v/Scripts/quorumlite.exe shell data/n1 'SELECT count(*) FROM t'"
         pages.prints(machine, f"{WINE} {count}", "1\n")
+        (machine.home / "visit.py").write_text(VISIT)
+        run = f"{WINE} v/Scripts/quorumlite.exe run --pages --database app.db --"
+        for visits in (1, 2):
+            printed = machine.run(f"{run} v/Scripts/python.exe visit.py")
+            if f"{visits} visits, replicated" not in printed:
+                raise PackagingError(f"run --pages has printed {printed}")
         return machine.run(f"{python} -m pytest -q {files}", seconds=3600).splitlines()[-1]
 
 

@@ -29,7 +29,7 @@ install-test: $(PACKAGING)/stamp ## Install the packages as a new user would and
 TESTS ?= --lib --test sql --test cluster --test storage -- --skip sql_logic::standalone
 test-windows: ## Run the core's tests under Wine
 	$(PYTHON) packaging/cargo_for_targets.py test --locked --no-fail-fast --profile dist-quick \
-		--target x86_64-pc-windows-gnu -p quorumlite $(foreach c,base log transport sqlite cluster,-p quorumlite-$(c)) $(TESTS)
+		--target x86_64-pc-windows-gnu -p quorumlite $(foreach c,base log transport sqlite pages cluster,-p quorumlite-$(c)) $(TESTS)
 
 release-check: ## Check that the documents, packages and versions agree
 	$(PYTHON) packaging/release_check.py --dist dist

@@ -123,6 +123,23 @@ def test_a_connection_continues_in_a_forked_child(site: Site) -> None:
     """) == [[1], [2], [3], [4]]
 
 
+@pytest.mark.skipif(os.name == "nt" or os.geteuid() != 0, reason="changes the user")
+def test_another_user_is_told_what_to_do(site: Site) -> None:
+    site.variables["QUORUMLITE_TIMEOUT"] = "3600"
+    site.start().sql(CREATE)
+    site.run("db = connect(); db.execute('SELECT * FROM t').fetchall()")
+    site.run("""
+        if not (child := os.fork()):
+            try:
+                os.setuid(65534)
+                db.execute("SELECT * FROM t")
+            finally:
+                os._exit(0)
+        os.waitpid(child, 0)
+    """)
+    assert "as the user of the application" in site.errors()
+
+
 def test_a_failed_commit_leaves_the_connection_usable(site: Site) -> None:
     site.variables["QUORUMLITE_MAX_DATABASE_BYTES"] = str(2 << 20)
     site.start().sql(CREATE)
@@ -271,6 +288,13 @@ def test_damage_to_the_checksums_is_repaired_without_another_copy(site: Site) ->
     for offset in range(0, checksums.stat().st_size, 8):
         flip_bit(checksums, offset)
     assert site.sql("INSERT INTO t VALUES (2); " + ROWS) == [[1], [2]]
+
+
+def test_a_damaged_page_is_repaired_from_the_wal(site: Site) -> None:
+    site.start().run(f"db = connect(); db.executescript('PRAGMA journal_mode = WAL; {CREATE}')")
+    site.run("db.executescript('PRAGMA wal_checkpoint')")
+    flip_bit(site.data / "app.db", 8191)
+    assert site.sql(ROWS) == site.plain(ROWS) == [[1]]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")

@@ -42,8 +42,11 @@ sqlite3-style options also work: -header, -csv, -box and so on.")]
     /// Run a Python or Node.js application with its SQLite files replicated.
     ///
     /// The data of PATH is kept in PATH.quorumlite. An existing file is imported once and left
-    /// unchanged. Cluster options come from the same environment variables as for `serve`. In a
-    /// cluster the command runs on one machine at a time, and another takes over when it fails. See docs/existing-applications.md.
+    /// unchanged. With --pages, the file itself is replicated instead (docs/pages.md).
+    ///
+    /// Cluster options come from the same environment variables as for `serve`. In a cluster the
+    /// command runs on one machine at a time, and another takes over when it fails. See
+    /// docs/existing-applications.md.
     #[command(after_help = "\
 Examples:
   quorumlite run --database db.sqlite3 -- python manage.py runserver

@@ -163,7 +163,7 @@ fn extract<T>(
     let source = Places::load(&dir)?.paths(name).database;
     if !source.exists() {
         return Err(Failure::usage(format!(
-            "there was no database {name:?} at that time: check its name"
+            "there was no database {name:?} at that time: its name is its path relative to the folder of the first --database"
         )));
     }
     std::fs::rename(source, file)?;

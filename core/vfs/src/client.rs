@@ -22,7 +22,14 @@ impl Client {
     /// Opens a link unless there is one.
     pub(crate) fn connect(&mut self, connector: &Connector) -> Result<()> {
         if self.0.is_none() {
-            self.0 = Some(connector().map_err(|cause| node_gone(&cause))?);
+            self.0 = Some(connector().map_err(|cause| match cause.kind() {
+                std::io::ErrorKind::PermissionDenied => Error::config(
+                    "CONFIG_DATABASES",
+                    "this user may not use the node's data directory: start `quorumlite run` as the \
+                     user of the application, and do not let the application change its user",
+                ),
+                _ => node_gone(&cause),
+            })?);
         }
         Ok(())
     }
@@ -74,7 +81,7 @@ pub(crate) fn should_retry(
 fn node_gone(cause: &dyn std::fmt::Display) -> Error {
     let message = format!(
         "cannot reach the node that replicates this database ({cause}): check that `quorumlite run` \
-         is running, and that this user may use its data directory"
+         is running"
     );
     Error::new(ErrorKind::Unavailable, "NODE_UNREACHABLE", message)
 }

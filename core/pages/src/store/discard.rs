@@ -34,12 +34,13 @@ impl Store {
         forget(paths)?;
         let notice = format!(
             "{} differed from the cluster's database, so this node no longer uses it. It is kept as \
-             {}: check it for changes that were made without Quorumlite, and then delete it",
+             {}: delete it if it has nothing that you need, or move it back while the application is active \
+             here, to make it the database",
             paths.database.display(),
             kept.display()
         );
         tracing::warn!("{notice}");
-        *self.notice.lock() = Some(notice);
+        *self.notice.lock() = Some((kept, notice));
         Ok(())
     }
 

@@ -59,8 +59,8 @@ pub struct Store {
     /// The log indexes after which backups need the log.
     holds: Mutex<Vec<u64>>,
     served: Mutex<BTreeMap<u64, Served>>,
-    /// What the user should know about the last file that was kept aside.
-    notice: Mutex<Option<String>>,
+    /// The last file that was kept aside, and what the user should know about it.
+    notice: Mutex<Option<(PathBuf, String)>>,
     /// The data directory has the folder for databases.
     is_used: AtomicBool,
     is_closed: AtomicBool,
@@ -272,9 +272,9 @@ impl Store {
         self.places.folders().map(|it| it.0).find(|folder| Space::at(folder).is_some_and(is_full))
     }
 
-    /// Says which file was last kept aside, and why. This does not block.
+    /// Says which file was last kept aside, and why, until the user has removed it.
     pub fn notice(&self) -> Option<String> {
-        self.notice.lock().clone()
+        self.notice.lock().clone().filter(|(kept, _)| kept.exists()).map(|(_, text)| text)
     }
 
     /// Keeps the files of `name` open once they are. This does not block.

@@ -212,18 +212,21 @@ impl Store {
         page_size: u32,
     ) -> Result<Box<Writer>> {
         self.prepare_folders(paths)?;
+        let permissions = fs::metadata(&paths.database).map(|found| found.permissions());
         match own {
             Some(writer) if writer.shape().page_size == page_size => return Ok(writer),
             Some(writer) => drop(writer),
             None if self.holds_data(paths)? => self.keep_aside(paths)?,
             None => {}
         }
-        // An empty file is filled in place, because the application may have set its permissions.
+        // An empty file is filled in place, because the application may have it open.
         if stamp_at(&paths.database).is_some() {
             remove(&paths.database)?;
         }
         if !paths.database.exists() {
-            private::create_file(&paths.database, Existing::Keep).map_err(at(&paths.database))?;
+            let created = private::create_file(&paths.database, Existing::Keep);
+            let file = created.map_err(at(&paths.database))?;
+            _ = permissions.and_then(|permissions| file.set_permissions(permissions));
         }
         Ok(Writer::create(paths, page_size)?.into())
     }

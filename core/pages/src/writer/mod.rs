@@ -82,7 +82,9 @@ impl Writer {
     pub fn find_damage(&mut self) -> Result<Vec<u32>> {
         self.check_wal()?;
         let actual = self.scan()?;
-        // The damage may be in the checksum file instead.
+        // The damage may be in a copy that a checkpoint has made, so the next one makes them all again.
+        self.files.index.set_backfilled(0);
+        // Or it may be in the checksum file.
         self.has_stale_checksums = true;
         self.publish(self.position)?;
         let pages = (1..).zip(actual.iter().zip(&self.checksums));
