@@ -62,7 +62,18 @@ function project(t) {
   );
   // This build need not be optimized. Separate settings keep it from invalidating the workspace's
   // build.
-  const ours = ["base", "log", "transport", "sqlite", "pages", "vfs", "cluster", "http", "cli", "node"];
+  const ours = [
+    "base",
+    "log",
+    "transport",
+    "sqlite",
+    "pages",
+    "vfs",
+    "cluster",
+    "http",
+    "cli",
+    "node",
+  ];
   const slow = ["openraft", "quorumlite", ...ours.map((n) => `quorumlite-${n}`)];
   const settings = slow.map((name) => `[profile.release.package.${name}]\nopt-level = 0\n`);
   mkdirSync(join(dir, ".cargo"));

@@ -122,10 +122,7 @@ export const ErrorCode = {
    * copied.
    */
   DATABASE_UNAVAILABLE: "DATABASE_UNAVAILABLE",
-  /**
-   * With `run --pages`, the process that holds the node is gone, or this user may not use its
-   * data directory.
-   */
+  /** With `run --pages`, the process that holds the node is gone. */
   NODE_UNREACHABLE: "NODE_UNREACHABLE",
   /** This node stopped after a local error. */
   NODE_STOPPED: "NODE_STOPPED",
@@ -545,8 +542,8 @@ export const ErrorCode = {
    */
   CONFIG_IMPORT_DIFFERS: "CONFIG_IMPORT_DIFFERS",
   /**
-   * A `--database` of `run --pages` is invalid or differs from the running node's, or the
-   * application's SQLite cannot use the extension.
+   * A `--database` of `run --pages` is invalid or differs from the running node's, the
+   * application's SQLite cannot use the extension, or its user is not that of `run`.
    */
   CONFIG_DATABASES: "CONFIG_DATABASES",
   /** A path or environment variable for redirecting SQLite is missing or unusable. */

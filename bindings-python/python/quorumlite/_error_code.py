@@ -96,8 +96,7 @@ class ErrorCode:
     """With ``run --pages``, a file is locked by another program, cannot be opened, or is being
     copied."""
     NODE_UNREACHABLE: Final = "NODE_UNREACHABLE"
-    """With ``run --pages``, the process that holds the node is gone, or this user may not use
-    its data directory."""
+    """With ``run --pages``, the process that holds the node is gone."""
     NODE_STOPPED: Final = "NODE_STOPPED"
     """This node stopped after a local error."""
     REPLICA_DAMAGED: Final = "REPLICA_DAMAGED"
@@ -423,8 +422,8 @@ class ErrorCode:
     """``import_file`` changed after the import, or differs from the file that the cluster
     started from."""
     CONFIG_DATABASES: Final = "CONFIG_DATABASES"
-    """A ``--database`` of ``run --pages`` is invalid or differs from the running node's, or the
-    application's SQLite cannot use the extension."""
+    """A ``--database`` of ``run --pages`` is invalid or differs from the running node's, the
+    application's SQLite cannot use the extension, or its user is not that of ``run``."""
     CONFIG_REDIRECT: Final = "CONFIG_REDIRECT"
     """A path or environment variable for redirecting SQLite is missing or unusable."""
     CONFIG_BOOT: Final = "CONFIG_BOOT"

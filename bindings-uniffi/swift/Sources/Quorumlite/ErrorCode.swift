@@ -90,8 +90,7 @@ public enum ErrorCode {
     /// With `run --pages`, a file is locked by another program, cannot be opened, or is being
     /// copied.
     public static let `databaseUnavailable` = "DATABASE_UNAVAILABLE"
-    /// With `run --pages`, the process that holds the node is gone, or this user may not use
-    /// its data directory.
+    /// With `run --pages`, the process that holds the node is gone.
     public static let `nodeUnreachable` = "NODE_UNREACHABLE"
     /// This node stopped after a local error.
     public static let `nodeStopped` = "NODE_STOPPED"
@@ -410,8 +409,8 @@ public enum ErrorCode {
     /// `import_file` changed after the import, or differs from the file that the cluster
     /// started from.
     public static let `configImportDiffers` = "CONFIG_IMPORT_DIFFERS"
-    /// A `--database` of `run --pages` is invalid or differs from the running node's, or the
-    /// application's SQLite cannot use the extension.
+    /// A `--database` of `run --pages` is invalid or differs from the running node's, the
+    /// application's SQLite cannot use the extension, or its user is not that of `run`.
     public static let `configDatabases` = "CONFIG_DATABASES"
     /// A path or environment variable for redirecting SQLite is missing or unusable.
     public static let `configRedirect` = "CONFIG_REDIRECT"

@@ -248,13 +248,11 @@ impl Session {
         blocking(move || store.checkpoint(&name, truncates)).await?.then_some(()).ok_or_else(busy)
     }
 
-    /// Applications copy and move a database file after they have closed it.
     async fn close(&mut self) {
         self.lock = None;
         let Some(name) = self.user.take().and_then(User::leave) else { return };
         let store = self.databases.store.clone();
-        // The commits stay in the WAL after a failure.
-        _ = blocking(move || store.checkpoint(&name, true)).await;
+        _ = env::blocking::run(move || store.release_file(&name)).await;
     }
 
     fn set_active(&mut self, fence: Option<Option<Fence>>) {

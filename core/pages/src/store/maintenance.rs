@@ -71,6 +71,13 @@ impl Store {
         self.sync_database(&self.database(name), Duration::ZERO);
     }
 
+    /// Lets the application copy, move or delete the file of `name`, whose last user has left. After a
+    /// failure, the commits stay in the WAL.
+    pub fn release_file(&self, name: &str) {
+        // Windows may keep the name of a file that is open.
+        if cfg!(windows) { self.close_file(name) } else { _ = self.checkpoint(name, true) }
+    }
+
     /// Rewinds the WAL of `name` if it has become large. No commit can be applied meanwhile, which lets
     /// the last frames be copied even if readers never pause.
     pub fn limit_wal(&self, name: &str) {

@@ -125,10 +125,7 @@ public object ErrorCode {
      * copied.
      */
     public const val DATABASE_UNAVAILABLE: String = "DATABASE_UNAVAILABLE"
-    /**
-     * With `run --pages`, the process that holds the node is gone, or this user may not use its
-     * data directory.
-     */
+    /** With `run --pages`, the process that holds the node is gone. */
     public const val NODE_UNREACHABLE: String = "NODE_UNREACHABLE"
     /** This node stopped after a local error. */
     public const val NODE_STOPPED: String = "NODE_STOPPED"
@@ -555,8 +552,8 @@ public object ErrorCode {
      */
     public const val CONFIG_IMPORT_DIFFERS: String = "CONFIG_IMPORT_DIFFERS"
     /**
-     * A `--database` of `run --pages` is invalid or differs from the running node's, or the
-     * application's SQLite cannot use the extension.
+     * A `--database` of `run --pages` is invalid or differs from the running node's, the
+     * application's SQLite cannot use the extension, or its user is not that of `run`.
      */
     public const val CONFIG_DATABASES: String = "CONFIG_DATABASES"
     /** A path or environment variable for redirecting SQLite is missing or unusable. */
