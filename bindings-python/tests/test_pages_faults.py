@@ -8,6 +8,9 @@ from __future__ import annotations
 import contextlib
 import os
 import random
+import shutil
+import signal
+import subprocess
 import sys
 import time
 from collections.abc import Iterator
@@ -115,6 +118,38 @@ def test_kills_lose_nothing(arrangement: str, request: pytest.FixtureRequest) ->
         for site in start(victims):
             site.run(WORKLOAD)
     check(group)
+
+
+@pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
+@pytest.mark.parametrize("side", ["enter", "exit"])
+def test_the_owner_is_killed_at_each_step_of_apply(sharing: list[Site], side: str) -> None:
+    """strace holds the apply thread before or after its n-th write, while others continue."""
+    start(sharing)[0].sql(SCHEMA)
+    # The log, the position, the WAL, the crash marker and the catalog.
+    for step in range(1, 6):
+        pid = sharing[0].status()["owner_pid"]
+        (owner,) = [site for site in sharing if site.process and site.process.pid == pid]
+        tasks = Path(f"/proc/{pid}/task").iterdir()
+        (thread,) = [it.name for it in tasks if "appl" in (it / "comm").read_text()]
+        trace = owner.folder / f"trace{step}"
+        hold = f"inject=pwrite64:delay_{side}=600s:when={step}"
+        command = ["strace", "-o", trace, "-e", "trace=pwrite64", "-e", hold, "-p", thread]
+        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as strace:
+            try:
+                assert strace.stderr
+                if "attached" not in strace.stderr.readline():
+                    pytest.skip("this user may not trace processes")
+                for site in sharing:
+                    site.run(WORKLOAD)
+                eventually(lambda: trace.read_text().count("pwrite64(") >= step)  # noqa: B023
+                # The readers of the other processes meet the files in this state.
+                time.sleep(0.1)
+                owner.signal(signal.SIGKILL)
+            finally:
+                strace.kill()
+        owner.kill()
+        owner.start().run(WORKLOAD)
+        check(sharing)
 
 
 def test_flipped_bits_are_repaired(three: list[Site]) -> None:

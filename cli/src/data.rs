@@ -78,7 +78,7 @@ fn refuse_pages(dir: &Path) -> Result<(), Failure> {
          replace one by moving another file there while the application is active",
         dir.display()
     );
-    if crate::redirect::has_places(dir) { Err(Failure::usage(message)) } else { Ok(()) }
+    if crate::paths::has_places(dir) { Err(Failure::usage(message)) } else { Ok(()) }
 }
 
 /// Writes on a thread that Ctrl-C can abandon, since the reader may have stalled.

@@ -38,3 +38,15 @@ pub fn directory_within(folder: &Path) -> Option<PathBuf> {
 pub fn marker(file: &Path) -> PathBuf {
     directory(file).join(MARKER)
 }
+
+/// Whether `run --pages` has used the data directory `dir`.
+pub fn has_places(dir: &Path) -> bool {
+    quorumlite::pages::Places::load(dir).is_ok_and(|places| !places.is_empty())
+}
+
+/// The data directory of `run --pages` that belongs to the file or folder `path`.
+pub fn pages_directory(path: &Path) -> Option<PathBuf> {
+    let path = resolve(path);
+    let above = path.ancestors().map(|folder| folder.join(".quorumlite"));
+    [directory(&path)].into_iter().chain(above).find(|dir| has_places(dir))
+}

@@ -28,7 +28,7 @@ pub fn require_database(dir: &Path) -> Result<(), Failure> {
     if holds_database(dir) {
         return Ok(());
     }
-    if let Some(found) = crate::redirect::pages_directory(dir) {
+    if let Some(found) = paths::pages_directory(dir) {
         let message = format!("{} is not a data directory: use {}", dir.display(), found.display());
         return Err(Error::config("CONFIG_DIRECTORY", message).into());
     }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
@@ -17,6 +18,10 @@ use tokio::sync::mpsc;
 use crate::backend::Route;
 use crate::node::Node;
 
+/// How long another process may take to save its places.
+const SAVE_TIME: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
 /// Makes the node in the data directory of `places` use them from its next start, unless it has them
 /// among its own already. Returns the node's places. Blocks.
 ///
@@ -24,19 +29,23 @@ use crate::node::Node;
 /// `Config` (`CONFIG_DATABASES`) if the node is running with other places; disk errors.
 pub fn set_places(places: Places) -> Result<Places> {
     let dir = quorumlite_cluster::canonical(places.dir())?;
-    let stored = Places::load(&dir)?;
-    if stored.includes(&places) {
-        return Ok(stored);
+    // Another process may be starting the node with the same places.
+    let deadline = env::now() + SAVE_TIME;
+    while env::now() < deadline {
+        let stored = Places::load(&dir)?;
+        if stored.includes(&places) {
+            return Ok(stored);
+        } else if let Some(_locked) = DataDirectory::try_lock(&dir, false)? {
+            return places.save().map(|()| places);
+        }
+        env::block_for(RETRY_INTERVAL);
     }
-    let _locked = DataDirectory::try_lock(&dir, false)?.ok_or_else(|| {
-        let message = format!(
-            "the node in {} is running with other databases: stop it first, or give the same \
-             --database options",
-            dir.display()
-        );
-        Error::config("CONFIG_DATABASES", message)
-    })?;
-    places.save().map(|()| places)
+    let message = format!(
+        "the node in {} is running with other databases: stop it first, or give the same --database \
+         options",
+        dir.display()
+    );
+    Err(Error::config("CONFIG_DATABASES", message))
 }
 
 /// Lets connections of the bundled SQLite that are opened with [`VFS_NAME`] use the databases of `node`.

@@ -29,7 +29,7 @@ pub struct EjectArgs {
 
 pub fn eject(args: EjectArgs, json: bool) -> Result<(), Failure> {
     let file = paths::resolve(&args.path);
-    if super::pages_directory(&file).is_some() && !paths::marker(&file).exists() {
+    if paths::pages_directory(&file).is_some() && !paths::marker(&file).exists() {
         let message = "with --pages there is nothing to eject: the files are plain SQLite, so start \
                        the application without `quorumlite run`";
         return Err(invalid(message.to_owned()).into());

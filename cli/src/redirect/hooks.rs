@@ -11,7 +11,7 @@ use std::{env, fs};
 
 use quorumlite::Result;
 
-use super::{create_placeholder, has_places, invalid, monitor, options, unusable};
+use super::{create_placeholder, invalid, monitor, options, unusable};
 use crate::paths::{self, DATABASES};
 
 /// The variable that lists the files which this process or an ancestor monitors.
@@ -51,7 +51,7 @@ pub(crate) fn list(files: &[PathBuf]) -> Result<Vec<PathBuf>> {
         if file.is_dir() || file.as_os_str().is_empty() {
             return Err(invalid(format!("{file:?} is not a file: name the SQLite file itself")));
         }
-        if has_places(&paths::directory(&file)) {
+        if paths::has_places(&paths::directory(&file)) {
             let message =
                 format!("{} is replicated as pages: use `quorumlite run --pages`", file.display());
             return Err(invalid(message));

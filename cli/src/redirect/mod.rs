@@ -65,18 +65,6 @@ pub async fn open(file: &Path, position: usize, is_connecting: bool) -> Result<S
     Ok(shared)
 }
 
-/// Whether `run --pages` has used the data directory `dir`.
-pub(crate) fn has_places(dir: &Path) -> bool {
-    quorumlite::pages::Places::load(dir).is_ok_and(|places| !places.is_empty())
-}
-
-/// The data directory of `run --pages` that belongs to the file or folder `path`.
-pub(crate) fn pages_directory(path: &Path) -> Option<std::path::PathBuf> {
-    let path = paths::resolve(path);
-    let above = path.ancestors().map(|folder| folder.join(".quorumlite"));
-    [paths::directory(&path)].into_iter().chain(above).find(|dir| has_places(dir))
-}
-
 /// Whether the node's replica has no tables. One that cannot be read has data.
 async fn is_empty(node: &Node) -> bool {
     let local = ReadOptions { consistency: Some(Consistency::None), ..ReadOptions::default() };

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use quorumlite::{Node, Result, supervision};
 
-use super::{has_places, is_empty, options};
+use super::{is_empty, options};
+use crate::paths;
 
 /// Describes the `node` that has just been opened in `dir` for `file`. `is_new` is true if that created it.
 pub async fn describe(
@@ -13,7 +14,7 @@ pub async fn describe(
     node: &Node,
     is_new: bool,
 ) -> Result<Vec<String>> {
-    let (status, has_pages) = (node.status()?, has_places(dir));
+    let (status, has_pages) = (node.status()?, paths::has_places(dir));
     let (name, role, dir) = (&status.node_id, status.role.as_str(), dir.display());
     let redirected = match has_pages {
         true => format!("quorumlite: {} is managed by the node in {dir}", file.display()),

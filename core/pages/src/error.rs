@@ -62,6 +62,9 @@ impl From<Error> for error::Error {
     fn from(error: Error) -> error::Error {
         let (kind, code) = match &error {
             Error::Io(_, e) if Cause::of(e) == Cause::Full => (ErrorKind::Sql, "SQLITE_FULL"),
+            Error::Io(_, e) if Cause::of(e) == Cause::TooManyFiles => {
+                (ErrorKind::Unavailable, "TOO_MANY_OPEN_FILES")
+            }
             Error::NotADatabase => (ErrorKind::Sql, "SQLITE_NOTADB"),
             Error::Io(..) | Error::Locked | Error::NotOpen => {
                 (ErrorKind::Unavailable, "DATABASE_UNAVAILABLE")

@@ -11,7 +11,6 @@ use crate::error::{Error, Result};
 use crate::file::{File, Lock, at};
 use crate::lock_file::{LockFile, OWN_SHARED_BYTE, SHARED_BYTES};
 use crate::page::Shape;
-use crate::places::with_suffix;
 use crate::wal_index::WalIndex;
 
 /// Where a database is.
@@ -124,4 +123,10 @@ pub(crate) fn remove(path: &Path) -> Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.map_err(at(path)),
     }
+}
+
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut path = path.as_os_str().to_owned();
+    path.push(suffix);
+    path.into()
 }

@@ -17,7 +17,7 @@ use quorumlite_base::host::{absolute, system};
 use sha2::{Digest, Sha256};
 
 use crate::file::at;
-use crate::files::Paths;
+use crate::files::{Paths, with_suffix};
 
 /// Has the root, relative to the data directory, and then one pattern on each line.
 const FILE: &str = "quorumlite.places";
@@ -242,12 +242,6 @@ fn relative(from: &Path, to: &Path) -> Option<String> {
         from.ancestors().enumerate().find_map(|(up, it)| Some((up, to.strip_prefix(it).ok()?)))?;
     let parts = std::iter::repeat_n(Some(".."), up).chain(rest.iter().map(|part| part.to_str()));
     Some(parts.collect::<Option<Vec<_>>>()?.join("/"))
-}
-
-pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut path = path.as_os_str().to_owned();
-    path.push(suffix);
-    path.into()
 }
 
 /// The absolute path without symbolic links. Neither the file nor its folders need to exist.

@@ -13,8 +13,8 @@ use quorumlite_base::host::system;
 use super::Store;
 use super::replay::{create_folder, stamp_at};
 use crate::file::at;
-use crate::files::{Paths, remove};
-use crate::places::{FOLDER, RESERVED_SUFFIX, with_suffix};
+use crate::files::{Paths, remove, with_suffix};
+use crate::places::{FOLDER, RESERVED_SUFFIX};
 
 /// How long the files of a dropped database are kept.
 const RETENTION: Duration = Duration::from_secs(3600);

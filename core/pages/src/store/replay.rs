@@ -19,9 +19,9 @@ use crate::checksum_file::Stamp;
 use crate::delta::Delta;
 use crate::error::Error;
 use crate::file::at;
-use crate::files::{Paths, remove};
+use crate::files::{Paths, remove, with_suffix};
 use crate::page::{EmptyDatabase, Pages, Position, Shape, empty_database};
-use crate::places::{RESERVED_SUFFIX, resolve, with_suffix};
+use crate::places::{RESERVED_SUFFIX, resolve};
 use crate::proto::State;
 use crate::writer::Writer;
 

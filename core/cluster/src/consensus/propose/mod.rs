@@ -2,6 +2,5 @@
 
 pub(super) mod control;
 pub(super) mod pacing;
-mod pages;
 pub(super) mod proposer;
 pub(super) mod space;

@@ -397,7 +397,7 @@ pub(super) fn skipped() -> Error {
         .with_effect(Effect::Unknown)
 }
 
-pub(super) fn not_written(e: &ClientWriteError<TypeConfig>) -> Error {
+pub(crate) fn not_written(e: &ClientWriteError<TypeConfig>) -> Error {
     let leader = match e {
         // It was never appended.
         ClientWriteError::ForwardToLeader(f) => return not_leader(f.leader_id.clone()),

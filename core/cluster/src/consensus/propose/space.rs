@@ -61,7 +61,7 @@ impl SpaceCheck {
     /// # Errors
     /// `SQLITE_FULL` without an index, which the router does not report as final for a request that
     /// it has sent before. It is retryable until the numbers are confirmed.
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &self,
         database: &Database,
         adds_data: impl Fn() -> bool,
@@ -86,7 +86,7 @@ impl SpaceCheck {
         Ok(())
     }
 
-    pub(super) fn answered(&self, bytes: u64) {
+    pub(crate) fn answered(&self, bytes: u64) {
         self.in_flight.fetch_sub(bytes, Ordering::Relaxed);
     }
 

@@ -5,10 +5,10 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, Result};
 use quorumlite_pages::proto::{Change, Changes};
 
-use super::proposer::not_written;
-use crate::consensus::read_leases::Commit;
-use crate::consensus::types::{TypeConfig, log_id};
-use crate::consensus::{Consensus, codec};
+use super::propose::proposer::not_written;
+use super::read_leases::Commit;
+use super::types::{TypeConfig, log_id};
+use super::{Consensus, codec};
 
 impl Consensus {
     /// Appends `changes` if this node still leads in `term`, and waits until it has applied them. They
